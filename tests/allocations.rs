@@ -3,7 +3,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use redlock::core::request::{Bytes, Request, RequestKind};
+use redlock::core::request::{Bytes, Granter, How, Request, RequestKind};
 use redlock::redis::command::Encoder;
 use redlock::redis::dialect::Dialect;
 use redlock::redis::frame::Cutter;
@@ -43,9 +43,9 @@ fn requests_are_written_without_allocating() {
     let bytes = |text: &str| -> Bytes { text.as_bytes().into() };
     let (key, token) = (bytes("orders/42"), bytes("8c0e4a2c-5e7c-4d0e-9f7a-2f2e3c1d4b5a"));
     let requests = [
-        Request::Set { claim: key.clone().into(), token: token.clone(), ttl_ms: 10_000 },
+        Request::grant(How::Lock, key.clone().into(), token.clone(), 10_000),
         Request::Release { claim: key.clone().into(), token: token.clone() },
-        Request::Extend { claim: key.clone().into(), token, ttl_ms: 10_000, renews: false },
+        Request::grant(How::Extend, key.clone().into(), token, 10_000),
         Request::Track,
         Request::Remaining { claim: key.clone().into(), closes: false },
         Request::Holder { key },
@@ -67,11 +67,11 @@ fn requests_are_written_without_allocating() {
 #[test]
 fn frequent_replies_are_understood_without_allocating() {
     let frames: [(RequestKind, &[u8]); 7] = [
-        (RequestKind::Set, b"+OK\r\n"),
-        (RequestKind::Set, b"$-1\r\n"),
-        (RequestKind::Set, b"_\r\n"),
+        (RequestKind::Grant(Granter::Set), b"+OK\r\n"),
+        (RequestKind::Grant(Granter::Set), b"$-1\r\n"),
+        (RequestKind::Grant(Granter::Set), b"_\r\n"),
         (RequestKind::Release, b":1\r\n"),
-        (RequestKind::Extend, b":0\r\n"),
+        (RequestKind::Grant(Granter::Extend), b":0\r\n"),
         (RequestKind::Remaining, b":9999\r\n"),
         (RequestKind::Holder, b"$0\r\n\r\n"),
     ];

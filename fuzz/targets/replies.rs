@@ -1,7 +1,7 @@
 //! The bytes of a hostile server, without sockets: frames, the handshake, and replies to every kind of request. The
 //! result must not depend on how the bytes are divided into reads.
 
-use redlock::core::request::{FAULT_TEXT_MAX, Fault, RequestKind};
+use redlock::core::request::{FAULT_TEXT_MAX, Fault, Granter, RequestKind};
 use redlock::redis::dialect::Protocol;
 use redlock::redis::foreign;
 use redlock::redis::frame::{Cutter, cut};
@@ -10,11 +10,11 @@ use redlock::redis::reply::classify;
 use redlock::redis::secret::Secret;
 
 const KINDS: [RequestKind; 12] = [
-    RequestKind::Set,
-    RequestKind::SetFenced,
+    RequestKind::Grant(Granter::Set),
+    RequestKind::Fenced(Granter::Set),
     RequestKind::Release,
-    RequestKind::Extend,
-    RequestKind::ExtendFenced,
+    RequestKind::Grant(Granter::Extend),
+    RequestKind::Fenced(Granter::Extend),
     RequestKind::Track,
     RequestKind::Remaining,
     RequestKind::Holder,

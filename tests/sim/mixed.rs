@@ -3,7 +3,7 @@
 
 use keyspace::Keyspace;
 use redlock::core::claim::{Claim, Wish};
-use redlock::core::request::{Bytes, Reply, Request};
+use redlock::core::request::{Bytes, How, Reply, Request};
 use redlock::core::time::NS_PER_MS;
 
 use crate::rng::{Rng, TokenId};
@@ -63,7 +63,7 @@ impl Server {
         let claim = self.any_claim();
         let token = TokenId { client: 1, count: number }.bytes();
         let ttl_ms = self.rng.between(50, 800).max(claim.min_hold_ms());
-        let is_granted = self.ask(Request::Set { claim: claim.clone(), token: token.clone(), ttl_ms }) == Reply::Done;
+        let is_granted = self.ask(Request::grant(How::Lock, claim.clone(), token.clone(), ttl_ms)) == Reply::Done;
         let rests = |(rest, _): &(Claim, u64)| rest.overlaps(&claim) && rest.slot() == claim.slot();
         let has_rival = self.holders.iter().any(|other| other.excludes(&claim)) || self.rests.iter().any(rests);
         assert!(is_granted != has_rival || !is_granted && loses_keys, "{}", self.story);
@@ -78,8 +78,12 @@ impl Server {
         let (ttl_ms, renews) = (self.rng.between(50, 800), self.rng.one_in(2));
         let holder = self.holders[at].clone();
         let claim = if renews { holder.claim_at(self.now_ms) } else { holder.claim.clone() };
-        let is_extended =
-            self.ask(Request::Extend { claim, token: holder.token.clone(), ttl_ms, renews }) == Reply::Done;
+        let is_extended = self.ask(Request::grant(
+            if renews { How::Renew } else { How::Extend },
+            claim,
+            holder.token.clone(),
+            ttl_ms,
+        )) == Reply::Done;
         let is_rival = |other: &Holder| other.token != holder.token && other.excludes(&holder.claim);
         let has_rival = self.holders.iter().any(is_rival);
         assert!(if is_extended { !has_rival } else { holder.is_robbed }, "{}", self.story);

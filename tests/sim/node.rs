@@ -2,7 +2,7 @@
 
 use keyspace::{Entry, Keyspace, Value};
 use redlock::core::claim::{RESTING, SHARED};
-use redlock::core::request::{Bytes, Reply, Request, ServerInfo, TICKET_BYTES};
+use redlock::core::request::{Bytes, How, Reply, Request, ServerInfo, TICKET_BYTES};
 
 use crate::clock::Clock;
 use crate::rng::{Rng, TokenId};
@@ -303,7 +303,9 @@ impl Node {
             kind if !is_done || kind.is_harmless() => None,
             kind if !kind.gives_life() => Some(Change::Deleted),
             // Who shares a name is there until the end of the last millisecond.
-            _ if had_key || matches!(request, Request::Extend { renews: false, .. }) => Some(Change::Extended),
+            _ if had_key || matches!(request, Request::Grant { how: How::Extend, fence: None, .. }) => {
+                Some(Change::Extended)
+            }
             _ => Some(Change::Granted),
         };
         (reply, change)
@@ -374,11 +376,9 @@ pub fn locks_in(data: &Keyspace) -> impl Iterator<Item = (u8, TokenId, bool, u64
 /// The resource and the token of a request that has both.
 pub fn about(request: &Request) -> Option<(u8, TokenId)> {
     match request {
-        Request::Set { claim, token, .. }
-        | Request::SetFenced { claim, token, .. }
-        | Request::Release { claim, token }
-        | Request::Extend { claim, token, .. }
-        | Request::ExtendFenced { claim, token, .. } => Some((resource_of(claim.key()), TokenId::of(token))),
+        Request::Grant { claim, token, .. } | Request::Release { claim, token } => {
+            Some((resource_of(claim.key()), TokenId::of(token)))
+        }
         _ => None,
     }
 }

@@ -2,7 +2,7 @@
 
 use keyspace::{Answer, Keyspace};
 use redlock::core::claim::{Claim, Granted, Wish};
-use redlock::core::request::{Bytes, Push, Reply, Request, RequestKind};
+use redlock::core::request::{Bytes, How, Push, Reply, Request, RequestKind};
 use redlock::redis::command::Encoder;
 use redlock::redis::dialect::Dialect;
 use redlock::redis::reply::{Incoming, Joiner, classify};
@@ -53,8 +53,8 @@ fn who_shares_a_name_whose_key_was_lost_cannot_extend() {
     let wish = Wish { names: vec![key.clone()], is_shared: true, ..Wish::default() };
     let claim = wish.claim().expect("a lock that can exist");
     let [first, second] = [1, 2].map(|count| TokenId { client: 0, count }.bytes());
-    let lock = |token: &Bytes| Request::Set { claim: claim.clone(), token: token.clone(), ttl_ms: 1_000 };
-    let extend = Request::Extend { claim: claim.clone(), token: first.clone(), ttl_ms: 1_000, renews: false };
+    let lock = |token: &Bytes| Request::grant(How::Lock, claim.clone(), token.clone(), 1_000);
+    let extend = Request::grant(How::Extend, claim.clone(), first.clone(), 1_000);
     assert_eq!(execute(&mut data, 1_000_000, &lock(&first)), Reply::Done);
     data.remove(&key);
     assert_ne!(execute(&mut data, 1_000_000, &extend), Reply::Done, "nothing refuses other clients any more");
@@ -77,7 +77,7 @@ fn what_is_left_of_a_minimum_does_not_grow_when_the_clock_is_set_back() {
         [(claim.clone().with_min_hold_ms(2_000), 2_000), (found, 5_000), (claim.clone().void(), 0)]
     {
         let mut data = Keyspace::default();
-        let lock = Request::Set { claim: claim.clone(), token: token.clone(), ttl_ms: 10_000 };
+        let lock = Request::grant(How::Lock, claim.clone(), token.clone(), 10_000);
         assert_eq!(execute(&mut data, 2 * hour_us, &lock), Reply::Done);
         let now_us = hour_us + 3 * second_us;
         let release = Request::Release { claim: released, token: token.clone() };

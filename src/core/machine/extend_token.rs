@@ -6,7 +6,7 @@ use crate::core::claim::Claim;
 use crate::core::operation::{Completion, OpId};
 use crate::core::quorum::NodeSet;
 use crate::core::report::{Failure, Outcome, Status};
-use crate::core::request::{Bytes, Fault, NodeId, Reply, Request};
+use crate::core::request::{Bytes, Fault, How, NodeId, Reply, Request};
 use crate::core::state::lease::Lease;
 use crate::core::state::node::ReplyTo;
 use crate::core::state::ops::{ExtendTokenOp, Op, Wanted};
@@ -47,7 +47,7 @@ impl Machine {
         }
         self.token_extensions.push(op);
         let nodes = NodeSet::first(self.nodes.len());
-        let request = Request::Extend { claim: claim.clone(), token: token.clone(), ttl_ms, renews: false };
+        let request = Request::grant(How::Extend, claim.clone(), token.clone(), ttl_ms);
         let is_plain = claim.plain().is_some();
         let refused = self.ask_each(cx.now, nodes, request, ReplyTo::TokenExtension { op, is_plain });
         if let Some(Op::ExtendToken(extension)) = self.ops.get_mut(op) {
@@ -147,7 +147,7 @@ impl Machine {
             if let Some(lease) = own_lease.and_then(|lease| self.leases.get_mut(lease)) {
                 lease.inherit(NodeSet::of(node));
             }
-            let request = Request::Extend { claim: claim.clone(), token: token.clone(), ttl_ms, renews: true };
+            let request = Request::grant(How::Renew, claim.clone(), token.clone(), ttl_ms);
             let reply_to = ReplyTo::TokenExtension { op, is_plain: claim.plain().is_some() };
             if self.ask(cx.now, node, request, reply_to).is_none() {
                 self.note_token_extension(cx.now, op, node, Answer::Awaited);

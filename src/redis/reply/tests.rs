@@ -19,18 +19,18 @@ fn fault(awaited: Option<RequestKind>, frame: &[u8]) -> Box<str> {
 fn answers_mean_what_their_command_says() {
     use RequestKind::*;
     let table: [(RequestKind, &[u8], Reply); 27] = [
-        (SetFenced, b":1\r\n", Reply::Done),
-        (SetFenced, b"$5\r\n12 34\r\n", Reply::Fenced { counter: 12, time_us: 34 }),
-        (SetFenced, b"_\r\n", Reply::Not),
-        (ExtendFenced, b":1\r\n", Reply::Done),
-        (ExtendFenced, b":0\r\n", Reply::Not),
-        (Set, b"+OK\r\n", Reply::Done),
-        (Set, b"$-1\r\n", Reply::Not),
-        (Set, b"_\r\n", Reply::Not),
+        (Fenced(Granter::Set), b":1\r\n", Reply::Done),
+        (Fenced(Granter::Set), b"$5\r\n12 34\r\n", Reply::Fenced { counter: 12, time_us: 34 }),
+        (Fenced(Granter::Set), b"_\r\n", Reply::Not),
+        (Fenced(Granter::Extend), b":1\r\n", Reply::Done),
+        (Fenced(Granter::Extend), b":0\r\n", Reply::Not),
+        (Grant(Granter::Set), b"+OK\r\n", Reply::Done),
+        (Grant(Granter::Set), b"$-1\r\n", Reply::Not),
+        (Grant(Granter::Set), b"_\r\n", Reply::Not),
         (Release, b":1\r\n", Reply::Done),
         (Release, b":0\r\n", Reply::Not),
-        (Extend, b":1\r\n", Reply::Done),
-        (Extend, b":0\r\n", Reply::Not),
+        (Grant(Granter::Extend), b":1\r\n", Reply::Done),
+        (Grant(Granter::Extend), b":0\r\n", Reply::Not),
         (Track, b"+OK\r\n", Reply::Done),
         (Remaining, b":-2\r\n", Reply::Remaining(super::Remaining::Absent)),
         (Remaining, b":-1\r\n", Reply::Remaining(super::Remaining::Forever)),
@@ -45,7 +45,7 @@ fn answers_mean_what_their_command_says() {
         (Turn, b"$1\r\n0\r\n", Reply::Not),
         (Turn, b"_\r\n", Reply::Remaining(super::Remaining::Absent)),
         (Waiters, b":-2\r\n", Reply::Remaining(super::Remaining::Absent)),
-        (Set, b"|1\r\n+ttl\r\n:3\r\n+OK\r\n", Reply::Done),
+        (Grant(Granter::Set), b"|1\r\n+ttl\r\n:3\r\n+OK\r\n", Reply::Done),
     ];
     for (kind, frame, expected) in table {
         assert_eq!(reply(kind, frame), expected, "{kind:?} {:?}", String::from_utf8_lossy(frame));
@@ -57,8 +57,8 @@ fn answers_mean_what_their_command_says() {
 #[test]
 fn frequent_replies_are_recognised_without_a_cutter() {
     for (kind, frame, reply) in [
-        (RequestKind::Set, &b"+OK\r\n"[..], Reply::Done),
-        (RequestKind::Set, b"_\r\n", Reply::Not),
+        (RequestKind::Grant(Granter::Set), &b"+OK\r\n"[..], Reply::Done),
+        (RequestKind::Grant(Granter::Set), b"_\r\n", Reply::Not),
         (RequestKind::Release, b":1\r\n", Reply::Done),
         (RequestKind::Release, b":0\r\n", Reply::Not),
     ] {
@@ -80,9 +80,10 @@ fn the_last_answer_counts_if_the_key_was_set_before() {
         (Reply::Refused(fault()), Reply::Not, Reply::Refused(fault())),
         (Reply::Unclear(fault()), Reply::Done, Reply::Unclear(fault())),
     ] {
-        for (fenced, plain) in
-            [(RequestKind::SetFenced, RequestKind::Set), (RequestKind::ExtendFenced, RequestKind::Extend)]
-        {
+        for (fenced, plain) in [
+            (RequestKind::Fenced(Granter::Set), RequestKind::Grant(Granter::Set)),
+            (RequestKind::Fenced(Granter::Extend), RequestKind::Grant(Granter::Extend)),
+        ] {
             let (mut answers, awaited) = (Joiner::default(), Some(fenced));
             assert_eq!(answers.next(awaited), Some(plain));
             assert_eq!(answers.join(awaited, set.clone()), None);
@@ -100,10 +101,10 @@ fn a_refused_command_is_replaced_where_there_is_another_one() {
     let (unknown, forgotten) = (b"-ERR unknown command 'DELEX'\r\n", b"-NOSCRIPT No matching script.\r\n");
     for (kind, replaces_command, repeats_script) in [
         (Release, true, true),
-        (SetFenced, false, false),
+        (Fenced(Granter::Set), false, false),
         (Enqueue, false, true),
         (Leave, false, true),
-        (Extend, false, false),
+        (Grant(Granter::Extend), false, false),
     ] {
         let is_objection = |refused: &[u8]| {
             matches!(
@@ -119,20 +120,20 @@ fn a_refused_command_is_replaced_where_there_is_another_one() {
 fn answers_of_another_type_close_the_connection() {
     use RequestKind::*;
     let table: [(RequestKind, &[u8]); 22] = [
-        (Set, b":1\r\n"),
-        (Set, b"+QUEUED\r\n"),
-        (Set, b"$2\r\nOK\r\n"),
-        (Set, b"#t\r\n"),
+        (Grant(Granter::Set), b":1\r\n"),
+        (Grant(Granter::Set), b"+QUEUED\r\n"),
+        (Grant(Granter::Set), b"$2\r\nOK\r\n"),
+        (Grant(Granter::Set), b"#t\r\n"),
         (Release, b"+OK\r\n"),
         (Release, b":2\r\n"),
         (Release, b":-1\r\n"),
         (Release, b"_\r\n"),
-        (Extend, b"+OK\r\n"),
-        (Extend, b"_\r\n"),
-        (Extend, b":-1\r\n"),
-        (Grant, b"+OK\r\n"),
-        (Grant, b":0\r\n"),
-        (Grant, b":-1000\r\n"),
+        (Grant(Granter::Extend), b"+OK\r\n"),
+        (Grant(Granter::Extend), b"_\r\n"),
+        (Grant(Granter::Extend), b":-1\r\n"),
+        (Grant(Granter::Claim), b"+OK\r\n"),
+        (Grant(Granter::Claim), b":0\r\n"),
+        (Grant(Granter::Claim), b":-1000\r\n"),
         (Names, b":1\r\n"),
         (Names, b"*2\r\n:0\r\n:1\r\n"),
         (Track, b":1\r\n"),
@@ -145,7 +146,7 @@ fn answers_of_another_type_close_the_connection() {
     for (kind, frame) in table {
         fault(Some(kind), frame);
     }
-    assert_eq!(&*fault(Some(Set), b":1\r\n"), "not an answer to Set: :1");
+    assert_eq!(&*fault(Some(Grant(Granter::Set)), b":1\r\n"), "not an answer to Grant(Granter::Set): :1");
     let long = [b"$272\r\n".as_slice(), &[b'a'; 272], b"\r\n"].concat();
     fault(Some(Holder), &long);
 }
@@ -175,7 +176,12 @@ fn definite_errors_are_no_votes() {
         let frame = format!("-{words}\r\n").into_bytes();
         let blob = format!("!{}\r\n{words}\r\n", words.len()).into_bytes();
         let attributed = [b"|0\r\n".as_slice(), &frame].concat();
-        for kind_of_request in [RequestKind::Set, RequestKind::Release, RequestKind::Extend, RequestKind::Remaining] {
+        for kind_of_request in [
+            RequestKind::Grant(Granter::Set),
+            RequestKind::Release,
+            RequestKind::Grant(Granter::Extend),
+            RequestKind::Remaining,
+        ] {
             for frame in [&frame, &blob, &attributed] {
                 let expected = Reply::Refused(Fault::new(kind, words).because(cause(words.as_bytes())));
                 assert_eq!(reply(kind_of_request, frame), expected);
@@ -194,14 +200,17 @@ fn errors_with_advice_are_no_votes_either() {
         ("ASK 3999 127.0.0.1:6381", FaultKind::Refused, "try again"),
     ] {
         let expected = Fault::new(kind, format!("{words}: {advice}")).because(cause(words.as_bytes()));
-        assert_eq!(reply(RequestKind::Set, format!("-{words}\r\n").as_bytes()), Reply::Refused(expected));
+        assert_eq!(
+            reply(RequestKind::Grant(Granter::Set), format!("-{words}\r\n").as_bytes()),
+            Reply::Refused(expected)
+        );
     }
 }
 
 #[test]
 fn unknown_errors_are_maybes_for_writes_and_nothing_for_questions() {
     let frame = b"-SOMETHING new\r\n";
-    for kind in [RequestKind::Set, RequestKind::Release, RequestKind::Extend] {
+    for kind in [RequestKind::Grant(Granter::Set), RequestKind::Release, RequestKind::Grant(Granter::Extend)] {
         assert_eq!(reply(kind, frame), Reply::Unclear(Fault::new(FaultKind::Refused, "SOMETHING new")));
     }
     for kind in [RequestKind::Track, RequestKind::Remaining, RequestKind::Holder] {
@@ -212,7 +221,7 @@ fn unknown_errors_are_maybes_for_writes_and_nothing_for_questions() {
 #[test]
 fn the_servers_words_are_escaped_and_short() {
     let frame = [b"-ERR \x1b[2J\xff".as_slice(), &[b'a'; 9000], b"\r\n"].concat();
-    let Reply::Unclear(fault) = reply(RequestKind::Set, &frame) else { panic!() };
+    let Reply::Unclear(fault) = reply(RequestKind::Grant(Granter::Set), &frame) else { panic!() };
     assert!(fault.text.starts_with("ERR \\x1b[2J\\xffaaa"));
     assert_eq!(fault.text.len(), FAULT_TEXT_MAX);
 }
@@ -231,12 +240,12 @@ fn invalidations_are_told_from_other_pushes_whatever_is_awaited() {
         (b">0\r\n", Incoming::Ignored),
     ];
     for (frame, expected) in table {
-        for awaited in [None, Some(RequestKind::Set), Some(RequestKind::Holder)] {
+        for awaited in [None, Some(RequestKind::Grant(Granter::Set)), Some(RequestKind::Holder)] {
             assert_eq!(classify(awaited, frame), Ok(expected.clone()));
         }
     }
     for frame in [&b">1\r\n$10\r\ninvalidate\r\n"[..], b">2\r\n$10\r\ninvalidate\r\n:1\r\n", b">1\r\n:1\r\n"] {
-        fault(Some(RequestKind::Set), frame);
+        fault(Some(RequestKind::Grant(Granter::Set)), frame);
     }
 }
 
@@ -256,7 +265,7 @@ fn an_error_tells_what_is_wrong_with_the_node_or_the_key() {
         ("NOPERM this user has no permissions to run the 'get' command", Cause::Other),
     ] {
         let Ok(Incoming::Reply(Reply::Refused(fault))) =
-            classify(Some(RequestKind::Extend), format!("-{text}\r\n").as_bytes())
+            classify(Some(RequestKind::Grant(Granter::Extend)), format!("-{text}\r\n").as_bytes())
         else {
             panic!("{text}")
         };

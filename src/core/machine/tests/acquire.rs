@@ -4,18 +4,18 @@ use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
 use crate::core::operation::{LockParams, OpId, Operation};
 use crate::core::report::Status;
-use crate::core::request::{Fault, FaultKind, Reply, Request};
+use crate::core::request::{Fault, FaultKind, How, Reply, Request};
 use crate::core::validity::lower_bound;
 
 const TTL_MS: u64 = 10_000;
 
 fn is_set(request: &Request) -> bool {
-    matches!(request, Request::Set { .. })
+    matches!(request, Request::Grant { how: How::Lock, .. })
 }
 
 fn token(request: &Request) -> &[u8] {
     match request {
-        Request::Set { token, .. } | Request::Release { token, .. } => token,
+        Request::Grant { token, how: How::Lock, .. } | Request::Release { token, .. } => token,
         other => panic!("{other:?}"),
     }
 }

@@ -5,7 +5,7 @@ use crate::core::config::Config;
 use crate::core::machine::census::Census;
 use crate::core::operation::Operation;
 use crate::core::report::Status;
-use crate::core::request::{Fault, FaultKind, Reply, Request};
+use crate::core::request::{Fault, FaultKind, How, Reply, Request};
 use crate::core::stats::{NodeStats, Stats};
 use crate::core::time::NS_PER_MS;
 
@@ -18,7 +18,7 @@ fn answer(script: &mut Scripted, set: &Reply) {
         script.pass_ms(LATENCY_MS);
         for node in 0..3 {
             match script.asked[node].front() {
-                Some(Request::Set { .. }) => drop(script.reply(node, set.clone())),
+                Some(Request::Grant { how: How::Lock, .. }) => drop(script.reply(node, set.clone())),
                 Some(_) => drop(script.reply(node, Reply::Done)),
                 None => {}
             }

@@ -4,7 +4,7 @@ use super::scripted::{Scripted, one_attempt};
 use crate::core::config::{Config, NODE_TIMEOUT_MS};
 use crate::core::operation::{Completion, LockParams, OpId, Operation};
 use crate::core::report::{Failure, HeldBy, Outcome, Status};
-use crate::core::request::{Bytes, Cause, Fault, FaultKind, Remaining, Reply, Request, ServerInfo};
+use crate::core::request::{Bytes, Cause, Fault, FaultKind, How, Remaining, Reply, Request, ServerInfo};
 
 const TTL_MS: u64 = 10_000;
 const LEFT_MS: u64 = 7_000;
@@ -18,7 +18,7 @@ fn refused(cause: Cause, kind: FaultKind) -> Reply {
 fn answer(script: &mut Scripted, remaining: &Reply) {
     while let Some(node) = script.asked.iter().position(|asked| !asked.is_empty()) {
         let reply = match script.asked[node][0] {
-            Request::Set { .. } => Reply::Not,
+            Request::Grant { how: How::Lock, .. } => Reply::Not,
             Request::Holder { .. } => Reply::Holder(ANOTHER.into()),
             Request::Remaining { .. } => remaining.clone(),
             Request::Holders { .. } => refused(Cause::Other, FaultKind::Permanent),
@@ -86,7 +86,10 @@ fn a_waiter_gives_up_over_a_key_of_another_type_and_not_over_a_server_that_is_lo
     answer(&mut script, &refused(Cause::Busy, FaultKind::Refused));
     assert!(script.result(op).is_none(), "it waits");
     script.pass_ms(1_000);
-    assert!(script.asked.iter().flatten().any(|request| matches!(request, Request::Set { .. })), "it tries again");
+    assert!(
+        script.asked.iter().flatten().any(|request| matches!(request, Request::Grant { how: How::Lock, .. })),
+        "it tries again"
+    );
     let (mut script, op) = waiting();
     answer(&mut script, &refused(Cause::WrongType, FaultKind::Permanent));
     assert_eq!(script.failure(op).status, Status::Config);
