@@ -11,8 +11,8 @@
 mod checks;
 mod client;
 mod clock;
-mod driver;
 mod faults;
+mod host;
 mod kinds;
 mod knobs;
 mod mixed;

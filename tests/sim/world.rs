@@ -1,4 +1,4 @@
-//! The world of one schedule: true time, and the events in their order. `driver.rs` and `work.rs` implement the
+//! The world of one schedule: true time, and the events in their order. `host.rs` and `work.rs` implement the
 //! clients, `traffic.rs` the servers, `faults.rs` the faults, and `checks.rs` the conditions that must hold.
 
 use std::cmp::Reverse;

@@ -37,12 +37,12 @@ enum Stage {
     /// No command is being repeated.
     #[default]
     Idle,
-    /// It is sent when the connection is ready.
+    /// The command is sent when the connection is ready.
     Connecting,
-    /// It has been sent. The answer to ASKING comes first.
+    /// The command has been sent. The answer to ASKING comes first.
     Asking,
     Awaited,
-    /// It cannot be sent.
+    /// The command cannot be sent.
     Failed(Fault),
 }
 

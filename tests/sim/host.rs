@@ -1,4 +1,4 @@
-//! The driver of one client. Like the engine, it connects, reads, sends and handles deadlines for the state machine.
+//! The host of one client. Like the engine, it connects, reads, sends and handles deadlines for the state machine.
 
 use redlock::core::machine::Context;
 use redlock::core::operation::{Completion, Input, OpId, Operation, Output};
@@ -281,7 +281,7 @@ impl World {
         self.worker_done(client, &pending, result);
     }
 
-    /// Ends a turn of the driver: sends queued requests and schedules the next deadline.
+    /// Ends a turn of the host: sends queued requests and schedules the next deadline.
     pub fn leave(&mut self, client: usize) {
         let of = &self.clients[client];
         if !of.unsent.is_empty() && self.rng.one_in(of.knobs.stop_before_send) && !self.is_calm {
