@@ -1,11 +1,10 @@
 #include "watch.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
-#include <semaphore.h>
 #include <stdlib.h>
-#include <sys/eventfd.h>
 #include <unistd.h>
 
 // The part of libuv 1 that this file uses, as <uv.h> declares it. The size of a handle comes from the running Node.js, so that
@@ -31,8 +30,7 @@ struct watch_t {
     napi_env env;
     napi_threadsafe_function call;
     pthread_t thread;
-    sem_t handled;
-    int fd, end;
+    int fd, orders[2]; // a pipe to the thread
 };
 
 static void on_poll(uv_handle_t *poll, int status, int events)
@@ -84,14 +82,31 @@ static int start_with_libuv(watch_t *watch)
     return 1;
 }
 
+enum { GO_ON, END };
+
+static void order(watch_t *watch, char what)
+{
+    while (write(watch->orders[1], &what, 1) < 0 && errno == EINTR)
+        continue;
+}
+
+static void close_orders(watch_t *watch)
+{
+    close(watch->orders[0]);
+    close(watch->orders[1]);
+}
+
 static void on_call(napi_env env, napi_value function, void *context, void *data)
 {
     watch_t *watch = context;
 
     (void)function, (void)data;
-    if (env && !watch->on_stopped)
-        watch->on_readable(watch->data);
-    sem_post(&watch->handled);
+    // Without env, the call was aborted, and the watch is already freed.
+    if (!env || watch->on_stopped)
+        return;
+    watch->on_readable(watch->data);
+    if (!watch->on_stopped)
+        order(watch, GO_ON);
 }
 
 static void on_call_ended(napi_env env, void *data, void *hint)
@@ -101,47 +116,47 @@ static void on_call_ended(napi_env env, void *data, void *hint)
     (void)env, (void)hint;
     if (watch->on_stopped)
         watch->on_stopped(watch->data);
-    sem_destroy(&watch->handled);
     free(watch);
 }
 
 static void *run(void *data)
 {
     watch_t *watch = data;
-    struct pollfd fds[] = { { .fd = watch->fd, .events = POLLIN }, { .fd = watch->end, .events = POLLIN } };
+    struct pollfd fds[] = { { .fd = watch->fd, .events = POLLIN }, { .fd = watch->orders[0], .events = POLLIN } };
+    char what = GO_ON;
 
-    for (;;) {
+    while (what == GO_ON) {
         if (poll(fds, 2, -1) < 0 && errno == EINTR)
             continue;
         if (fds[1].revents || napi_call_threadsafe_function(watch->call, NULL, napi_tsfn_nonblocking) != napi_ok)
             return NULL;
-        while (sem_wait(&watch->handled) != 0)
+        while (read(watch->orders[0], &what, 1) < 0 && errno == EINTR)
             continue;
     }
+    return NULL;
 }
 
 static int start_with_thread(watch_t *watch)
 {
     napi_value name;
 
-    watch->end = eventfd(0, EFD_CLOEXEC);
-    if (watch->end < 0) {
+    if (pipe(watch->orders) != 0) {
         free(watch);
         return 0;
     }
-    sem_init(&watch->handled, 0, 0);
+    fcntl(watch->orders[0], F_SETFD, FD_CLOEXEC);
+    fcntl(watch->orders[1], F_SETFD, FD_CLOEXEC);
     if (napi_create_string_utf8(watch->env, "libredlock", NAPI_AUTO_LENGTH, &name) != napi_ok ||
         napi_create_threadsafe_function(watch->env, NULL, NULL, name, 0, 1, watch, on_call_ended, watch, on_call,
                                         &watch->call) != napi_ok) {
-        close(watch->end);
-        sem_destroy(&watch->handled);
+        close_orders(watch);
         free(watch);
         return 0;
     }
     napi_unref_threadsafe_function(watch->env, watch->call);
     if (pthread_create(&watch->thread, NULL, run, watch) != 0) {
         napi_release_threadsafe_function(watch->call, napi_tsfn_abort);
-        close(watch->end);
+        close_orders(watch);
         return 0;
     }
     return 1;
@@ -175,9 +190,8 @@ void watch_stop(watch_t *watch, watch_callback_t on_stopped)
         uv_close(watch->poll, on_poll_closed);
         return;
     }
-    eventfd_write(watch->end, 1);
-    sem_post(&watch->handled);
+    order(watch, END);
     pthread_join(watch->thread, NULL);
-    close(watch->end);
+    close_orders(watch);
     napi_release_threadsafe_function(watch->call, napi_tsfn_abort);
 }
