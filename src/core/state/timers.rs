@@ -40,11 +40,17 @@ pub struct Timers {
 
 impl Timers {
     /// Sets the timer of `sleeper`; `None` removes it.
+    // Inlined: most calls change nothing.
+    #[inline(always)]
     pub fn set(&mut self, sleeper: Sleeper, due_mono_ns: Option<u64>) {
         let before = self.of(sleeper);
-        if before == due_mono_ns {
-            return;
+        if before != due_mono_ns {
+            self.change(sleeper, before, due_mono_ns);
         }
+    }
+
+    #[inline(never)]
+    fn change(&mut self, sleeper: Sleeper, before: Option<u64>, due_mono_ns: Option<u64>) {
         self.note(sleeper, due_mono_ns);
         if let Some(due) = due_mono_ns {
             if self.line.back().is_none_or(|(last, _)| *last <= due) {
