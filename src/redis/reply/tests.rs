@@ -146,7 +146,7 @@ fn answers_of_another_type_close_the_connection() {
     for (kind, frame) in table {
         fault(Some(kind), frame);
     }
-    assert_eq!(&*fault(Some(Grant(Granter::Set)), b":1\r\n"), "not an answer to Grant(Granter::Set): :1");
+    assert_eq!(&*fault(Some(Grant(Granter::Set)), b":1\r\n"), "not an answer to Grant(Set): :1");
     let long = [b"$272\r\n".as_slice(), &[b'a'; 272], b"\r\n"].concat();
     fault(Some(Holder), &long);
 }
@@ -196,7 +196,11 @@ fn errors_with_advice_are_no_votes_either() {
         ("LOADING Redis is loading the dataset in memory", FaultKind::Refused, "try again"),
         ("BUSY Redis is busy running a script", FaultKind::Refused, "try again"),
         ("NOAUTH Authentication required", FaultKind::Permanent, "set a password"),
-        ("TRYAGAIN Multiple keys request", FaultKind::Refused, "try again"),
+        (
+            "TRYAGAIN Multiple keys request",
+            FaultKind::Refused,
+            "try again when the slot has moved; `redis-cli --cluster fix` ends an interrupted move",
+        ),
         ("ASK 3999 127.0.0.1:6381", FaultKind::Refused, "try again"),
     ] {
         let expected = Fault::new(kind, format!("{words}: {advice}")).because(cause(words.as_bytes()));
