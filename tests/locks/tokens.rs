@@ -274,3 +274,27 @@ fn a_guard_releases_its_lock_when_it_is_dropped() {
     drop(again);
     assert!(wait_for(Duration::from_secs(2), || cluster.holding(&key) == 0), "{key} remains");
 }
+
+#[test]
+fn a_token_holds_a_lock_of_any_kind_once_at_a_time_and_again_after_any_release() {
+    let cluster = Cluster::start(1);
+    let (handle, other) = (connect(&cluster), connect(&cluster));
+    for (shared, limit) in [(false, 1), (true, 1), (false, 64)] {
+        let key = resource("twice");
+        let mine = |wait_ms| LockRequest { token: Some(b"mine".to_vec()), shared, limit, ..request(&key, wait_ms) };
+        let first = handle.lock(&mine(0)).expect("free");
+        let attempts = handle.stats().expect("open").attempts;
+        for wait_ms in [0, 300] {
+            assert_eq!(handle.lock(&mine(wait_ms)).expect_err("in use").status, Status::NotAcquired);
+        }
+        assert!(handle.stats().expect("open").attempts - attempts < 50, "a waiter pauses");
+        first.extend(TTL_MS).expect("the refusals have deleted nothing");
+        other.unlock_token(key.as_bytes(), b"mine").expect("the right token");
+        let second = handle.lock(&mine(0)).expect("another client has released it");
+        std::thread::scope(|scope| {
+            let third = scope.spawn(|| handle.lock(&mine(20_000)));
+            second.unlock().expect("ours");
+            third.join().expect("no panic").expect("released").unlock().expect("ours");
+        });
+    }
+}
