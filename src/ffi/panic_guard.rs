@@ -21,8 +21,8 @@ pub(super) struct CancelLater {
     state_before: c_int,
 }
 
-/// `PTHREAD_CANCEL_DISABLE` in glibc and musl.
-const CANCEL_DISABLE: c_int = 1;
+/// `PTHREAD_CANCEL_DISABLE`.
+const CANCEL_DISABLE: c_int = if cfg!(target_os = "macos") { 0 } else { 1 };
 
 unsafe extern "C" {
     // The `libc` crate does not declare it for Linux.

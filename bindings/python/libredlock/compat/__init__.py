@@ -25,4 +25,4 @@ def releasing(error: Optional[BaseException]) -> Generator[None, None, None]:
 
 def lease_time() -> float:
     """Returns the time in seconds on a clock that also runs while the machine is suspended, like the TTL of a lock."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC_RAW))
