@@ -185,6 +185,7 @@ static void a_lease_that_is_null_is_over(void **state)
     assert_null(redlock_lease_extension_error(NULL));
     INVALID(redlock_lease_drop_min_hold(NULL));
     INVALID(redlock_lease_stop_extending(NULL));
+    assert_int_equal(redlock_lease_is_overdue(NULL), 0);
     redlock_lease_free(NULL);
 }
 

@@ -1,4 +1,4 @@
-/* Preloaded into a server: its wall clock is CLOCK_AHEAD_MS milliseconds ahead and runs CLOCK_PPM millionths too fast.
+/* Preloaded into a program: its wall clock is CLOCK_AHEAD_MS milliseconds ahead and runs CLOCK_PPM millionths too fast.
  * (libfaketime does the same, but not in programs that use jemalloc, as Redis does.) */
 #define _GNU_SOURCE
 #include <stdint.h>
@@ -32,6 +32,12 @@ __attribute__((constructor)) static void begin(void)
     start_ns = real_ns();
     ahead_ns = number("CLOCK_AHEAD_MS") * 1000000;
     ppm = number("CLOCK_PPM");
+}
+
+/* Lets the program set its own clock forward. */
+void step_clock(int seconds)
+{
+    ahead_ns += seconds * SECOND_NS;
 }
 
 static int64_t wrong_ns(void)

@@ -5,10 +5,11 @@ import logging
 import os
 import signal
 import subprocess
+import sys
 import threading
 
 import pytest
-from conftest import servers, until
+from conftest import ROOT, servers, until
 
 from libredlock import AsyncClient, Client, LockLostError
 
@@ -85,3 +86,31 @@ def test_an_inspection_has_all_holders(client, urls, name):
         for token in found:
             client.unlock(name, token)
         assert client.inspect(name).holders == []
+
+
+STEPPED = """
+import asyncio, ctypes, os, sys, time
+from libredlock import AsyncClient, Client
+step, urls = ctypes.CDLL(None).step_clock, os.environ["NODES"].split(",")
+
+with Client(urls, node_timeout=5).lock(sys.argv[1], ttl=60, auto_extend=True) as lock:
+    for pause in 0, 1.2:
+        step(3600)
+        time.sleep(pause)
+        lock.ensure_held()
+
+async def work():
+    async with AsyncClient(urls, node_timeout=5).lock(sys.argv[1], ttl=60, auto_extend=True) as lock:
+        for pause in 0, 1.2:
+            step(3600)
+            await asyncio.sleep(pause)
+            assert lock.remaining > 30
+
+asyncio.run(work())
+"""
+
+
+def test_looking_at_a_lock_after_the_clock_was_set_forward_does_not_end_it(place, name, tmp_path):
+    subprocess.run(["cc", "-shared", "-fPIC", ROOT / "tests/support/clock.c", "-o", tmp_path / "clock.so"], check=True)
+    place["env"]["LD_PRELOAD"] = str(tmp_path / "clock.so")
+    subprocess.run([sys.executable, "-c", STEPPED, name], check=True, timeout=120, **place)

@@ -1,5 +1,6 @@
 # frozen_string_literal: true
 
+require "tmpdir"
 require_relative "spec_helper"
 
 RSpec.describe "Faults of nodes" do
@@ -108,5 +109,25 @@ RSpec.describe "Faults of nodes" do
     Helpers.ask(urls[0], "CONFIG", "SET", "requirepass", "secret")
     expect { connect(urls, password: "wrong").lock(name, wait: 1) }.to raise_error(Redlock::FFI::ConfigError)
     expect(connect(urls, password: "secret").lock(name) { :open }).to eq :open
+  end
+
+  it "keeps a lock that is looked at after the clock was set forward" do
+    script = <<~RUBY
+      require "redlock/ffi"
+      clock = Module.new.extend(FFI::Library)
+      clock.ffi_lib ENV.fetch("LD_PRELOAD")
+      clock.attach_function :step_clock, [:int], :void
+      client = Redlock::FFI::Client.new(ENV.fetch("REDLOCK_NODES").split(","), node_timeout: 5)
+      client.lock!("#{fresh}", ttl: 60, auto_extend: true) do |lease|
+        [0, 1.2].each { |pause| clock.step_clock(3600); sleep pause; lease.check! }
+        clock.step_clock(3600)
+      end
+      puts "held"
+    RUBY
+    Dir.mktmpdir do |folder|
+      source = File.expand_path("../../../tests/support/clock.c", __dir__)
+      system("cc", "-shared", "-fPIC", source, "-o", "#{folder}/clock.so", exception: true)
+      expect(ruby({ "LD_PRELOAD" => "#{folder}/clock.so" }, "-e", script, &:read)).to eq "held\n"
+    end
   end
 end

@@ -19,11 +19,11 @@ module Redlock
       # Whether somebody wants to know of its loss.
       def watched? = @extends || !@report.nil?
 
-      def held? = use { |lease| C.lease_state(lease) == C::LEASE_HELD }
+      def held? = use { |lease| C.lease_state(C.current(lease)) == C::LEASE_HELD }
 
       # Tells the observer and the log what has happened since the last look. Returns whether the lease must be looked after.
       def look
-        state = use { |lease| C.lease_state(lease) }
+        state = use { |lease| C.lease_state(C.current(lease)) }
         return warn_of_loss if state == C::LEASE_HELD
         return false unless state == C::LEASE_LOST
         # A program that notices the loss by itself within a moment needs no warning.
@@ -39,7 +39,7 @@ module Redlock
       def held_by?(owner, token)
         return false unless @owner.equal?(owner)
 
-        use { |lease| C.lease_state(lease) == C::LEASE_HELD && C.bytes(:lease_token, lease) == token }
+        use { |lease| C.lease_state(C.current(lease)) == C::LEASE_HELD && C.bytes(:lease_token, lease) == token }
       end
 
       # Called by another thread before it frees the lease.
@@ -64,7 +64,7 @@ module Redlock
 
         left_ms = nil
         why = use do |lease|
-          left_ms = C.lease_remaining_ms(lease)
+          left_ms = C.lease_remaining_ms(C.current(lease))
           Error.take(C.lease_extension_error(lease))
         end
         return true unless why
