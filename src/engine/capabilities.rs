@@ -20,7 +20,7 @@ pub(super) struct Capabilities {
     /// Commands that it has ever answered.
     answered: Steps,
     left_out: Steps,
-    /// It refused the command that would replace a script.
+    /// The server refused the command that would replace a script.
     needs_scripts: bool,
     /// Since when commands are left out.
     since_mono_ns: u64,

@@ -1,10 +1,9 @@
 //! An open stream and its buffers: the bytes that wait to be sent, and the frames that have arrived.
 
-use std::os::fd::RawFd;
-
 use zeroize::Zeroize as _;
 
 use crate::core::request::{Fault, FaultKind};
+use crate::net::Fd;
 use crate::net::read::Read;
 use crate::net::stream::{Progress, Stream};
 use crate::net::sys::Interest;
@@ -144,7 +143,7 @@ impl Channel {
     }
 
     /// The descriptor and the events to poll for.
-    pub(super) fn interest(&self) -> Option<(RawFd, Interest)> {
+    pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         let (fd, _) = self.stream.interest()?;
         Some((fd, if self.is_blocked { Interest::BOTH } else { Interest::READ }))
     }

@@ -1,11 +1,11 @@
 //! Makes the connections to one node: waits between attempts, connects, and logs in. `failure.rs` finds out why a server refuses.
 
-use std::os::fd::RawFd;
 use std::sync::Arc;
 
 use crate::core::redial::Redial;
 use crate::core::request::{Fault, FaultKind, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
+use crate::net::Fd;
 use crate::net::stream::{Endpoint, Progress, Stream};
 use crate::net::sys::Interest;
 use crate::redis::cluster::Place;
@@ -57,9 +57,9 @@ struct Failure {
 
 /// What has become of an attempt.
 pub(super) enum Dialled {
-    /// It has begun.
+    /// The attempt has begun.
     Begun,
-    /// It has failed.
+    /// The attempt has failed.
     Failed(Fault),
 }
 
@@ -298,7 +298,7 @@ impl Dialer {
     }
 
     /// The descriptor and the events to poll for.
-    pub(super) fn interest(&self) -> Option<(RawFd, Interest)> {
+    pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         match &self.phase {
             Phase::Resting { .. } => None,
             Phase::Connecting { stream, .. } => stream.interest(),

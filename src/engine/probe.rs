@@ -3,10 +3,10 @@
 //! A TLS server silently closes a connection that does not start with TLS, and a plain server waits for the end of a
 //! line that a TLS client never sends. Therefore the library tries the other protocol once, without credentials.
 
-use std::os::fd::RawFd;
 use std::sync::Arc;
 
 use crate::core::request::{Fault, FaultKind};
+use crate::net::Fd;
 use crate::net::read::Read;
 use crate::net::stream::{Endpoint, Progress, Stage, Stream};
 use crate::net::sys::Interest;
@@ -68,7 +68,7 @@ impl Probe {
     }
 
     /// The descriptor and the events to poll for.
-    pub(super) fn interest(&self) -> Option<(RawFd, Interest)> {
+    pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         let (fd, interest) = self.stream.interest()?;
         let is_open = self.stream.stage() == Stage::Open;
         let is_asking = is_open && self.asked < self.question().len();

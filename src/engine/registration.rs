@@ -1,8 +1,8 @@
 //! Which descriptor of a node those who wait for it must watch: threads in `ppoll`, and the event loop's epoll set.
 
-use std::os::fd::RawFd;
 use std::sync::Arc;
 
+use crate::net::Fd;
 use crate::net::sys::{Epoll, Interest};
 
 /// The registration of one node's connection.
@@ -11,7 +11,7 @@ pub(super) struct Registration {
     /// Increases whenever the descriptor or the events to wait for change.
     generation: u64,
     /// What the epoll set contains.
-    current: Option<(RawFd, Interest)>,
+    current: Option<(Fd, Interest)>,
     epoll: Option<Arc<Epoll>>,
 }
 
@@ -35,7 +35,7 @@ impl Registration {
     }
 
     /// Updates the epoll set. Returns false if the kernel had no room: this must be done again.
-    pub(super) fn update(&mut self, epoll: &Arc<Epoll>, wanted: Option<(RawFd, Interest)>) -> bool {
+    pub(super) fn update(&mut self, epoll: &Arc<Epoll>, wanted: Option<(Fd, Interest)>) -> bool {
         if wanted == self.current && self.epoll.is_some() {
             return true;
         }

@@ -77,6 +77,13 @@ impl State {
 
     /// Lets the state machine check for timeouts, and ends connection attempts that take too long.
     fn judge(&mut self, now: Now) {
+        // The host of a module reads the sockets, and may not have come to it since a pause.
+        #[cfg(target_family = "wasm")]
+        if (self.machine.is_due(now) || self.next_deadline().is_some_and(|due| due <= now.mono_ns))
+            && !sys::catch_up(now.mono_ns)
+        {
+            return;
+        }
         if self.machine.is_due(now) {
             // No request may time out before it was sent: the thread that was to send it may have been paused.
             self.flush(now);

@@ -3,8 +3,7 @@
 //! How nodes recognise the client, and the client the nodes. These settings belong to the options
 //! as well.
 
-use std::ffi::{OsStr, c_char};
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::c_char;
 use std::path::PathBuf;
 
 use super::arguments::yes_or_no;
@@ -137,6 +136,13 @@ pub unsafe extern "C" fn redlock_options_set_tls_insecure(
     unsafe { set(options, change) }
 }
 
+#[cfg(unix)]
 fn path(given: &[u8]) -> PathBuf {
-    PathBuf::from(OsStr::from_bytes(given))
+    use std::os::unix::ffi::OsStrExt as _;
+    std::ffi::OsStr::from_bytes(given).into()
+}
+
+#[cfg(not(unix))]
+fn path(given: &[u8]) -> PathBuf {
+    String::from_utf8_lossy(given).into_owned().into()
 }

@@ -24,10 +24,15 @@ pub(super) struct CancelLater {
 /// `PTHREAD_CANCEL_DISABLE`.
 const CANCEL_DISABLE: c_int = if cfg!(target_os = "macos") { 0 } else { 1 };
 
+#[cfg(unix)]
 unsafe extern "C" {
     // The `libc` crate does not declare it for Linux.
     fn pthread_setcancelstate(state: c_int, state_before: *mut c_int) -> c_int;
 }
+
+/// WebAssembly has no threads.
+#[cfg(not(unix))]
+unsafe fn pthread_setcancelstate(_state: c_int, _state_before: *mut c_int) {}
 
 impl CancelLater {
     pub(super) fn new() -> CancelLater {

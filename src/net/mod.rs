@@ -3,15 +3,27 @@
 //! A [`Stream`](stream::Stream) is one connection to one node, plain or TLS, over TCP or a unix socket. It never blocks
 //! and has no deadline. [`LeaseClock`](clock::LeaseClock) provides the time for the core. [`sys`] makes every system
 //! call. From the core, this module uses only faults and [`Now`](crate::core::time::Now).
+//!
+//! In WebAssembly, `wasm/` passes system calls, files, names and TLS on to the host.
 
+mod addresses;
 pub mod clock;
 mod endpoint;
 mod faults;
+#[cfg_attr(target_family = "wasm", path = "wasm/file.rs")]
+pub mod file;
 pub mod read;
+#[cfg_attr(target_family = "wasm", path = "wasm/resolve.rs")]
 mod resolve;
 pub mod stream;
+#[cfg_attr(target_family = "wasm", path = "wasm/sys.rs")]
 pub mod sys;
-#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
+#[cfg_attr(target_family = "wasm", path = "wasm/tls.rs")]
+#[cfg_attr(not(any(target_family = "wasm", feature = "tls")), path = "no_tls.rs")]
 pub mod tls;
+mod tls_options;
 
 use faults::{fault, reason, unreachable_fault};
+
+/// The number of a descriptor: `RawFd` where there is one.
+pub type Fd = i32;

@@ -11,14 +11,12 @@ use std::thread;
 
 use crate::core::request::Fault;
 
+pub(super) use super::addresses::Unresolved;
+use super::addresses::{interleave, unresolvable};
 use super::sys::{self, EventFd, SignalsBlocked};
-use super::{reason, unreachable_fault};
 
 /// An answer that arrives while nobody is waiting can be used by the next attempt within this time.
 const FRESH_NS: u64 = 10_000_000_000;
-
-/// Maximum number of addresses tried for one name.
-const ADDRESSES_MAX: usize = 16;
 
 /// The queries of this process that may not have been answered yet. Locked only without waiting: a fork may have left it
 /// locked for ever.
@@ -48,14 +46,6 @@ struct Answer {
     at_ns: u64,
     /// Without the port.
     addresses: Result<Vec<SocketAddr>, Unresolved>,
-}
-
-/// Why a name has no addresses.
-#[derive(Debug, Clone)]
-pub(super) struct Unresolved {
-    pub(super) fault: Fault,
-    /// The name service says that there are none, and not only that it does not know.
-    pub(super) is_certain: bool,
 }
 
 /// The result that a connection attempt gets from its resolver.
@@ -147,34 +137,9 @@ impl Resolution {
     }
 
     /// Becomes readable with the answer and stays readable, because several attempts may wait for it.
-    pub(super) fn fd(&self) -> std::os::fd::RawFd {
+    pub(super) fn fd(&self) -> super::Fd {
         self.answered.fd()
     }
-}
-
-fn unresolvable(host: &str, error: &io::Error) -> Fault {
-    unreachable_fault(&format!("cannot resolve host: {} ({host})", reason(error)))
-}
-
-/// Alternates between address families, starting with the first one in the resolver's answer (RFC 8305 §4). If the
-/// machine has no route for one family, every second address still works.
-fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
-    let mut all: Vec<SocketAddr> = Vec::new();
-    for address in addresses {
-        if !all.contains(&address) && all.len() < ADDRESSES_MAX {
-            all.push(address);
-        }
-    }
-    let first_is_v6 = all.first().is_some_and(SocketAddr::is_ipv6);
-    let (first, second): (Vec<_>, Vec<_>) = all.into_iter().partition(|address| address.is_ipv6() == first_is_v6);
-    let mut second = second.into_iter();
-    let mut mixed: Vec<SocketAddr> = Vec::with_capacity(ADDRESSES_MAX);
-    for address in first {
-        mixed.push(address);
-        mixed.extend(second.next());
-    }
-    mixed.extend(second);
-    mixed
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -248,7 +213,7 @@ mod tests {
         let first = started(&resolver);
         wait(&first);
         lock(&first.answer).as_mut().unwrap().addresses =
-            Err(Unresolved { fault: unreachable_fault("cannot resolve host"), is_certain: false });
+            Err(Unresolved { fault: crate::net::unreachable_fault("cannot resolve host"), is_certain: false });
         let second = started(&resolver);
         assert!(!Arc::ptr_eq(&first, &second));
         wait(&second);

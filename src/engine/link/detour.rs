@@ -5,13 +5,12 @@
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>, "ASK redirection"). Until it is answered, the
 //! old server's next replies wait: requests are answered in their order, and a release follows its SET on either server.
 
-use std::os::fd::RawFd;
-
 use super::super::channel::Channel;
 use super::super::dialer::{Dialer, Dialled};
 use super::super::registration::Registration;
 use crate::core::request::{Fault, Reply};
 use crate::core::time::Now;
+use crate::net::Fd;
 use crate::net::sys::Interest;
 use crate::redis::cluster::Place;
 use crate::redis::frame;
@@ -210,7 +209,7 @@ impl Detour {
     }
 
     /// The descriptor and the events to poll for.
-    pub(super) fn interest(&self) -> Option<(RawFd, Interest)> {
+    pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         match self.other.as_ref()? {
             Other { channel: Some(channel), .. } => channel.interest(),
             Other { dialer, .. } => dialer.interest(),

@@ -1,11 +1,15 @@
 //! The sources of the library, except for the system calls.
 
+#[path = "../../../src/net/addresses.rs"]
+mod addresses;
 #[path = "../../../src/net/clock.rs"]
 pub mod clock;
 #[path = "../../../src/net/endpoint.rs"]
 mod endpoint;
 #[path = "../../../src/net/faults.rs"]
 mod faults;
+#[path = "../../../src/net/file.rs"]
+pub mod file;
 #[path = "../../../src/net/read.rs"]
 pub mod read;
 #[path = "../../../src/net/resolve.rs"]
@@ -15,5 +19,9 @@ pub mod stream;
 pub mod sys;
 #[path = "../../../src/net/no_tls.rs"]
 pub mod tls;
+#[path = "../../../src/net/tls_options.rs"]
+mod tls_options;
 
 use faults::{fault, reason, unreachable_fault};
+
+pub type Fd = i32;

@@ -1,0 +1,117 @@
+//! Closes a handle: ends its calls, releases its leases, and waits for the nodes.
+
+use std::sync::{Arc, MutexGuard};
+
+use crate::core::machine::closing::Closing;
+use crate::core::operation::LeaseId;
+use crate::core::report::Status;
+use crate::core::time::{NS_PER_MS, Now};
+use crate::net::sys;
+
+use super::error::Error;
+use super::link::Link;
+use super::shared::{Shared, sleep_ns, was_closed};
+use super::state::{Leaving, State};
+
+/// How often a thread that closes the handle checks whether other threads have read the last confirmation.
+const CLOSING_NAP_NS: u64 = 5 * NS_PER_MS;
+
+impl Shared {
+    /// Ends the calls in progress and closes the connections without waiting. Queued requests are passed to the kernel.
+    pub(crate) fn end(self: &Arc<Shared>) {
+        if self.is_forked() {
+            if self.state.try_lock().is_err() || !self.driver.forget() {
+                // The data was changing at the time of the fork, and is never dropped.
+                std::mem::forget(Arc::clone(self));
+            }
+            return;
+        }
+        // After a bug there is nothing left to send to the nodes.
+        let _ = self.close(false, Some(0));
+    }
+
+    /// Ends the calls in progress, releases leases if requested, waits for the nodes, and closes the connections.
+    /// `timeout_ms`: how long to wait; `None`: no limit; 0: the requests are passed to the kernel.
+    pub(crate) fn close(&self, releases_leases: bool, timeout_ms: Option<u64>) -> Result<(), Error> {
+        let mut state = self.enter()?;
+        let leaving = if !state.is_closed {
+            let now = self.refresh(&mut state);
+            let leases = state.end_calls(now, releases_leases, timeout_ms);
+            let deadline = timeout_ms.map(|timeout_ms| now.mono_after_ms(timeout_ms));
+            Leaving { leases, deadline, closing: Closing::new(self.clock.now()) }
+        } else if let Some(leaving) = state.interrupted_close.take() {
+            state.attend_now(self.clock.now());
+            Leaving { deadline: if timeout_ms == Some(0) { Some(0) } else { leaving.deadline }, ..*leaving }
+        } else {
+            self.leave(state);
+            return Ok(());
+        };
+        let mut state = self.await_nodes(state, leaving)?;
+        let left = if timeout_ms == Some(0) { 0 } else { state.machine.locks_left(self.clock.now()) };
+        state.close_links();
+        self.leave(state);
+        self.driver.end();
+        match left {
+            0 => Ok(()),
+            _ => {
+                let locks = if left == 1 { "lock" } else { "locks" };
+                let reason = format!("{left} {locks} may stay taken: too few nodes have confirmed the release");
+                Err(Error::plain(Status::Unknown, reason))
+            }
+        }
+    }
+
+    /// Releases the leases and waits for the nodes, until the deadline.
+    fn await_nodes<'a>(
+        &'a self,
+        mut state: MutexGuard<'a, State>,
+        mut leaving: Leaving,
+    ) -> Result<MutexGuard<'a, State>, Error> {
+        loop {
+            let Leaving { leases, deadline, closing } = &mut leaving;
+            let now = self.clock.now();
+            let is_over = deadline.is_some_and(|deadline| now.mono_ns >= deadline);
+            let is_worth_waiting = state.is_worth_waiting(now, closing);
+            let room = if is_over { usize::MAX } else { state.machine.room_for_releases(closing) };
+            let next = leases.split_off(leases.len().saturating_sub(room));
+            let is_done = is_over || next.is_empty() && leases.is_empty() && !is_worth_waiting;
+            state.release(now, next);
+            state.flush(now);
+            if is_done {
+                return Ok(state);
+            }
+            if cfg!(target_family = "wasm") {
+                state.interrupted_close = Some(Box::new(leaving));
+                self.leave(state);
+                return Err(Error::plain(Status::Interrupted, "the nodes have not answered yet"));
+            }
+            let mut set = state.poll_set(None);
+            let until = state.next_deadline().into_iter().chain(*deadline).min().unwrap_or(u64::MAX);
+            self.leave(state);
+            let _ = sys::poll(&mut set.fds, Some(sleep_ns(now, until).min(CLOSING_NAP_NS)));
+            state = self.enter()?;
+            state.attend(self.clock.now(), &set);
+        }
+    }
+}
+
+impl State {
+    /// Ends all operations and lets no new ones begin. Returns the leases to release.
+    fn end_calls(&mut self, now: Now, releases_leases: bool, timeout_ms: Option<u64>) -> Vec<LeaseId> {
+        self.is_closed = true;
+        let mut leases: Vec<LeaseId> = self.machine.held_leases(now).collect();
+        // From now on, nothing extends them or notices their loss.
+        leases.iter().for_each(|&lease| self.queue.lease_lost(lease, was_closed));
+        if !releases_leases {
+            leases.clear();
+        } else if timeout_ms == Some(0) {
+            self.links.iter_mut().for_each(Link::silence);
+        }
+        let unused = self.queue.unfetched_leases();
+        unused.iter().for_each(|&lease| self.machine.void(lease));
+        leases.extend(unused);
+        self.cancel_all(now, Status::Closed);
+        self.queue.show();
+        leases
+    }
+}

@@ -1,0 +1,44 @@
+//! What the name service says about a host.
+
+use std::io;
+use std::net::SocketAddr;
+
+use crate::core::request::Fault;
+
+use super::{reason, unreachable_fault};
+
+/// Maximum number of addresses tried for one name.
+pub(super) const ADDRESSES_MAX: usize = 16;
+
+/// Why a name has no addresses.
+#[derive(Debug, Clone)]
+pub(super) struct Unresolved {
+    pub(super) fault: Fault,
+    /// The name service says that there are none, and not only that it does not know.
+    pub(super) is_certain: bool,
+}
+
+pub(super) fn unresolvable(host: &str, error: &io::Error) -> Fault {
+    unreachable_fault(&format!("cannot resolve host: {} ({host})", reason(error)))
+}
+
+/// Alternates between address families, starting with the first one in the resolver's answer (RFC 8305 §4). If the
+/// machine has no route for one family, every second address still works.
+pub(super) fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+    let mut all: Vec<SocketAddr> = Vec::new();
+    for address in addresses {
+        if !all.contains(&address) && all.len() < ADDRESSES_MAX {
+            all.push(address);
+        }
+    }
+    let first_is_v6 = all.first().is_some_and(SocketAddr::is_ipv6);
+    let (first, second): (Vec<_>, Vec<_>) = all.into_iter().partition(|address| address.is_ipv6() == first_is_v6);
+    let mut second = second.into_iter();
+    let mut mixed: Vec<SocketAddr> = Vec::with_capacity(ADDRESSES_MAX);
+    for address in first {
+        mixed.push(address);
+        mixed.extend(second.next());
+    }
+    mixed.extend(second);
+    mixed
+}

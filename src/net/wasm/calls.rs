@@ -1,0 +1,162 @@
+//! The imports that take pointers, each with a safe interface.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::host;
+use crate::core::request::FAULT_TEXT_MAX;
+use crate::net::Fd;
+
+/// Fills `bytes` with random bytes from the host.
+pub fn random(bytes: &mut [u8]) {
+    // SAFETY: the host writes these bytes.
+    unsafe { host::random(bytes.as_mut_ptr(), bytes.len()) }
+}
+
+/// Appends the first `max` bytes of a file.
+pub fn read_file(path: &Path, into: &mut Vec<u8>, max: usize) -> io::Result<usize> {
+    let path = path.as_os_str().as_encoded_bytes();
+    // SAFETY: the host reads the path, and writes as many bytes as it says.
+    unsafe { append(into, max, |to| host::read_file(path.as_ptr(), path.len(), to, max)) }
+}
+
+/// Whether it exists and is no pipe or device.
+#[must_use]
+pub fn is_file(path: &Path) -> bool {
+    let path = path.as_os_str().as_encoded_bytes();
+    // SAFETY: the host reads the path.
+    unsafe { host::is_file(path.as_ptr(), path.len()) == 1 }
+}
+
+/// Reads the CA certificates, the certificate and the key. Returns the host's number for their contents.
+pub fn load_tls(paths: [Option<&Path>; 3], is_insecure: bool) -> io::Result<i32> {
+    let paths = paths.map(|path| path.map_or(&[][..], |path| path.as_os_str().as_encoded_bytes()));
+    if paths.iter().any(|path| path.contains(&0)) {
+        return Err(io::Error::new(ErrorKind::InvalidData, "TLS: the path of a file contains a NUL byte"));
+    }
+    let paths = paths.join(&0);
+    // SAFETY: the host reads the paths.
+    let result = unsafe { host::load_tls(paths.as_ptr(), paths.len(), is_insecure.into()) };
+    checked(result).map(|_| result)
+}
+
+/// Whether the host says that another attempt would fail too.
+#[must_use]
+pub fn is_permanent(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::InvalidData
+}
+
+/// A descriptor of the host: a connection, or a query to the name service.
+#[derive(Debug)]
+pub struct Socket {
+    fd: Fd,
+    resets: AtomicBool,
+}
+
+impl Socket {
+    /// Begins to resolve a name. Its addresses are received as lines.
+    #[must_use]
+    pub fn resolve(name: &str) -> Socket {
+        // SAFETY: the host reads the name.
+        Socket { fd: unsafe { host::resolve(name.as_ptr(), name.len()) }, resets: false.into() }
+    }
+
+    /// Begins to connect.
+    pub fn connect_tcp(address: &SocketAddr) -> io::Result<Socket> {
+        match address.port() {
+            0 => Err(ErrorKind::ConnectionRefused.into()),
+            port => Ok(Socket::connect(address.ip().to_string().as_bytes(), port)),
+        }
+    }
+
+    /// Begins to connect.
+    pub fn connect_unix(path: &Path) -> io::Result<Socket> {
+        Ok(Socket::connect(path.as_os_str().as_encoded_bytes(), 0))
+    }
+
+    fn connect(address: &[u8], port: u16) -> Socket {
+        // SAFETY: the host reads the address.
+        Socket { fd: unsafe { host::connect(address.as_ptr(), address.len(), port.into()) }, resets: false.into() }
+    }
+
+    /// Begins the TLS handshake with a server that has one of these names, which are lines.
+    pub fn secure(&self, configuration: i32, names: &str) {
+        // SAFETY: the host reads the names.
+        unsafe { host::secure(self.fd, configuration, names.as_ptr(), names.len()) }
+    }
+
+    /// Whether the connection is made, and its TLS handshake done if one has begun.
+    pub fn is_connected(&self) -> io::Result<bool> {
+        match host::progress(self.fd) {
+            host::AGAIN => Ok(false),
+            result => checked(result).map(|_| true),
+        }
+    }
+
+    /// Whether the peer has sent anything.
+    #[must_use]
+    pub fn has_heard(&self) -> bool {
+        host::ready(self.fd) & host::HEARD != 0
+    }
+
+    /// Appends at most `max` bytes and returns their number; 0: the stream has ended.
+    pub fn receive_append(&self, into: &mut Vec<u8>, max: usize) -> io::Result<usize> {
+        // SAFETY: the host writes as many bytes as it says.
+        unsafe { append(into, max, |to| host::receive(self.fd, to, max)) }
+    }
+
+    /// Returns how many of the bytes the host has taken.
+    pub fn send(&self, bytes: &[u8]) -> io::Result<usize> {
+        // SAFETY: the host reads the bytes.
+        checked(unsafe { host::send(self.fd, bytes.as_ptr(), bytes.len()) })
+    }
+
+    /// Dropping the socket will reset the connection.
+    pub fn disconnect(&self) {
+        self.resets.store(true, Ordering::Relaxed);
+    }
+
+    /// Dropping the socket does this.
+    pub fn finish_writing(&self) {}
+
+    /// The host's number.
+    #[must_use]
+    pub fn fd(&self) -> Fd {
+        self.fd
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        host::close(self.fd, (*self.resets.get_mut()).into());
+    }
+}
+
+/// # Safety
+/// `write` writes at most `max` bytes to its argument, and returns their number or a negative one.
+unsafe fn append(into: &mut Vec<u8>, max: usize, write: impl FnOnce(*mut u8) -> i32) -> io::Result<usize> {
+    into.reserve(max);
+    let count = checked(write(into.spare_capacity_mut().as_mut_ptr().cast()))?.min(max);
+    // SAFETY: they are within the capacity, and written.
+    unsafe { into.set_len(into.len() + count) };
+    Ok(count)
+}
+
+fn checked(result: i32) -> io::Result<usize> {
+    match result {
+        0.. => Ok(result as usize),
+        host::AGAIN => Err(ErrorKind::WouldBlock.into()),
+        host::FAILED => Err(io::Error::other(reason())),
+        ..=host::PERMANENT => Err(io::Error::new(ErrorKind::InvalidData, reason())),
+    }
+}
+
+fn reason() -> String {
+    let mut text = vec![0; FAULT_TEXT_MAX];
+    // SAFETY: the host writes within the text.
+    let length = unsafe { host::reason(text.as_mut_ptr(), text.len()) };
+    text.truncate(usize::try_from(length).unwrap_or(0));
+    String::from_utf8_lossy(&text).into_owned()
+}

@@ -1,0 +1,72 @@
+//! Lets the host resolve names. A query outlives an attempt that is abandoned, and the next attempt uses its late answer.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::core::request::Fault;
+pub(super) use crate::net::addresses::Unresolved;
+use crate::net::addresses::{interleave, unresolvable};
+use crate::net::read::READ_MAX_BYTES;
+pub(super) use crate::net::sys::Socket as Resolution;
+use crate::net::sys::{boottime_ns, is_permanent};
+
+/// For how long further attempts use a query.
+const FRESH_NS: u64 = 30_000_000_000;
+
+/// The addresses of one endpoint: known from the start, or to be resolved.
+#[derive(Debug)]
+pub(super) struct Resolver {
+    host: String,
+    port: u16,
+    /// The query whose answer nobody has taken, and when it began.
+    current: Mutex<Option<(Arc<Resolution>, u64)>>,
+}
+
+/// The result that a connection attempt gets from its resolver.
+pub(super) enum Resolved {
+    Now(Vec<SocketAddr>),
+    Later(Arc<Resolution>),
+}
+
+impl Resolver {
+    pub(super) fn new(host: &str, port: u16) -> Resolver {
+        Resolver { host: host.to_owned(), port, current: Mutex::new(None) }
+    }
+
+    pub(super) fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// Returns the addresses if they are known, or else the resolution to wait for.
+    pub(super) fn begin(&self) -> Result<Resolved, Fault> {
+        if let Some(literal) = self.address(&self.host) {
+            return Ok(Resolved::Now(vec![literal]));
+        }
+        let (mut current, now_ns) = (self.current(), boottime_ns());
+        // Only one attempt can receive the answer.
+        current.take_if(|(query, since_ns)| Arc::strong_count(query) > 1 || now_ns >= *since_ns + FRESH_NS);
+        let (query, _) = current.get_or_insert_with(|| (Arc::new(Resolution::resolve(&self.host)), now_ns));
+        Ok(Resolved::Later(Arc::clone(query)))
+    }
+
+    /// Returns the answer once it has arrived. The next attempt starts a new query.
+    pub(super) fn take_answer(&self, resolution: &Arc<Resolution>) -> Option<Result<Vec<SocketAddr>, Unresolved>> {
+        let mut lines = Vec::new();
+        let answer = match resolution.receive_append(&mut lines, READ_MAX_BYTES) {
+            Ok(_) => Ok(interleave(String::from_utf8_lossy(&lines).lines().filter_map(|line| self.address(line)))),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
+            Err(error) => Err(Unresolved { fault: unresolvable(&self.host, &error), is_certain: is_permanent(&error) }),
+        };
+        self.current().take_if(|(query, _)| Arc::ptr_eq(query, resolution));
+        Some(answer)
+    }
+
+    fn address(&self, text: &str) -> Option<SocketAddr> {
+        text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, self.port))
+    }
+
+    fn current(&self) -> MutexGuard<'_, Option<(Arc<Resolution>, u64)>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,20 @@
+//! Takes the place of the system calls in WebAssembly. `host.rs` describes what the host does instead.
+#![allow(unsafe_code)]
+#![warn(clippy::undocumented_unsafe_blocks)]
+
+mod calls;
+mod host;
+#[path = "../sys/interest.rs"]
+mod interest;
+mod waiting;
+
+pub use calls::{Socket, is_file, is_permanent, load_tls, random, read_file};
+pub use host::{boottime_ns, lease_changed, process_id, realtime_ns};
+pub use interest::Interest;
+pub use waiting::*;
+
+/// Whether all that had arrived at this time can be read now.
+#[must_use]
+pub fn catch_up(now_ns: u64) -> bool {
+    host::catch_up(now_ns) == 1
+}

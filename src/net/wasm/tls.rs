@@ -1,0 +1,119 @@
+//! TLS that the host speaks.
+
+use std::io;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use crate::core::request::{Fault, FaultKind};
+use crate::net::fault;
+use crate::net::read::{READ_MAX_BYTES, Read};
+use crate::net::sys::{self, Socket};
+pub use crate::net::tls_options::TlsOptions;
+
+/// The TLS configuration of a handle, shared by its nodes.
+#[derive(Debug)]
+pub struct TlsContext {
+    options: TlsOptions,
+    /// The host's number for what the files contained; 0: they have not been read.
+    loaded: AtomicI32,
+}
+
+impl TlsContext {
+    /// Creates a context with these options. Reads no files yet.
+    #[must_use]
+    pub fn new(options: TlsOptions) -> TlsContext {
+        TlsContext { options, loaded: AtomicI32::new(0) }
+    }
+
+    /// Reads certificates and keys now. A failure names the file and is permanent, but the next call tries again.
+    pub fn prepare(&self) -> Result<(), Fault> {
+        self.configuration().map(|_| ())
+    }
+
+    fn configuration(&self) -> Result<i32, Fault> {
+        match self.loaded.load(Ordering::Relaxed) {
+            0 => self.load(),
+            loaded => Ok(loaded),
+        }
+    }
+
+    fn load(&self) -> Result<i32, Fault> {
+        let TlsOptions { ca_file, cert_file, key_file, insecure } = &self.options;
+        self.options.identity().map_err(|text| fault(FaultKind::Permanent, &format!("TLS: {text}")))?;
+        let paths = [ca_file.as_deref().filter(|_| !insecure), cert_file.as_deref(), key_file.as_deref()];
+        // For the host, that would mean the system's CA certificates.
+        if paths.iter().flatten().any(|path| path.as_os_str().is_empty()) {
+            return Err(fault(FaultKind::Permanent, "TLS: the path of a file is empty"));
+        }
+        let loaded = sys::load_tls(paths, *insecure).map_err(fault_of)?;
+        self.loaded.store(loaded, Ordering::Relaxed);
+        Ok(loaded)
+    }
+
+    /// Opening a pipe again would block.
+    fn can_be_read_again(&self) -> bool {
+        let TlsOptions { ca_file, cert_file, key_file, .. } = &self.options;
+        [ca_file, cert_file, key_file].into_iter().flatten().all(|path| sys::is_file(path))
+    }
+}
+
+/// The TLS state of one connection.
+pub(super) struct TlsSession {
+    configuration: i32,
+    /// The names that the server may prove, until the handshake has begun.
+    names: Option<String>,
+    has_heard: bool,
+}
+
+impl TlsSession {
+    pub(super) fn new(context: &TlsContext, host: &str, names: &[String]) -> Result<TlsSession, Fault> {
+        let names = names.iter().fold(host.to_owned(), |lines, name| lines + "\n" + name);
+        Ok(TlsSession { configuration: context.configuration()?, names: Some(names), has_heard: false })
+    }
+
+    pub(super) fn handshake(&mut self, socket: &Socket) -> Result<bool, Fault> {
+        if let Some(names) = self.names.take() {
+            socket.secure(self.configuration, &names);
+        }
+        let is_done = socket.is_connected().map_err(fault_of);
+        self.has_heard = socket.has_heard();
+        is_done
+    }
+
+    pub(super) fn is_outdated(&self, context: &TlsContext) -> bool {
+        context.can_be_read_again() && context.load().is_ok_and(|loaded| loaded != self.configuration)
+    }
+
+    /// The host only says whether there were any.
+    pub(super) fn heard_bytes(&self) -> u64 {
+        self.has_heard.into()
+    }
+
+    pub(super) fn read(&mut self, socket: &Socket, into: &mut Vec<u8>) -> Result<Read, Fault> {
+        match socket.receive_append(into, READ_MAX_BYTES) {
+            Ok(0) => Ok(Read::Eof),
+            Ok(received) => Ok(Read::Data { more: received == READ_MAX_BYTES }),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(Read::Empty),
+            Err(error) => Err(fault_of(error)),
+        }
+    }
+
+    pub(super) fn write(&mut self, socket: &Socket, bytes: &[u8]) -> Result<usize, Fault> {
+        match socket.send(bytes) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
+            sent => sent.map_err(fault_of),
+        }
+    }
+
+    /// The host sends what it has taken.
+    pub(super) fn flush(&mut self, _socket: &Socket) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    pub(super) fn wants_write(&self) -> bool {
+        false
+    }
+}
+
+fn fault_of(error: io::Error) -> Fault {
+    fault(if sys::is_permanent(&error) { FaultKind::Permanent } else { FaultKind::Unreachable }, &error.to_string())
+}
