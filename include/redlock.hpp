@@ -21,7 +21,8 @@
 // says otherwise. Destructors never throw and never block.
 //
 // With C++17, resources may be std::string_view. With C++20, a std::stop_token can end waits, and redlock::event_loop
-// provides awaitables for coroutines. With C++23, client::lock_expected() returns std::expected.
+// provides awaitables for coroutines. With C++23, client::lock_expected() returns std::expected. For Asio, include
+// redlock/cpp/asio.hpp.
 
 #ifndef REDLOCK_HPP
 #define REDLOCK_HPP

@@ -40,6 +40,44 @@ inline std::string mutex_name()
     return fresh("elsewhere");
 }
 
+/// A client for a machine that runs other tests, too.
+inline redlock::client patient(redlock::options how = redlock::options())
+{
+    redlock::client made(nodes(), how.node_timeout(seconds(2)).stall_timeout(seconds(5)));
+    made.wait_ready(seconds(10));
+    return made;
+}
+
+/// What an observer was told.
+struct record {
+    std::string calls, why;
+    double waited = -1, held = -1;
+
+    redlock::options options()
+    {
+        redlock::observer told;
+        told.acquired = [this](const std::string &name, redlock::observer::seconds time) {
+            calls += "acquired " + name + "; ";
+            waited = time.count();
+        };
+        told.released = [this](const std::string &name, redlock::observer::seconds time) {
+            calls += "released " + name + "; ";
+            held = time.count();
+        };
+        told.lost = [this](const std::string &name, const char *reason) {
+            calls += "lost " + name + "; ";
+            why = reason;
+        };
+        return redlock::options().observed_by(told);
+    }
+    std::string take()
+    {
+        std::string taken;
+        taken.swap(calls);
+        return taken;
+    }
+};
+
 #if defined(__cpp_lib_coroutine)
 /// Runs the loop until the condition holds, for at most half a minute.
 template <class Condition>

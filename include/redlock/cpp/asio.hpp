@@ -1,0 +1,188 @@
+// redlock/cpp/asio.hpp - locks in the coroutines of Asio (C++20). Include <asio.hpp> or <boost/asio.hpp> before this file.
+
+#ifndef REDLOCK_CPP_ASIO_HPP
+#define REDLOCK_CPP_ASIO_HPP
+
+#include "../../redlock.hpp"
+
+#if !defined(ASIO_HAS_CO_AWAIT) && !defined(BOOST_ASIO_HAS_CO_AWAIT)
+#error "redlock/cpp/asio.hpp needs C++20, and <asio.hpp> or <boost/asio.hpp> before it"
+#endif
+
+#include <exception>
+#include <optional>
+#include <unordered_set>
+
+namespace redlock {
+
+namespace detail {
+#if defined(ASIO_HAS_CO_AWAIT)
+namespace io = ::asio;
+using io_code = ::asio::error_code;
+#else
+namespace io = ::boost::asio;
+using io_code = ::boost::system::error_code;
+#endif
+} // namespace detail
+
+/// The operations of an event_loop as asio::awaitable. They throw redlock::error, with errc::cancelled if Asio cancels them or
+/// this object is destroyed.
+///
+///     redlock::asio_loop locks(context.get_executor(), nodes);
+///     const redlock::lease lease = co_await locks.lock(what);
+///
+/// A client has one loop, and must outlive it. All coroutines that use it run on its executor: one thread, or a strand. Only
+/// operations in progress keep run() from returning. Between them a thread of the library extends the locks, so that
+/// options::extend_while_busy() must stay on.
+class asio_loop {
+public:
+    template <class Result>
+    using awaitable = detail::io::awaitable<Result>;
+
+    asio_loop(const detail::io::any_io_executor &executor, const client &nodes) : loop_(nodes), readable_(executor)
+    {
+        const int fd = loop_.fd();
+        if (fd < 0)
+            throw error(failure(fd));
+        readable_.assign(fd);
+    }
+    asio_loop(const detail::io::any_io_executor &, client &&) = delete;
+    ~asio_loop()
+    {
+        while (!calls_.empty())
+            (*calls_.begin())->withdraw();
+        (void)loop_.dispatch();
+        (void)readable_.release(); // the descriptor belongs to the client
+    }
+
+    awaitable<lease> lock(request what)
+    {
+        lease taken;
+        call running(*this, store([&] { return loop_.lock(std::move(what)); }, taken));
+        co_await running.end();
+        co_return taken;
+    }
+    awaitable<void> unlock(const lease &held)
+    {
+        call running(*this, perform([&] { return loop_.unlock(held); }));
+        co_await running.end();
+    }
+    awaitable<void> extend(const lease &held, milliseconds ttl)
+    {
+        call running(*this, perform([&] { return loop_.extend(held, ttl); }));
+        co_await running.end();
+    }
+    /// See event_loop::lost().
+    awaitable<bool> lost(const lease &held)
+    {
+        bool is_lost = false;
+        call running(*this, store([&] { return loop_.lost(held); }, is_lost));
+        co_await running.end();
+        co_return is_lost;
+    }
+
+private:
+    class call;
+
+    /// The coroutines of Asio await only their own kind. This one awaits an operation of the event_loop for them.
+    struct bridge {
+        struct promise_type {
+            bridge get_return_object() noexcept { return { std::coroutine_handle<promise_type>::from_promise(*this) }; }
+            std::suspend_always initial_suspend() noexcept { return {}; }
+            std::suspend_always final_suspend() noexcept { return {}; }
+            void return_void() { caller->finish(nullptr); }
+            void unhandled_exception() { caller->finish(std::current_exception()); }
+            call *caller = nullptr;
+        };
+        std::coroutine_handle<promise_type> frame;
+    };
+    template <class Start>
+    static bridge perform(Start start)
+    {
+        co_await start();
+    }
+    template <class Start, class Result>
+    static bridge store(Start start, Result &result)
+    {
+        result = co_await start();
+    }
+
+    /// An operation in progress. It may outlive the loop: a stopped io_context destroys its coroutines last.
+    class call {
+    public:
+        call(asio_loop &owner, bridge work)
+            : owner_(&owner), work_(work), bell_(owner.readable_.get_executor(), detail::instant::max())
+        {
+            owner.calls_.insert(this);
+            work_.frame.promise().caller = this;
+            work_.frame.resume();
+            owner.watch();
+        }
+        call(const call &) = delete;
+        call &operator=(const call &) = delete;
+        ~call()
+        {
+            asio_loop *const owner = owner_;
+            if (owner == nullptr)
+                return;
+            withdraw();
+            // The nodes may have granted a lock that nobody waits for any more.
+            if (!result_)
+                (void)owner->loop_.dispatch();
+            owner->watch();
+        }
+
+        awaitable<void> end()
+        {
+            detail::io_code rung;
+            if (!result_)
+                co_await bell_.async_wait(detail::io::redirect_error(detail::io::use_awaitable, rung));
+            if (!result_)
+                throw error(failure(REDLOCK_E_CANCELLED));
+            if (*result_)
+                std::rethrow_exception(*result_);
+        }
+        void finish(std::exception_ptr failed)
+        {
+            result_ = std::move(failed);
+            bell_.cancel();
+        }
+        void withdraw()
+        {
+            std::exchange(owner_, nullptr)->calls_.erase(this);
+            work_.frame.destroy();
+            bell_.cancel();
+        }
+
+    private:
+        asio_loop *owner_;
+        bridge work_;
+        detail::io::steady_timer bell_; // never expires
+        std::optional<std::exception_ptr> result_;
+    };
+
+    /// Watches the descriptor as long as somebody waits.
+    void watch()
+    {
+        if (loop_.is_idle()) {
+            readable_.cancel();
+        } else if (!std::exchange(*is_watching_, true)) {
+            readable_.async_wait(readable_.wait_read, [this, alive = std::weak_ptr<bool>(is_watching_)](detail::io_code) {
+                if (alive.expired())
+                    return;
+                *is_watching_ = false;
+                (void)loop_.dispatch(); // a failure ends all operations
+                watch();
+            });
+        }
+    }
+
+    event_loop loop_;
+    detail::io::posix::stream_descriptor readable_;
+    const std::shared_ptr<bool> is_watching_ = std::make_shared<bool>(false);
+    std::unordered_set<call *> calls_;
+};
+
+} // namespace redlock
+
+#endif // REDLOCK_CPP_ASIO_HPP

@@ -1,0 +1,88 @@
+// redlock/cpp/reports.hpp - part of redlock.hpp: inspections and counters.
+
+#ifndef REDLOCK_CPP_REPORTS_HPP
+#define REDLOCK_CPP_REPORTS_HPP
+
+#include "error.hpp"
+
+namespace redlock {
+
+/// One of those who hold a lock. The bytes and the string are borrowed from the inspection.
+struct holder_report {
+    bytes token;            ///< "redlock-resting": the rest of a minimum
+    const char *label;      ///< nullptr: none
+    milliseconds remaining; ///< negative: no expiry
+    std::size_t node_count; ///< no more than half of the nodes: it does not have the lock
+    bool is_own;            ///< the client that made the inspection has the lock itself
+};
+
+/// The nodes' replies about one resource. Move-only.
+class inspection {
+public:
+    inspection() noexcept = default;
+    explicit inspection(redlock_inspection_t *owned) noexcept : raw_(owned) {}
+
+    explicit operator bool() const noexcept { return static_cast<bool>(raw_); }
+    bool is_held() const noexcept { return redlock_inspection_is_held(get()) != 0; }
+    /// Borrowed from the inspection.
+    bytes token() const noexcept
+    {
+        std::size_t size = 0;
+        const char *const data = redlock_inspection_token(get(), &size);
+        return bytes(data, size);
+    }
+    /// The label in that token, which names the holder; nullptr: none.
+    const char *holder() const noexcept { return redlock_inspection_holder(get()); }
+    /// Everybody who holds the lock: those who share it, and all of several with a limit.
+    std::size_t holder_count() const noexcept { return redlock_inspection_holder_count(get()); }
+    holder_report holder(std::size_t index) const noexcept
+    {
+        const redlock_inspection_t *said = get();
+        std::size_t size = 0;
+        const char *const token = redlock_inspection_holder_token(said, index, &size);
+        return holder_report{ bytes(token, size), redlock_inspection_holder_label(said, index),
+                              milliseconds(redlock_inspection_holder_remaining_ms(said, index)),
+                              redlock_inspection_holder_node_count(said, index),
+                              redlock_inspection_holder_is_own(said, index) != 0 };
+    }
+    /// Negative: the key has no expiry, and was not set by this library.
+    milliseconds remaining() const noexcept { return milliseconds(redlock_inspection_remaining_ms(get())); }
+    std::size_t node_count_held() const noexcept { return redlock_inspection_node_count_held(get()); }
+    std::size_t node_count() const noexcept { return redlock_inspection_node_count(get()); }
+    node_report node(std::size_t index) const noexcept
+    {
+        const redlock_inspection_t *said = get();
+        return node_report{ redlock_inspection_node_url(said, index), redlock_inspection_node_outcome(said, index),
+                            redlock_inspection_node_text(said, index), milliseconds::zero(),
+                            milliseconds(redlock_inspection_node_remaining_ms(said, index)), nullptr };
+    }
+    redlock_inspection_t *get() const noexcept { return raw_.get(); }
+
+private:
+    detail::owned<redlock_inspection_t, redlock_inspection_free> raw_;
+};
+
+/// A snapshot of the counters of a client. Pass get() to the redlock_stats_ functions for single nodes. Move-only.
+class stats {
+public:
+    stats() noexcept = default;
+    explicit stats(redlock_stats_t *owned) noexcept : raw_(owned) {}
+
+    explicit operator bool() const noexcept { return static_cast<bool>(raw_); }
+    std::uint64_t attempts() const noexcept { return redlock_stats_attempts(get()); }
+    std::uint64_t acquired() const noexcept { return redlock_stats_acquired(get()); }
+    std::uint64_t contended() const noexcept { return redlock_stats_contended(get()); }
+    std::uint64_t no_quorum() const noexcept { return redlock_stats_no_quorum(get()); }
+    std::uint64_t released() const noexcept { return redlock_stats_released(get()); }
+    std::uint64_t extended() const noexcept { return redlock_stats_extended(get()); }
+    std::uint64_t lost() const noexcept { return redlock_stats_lost(get()); }
+    std::size_t node_count() const noexcept { return redlock_stats_node_count(get()); }
+    redlock_stats_t *get() const noexcept { return raw_.get(); }
+
+private:
+    detail::owned<redlock_stats_t, redlock_stats_free> raw_;
+};
+
+} // namespace redlock
+
+#endif // REDLOCK_CPP_REPORTS_HPP

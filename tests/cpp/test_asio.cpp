@@ -1,0 +1,133 @@
+// Tests redlock/cpp/asio.hpp: tools/servers run 3 -- test_asio.
+#define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
+#include "support.hpp"
+
+#include <asio.hpp>
+
+#include "redlock/cpp/asio.hpp"
+
+using namespace test;
+
+namespace {
+
+struct program {
+    asio::io_context context;
+    record seen;
+    const redlock::client client = patient(seen.options());
+    redlock::asio_loop locks{ context.get_executor(), client };
+    const std::string name = fresh("asio");
+    int inside = 0, done = 0;
+
+    void spawn(asio::awaitable<void> work, asio::cancellation_slot slot = {})
+    {
+        asio::co_spawn(context, std::move(work), asio::bind_cancellation_slot(slot, [this](std::exception_ptr failed) {
+            if (failed)
+                std::rethrow_exception(failed);
+            done++;
+        }));
+    }
+    /// The context must run out of work by itself.
+    void run()
+    {
+        context.run_for(seconds(60));
+        CHECK(context.stopped());
+    }
+
+    asio::awaitable<void> work(milliseconds ttl, milliseconds time)
+    {
+        const redlock::lease lease = co_await locks.lock(redlock::request(name, ttl).auto_extend());
+        CHECK(++inside == 1);
+        asio::steady_timer timer(context, time);
+        co_await timer.async_wait(asio::use_awaitable);
+        co_await locks.extend(lease, seconds(60));
+        CHECK(lease.remaining() > seconds(30));
+        inside--;
+        co_await locks.unlock(lease);
+    }
+    asio::awaitable<void> fail(redlock::request what, redlock::errc expected)
+    {
+        std::error_code code;
+        try {
+            co_await locks.lock(what);
+        } catch (const redlock::error &failed) {
+            code = failed.code();
+        }
+        CHECK(code == expected);
+    }
+    asio::awaitable<void> lose()
+    {
+        const redlock::lease lease = co_await locks.lock(redlock::request(name, seconds(600)));
+        patient().unlock_token(name, lease.token());
+        const bool is_lost = co_await locks.lost(lease);
+        CHECK(is_lost);
+    }
+};
+
+} // namespace
+
+TEST_CASE_FIXTURE(program, "coroutines take turns")
+{
+    for (int i = 0; i < 20; i++)
+        spawn(work(seconds(30), milliseconds(2)));
+    run();
+    CHECK(done == 20);
+}
+
+TEST_CASE_FIXTURE(program, "a lock extends itself between operations")
+{
+    spawn(work(milliseconds(1500), milliseconds(3200)));
+    run();
+    CHECK(seen.take() == "acquired " + name + "; released " + name + "; ");
+}
+
+TEST_CASE_FIXTURE(program, "failures are thrown")
+{
+    const redlock::lease other = patient().lock(name, seconds(60));
+    spawn(fail(redlock::request(name, seconds(5)).wait(milliseconds(50)), redlock::errc::not_acquired));
+    spawn(fail(redlock::request("", seconds(5)), redlock::errc::invalid));
+    run();
+    CHECK(done == 2);
+}
+
+TEST_CASE_FIXTURE(program, "a loss ends the wait for it")
+{
+    spawn(lose());
+    run();
+    CHECK(seen.take() == "acquired " + name + "; lost " + name + "; ");
+}
+
+TEST_CASE_FIXTURE(program, "a cancellation ends a wait")
+{
+    const redlock::lease other = patient().lock(name, seconds(600));
+    asio::cancellation_signal stop;
+    spawn(fail(redlock::request(name, seconds(600)), redlock::errc::cancelled), stop.slot());
+    context.run_for(milliseconds(100));
+    stop.emit(asio::cancellation_type::terminal);
+    run();
+    CHECK(done == 1);
+    other.unlock();
+    CHECK(client.try_lock(name, seconds(5), seconds(10)));
+}
+
+TEST_CASE("a lock that its coroutine never gets is released")
+{
+    asio::io_context context;
+    const redlock::client client = patient();
+    const std::string name = fresh("unseen");
+    {
+        redlock::asio_loop locks(context.get_executor(), client);
+        asio::co_spawn(context, locks.lock(redlock::request(name, seconds(600)).auto_extend()), asio::detached);
+        // This call reads the replies, too.
+        while (!client.inspect(name).is_held())
+            REQUIRE(context.run_one() == 1);
+    }
+    CHECK(patient().try_lock(name, seconds(5), seconds(10)));
+}
+
+TEST_CASE_FIXTURE(program, "the loop may end before the coroutines of a stopped context")
+{
+    const redlock::lease other = patient().lock(name, seconds(60));
+    spawn(work(seconds(30), milliseconds(0)));
+    context.run_for(milliseconds(100));
+    CHECK(done == 0);
+}

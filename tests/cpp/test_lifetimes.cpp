@@ -1,0 +1,162 @@
+// Tests leases that outlive their client, and what an observer is told: tools/servers run 3 -- test_lifetimes.
+#define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
+#include "support.hpp"
+
+#include <signal.h>
+
+#include <stdexcept>
+#include <thread>
+
+using namespace test;
+
+TEST_CASE("a lease that is declared before its client is released")
+{
+    const std::string name = fresh("members");
+    {
+        struct {
+            redlock::lease lease;
+            redlock::client client;
+        } job;
+        job.client = patient();
+        job.lease = job.client.lock({ name, name + "/2" }, seconds(600));
+    }
+    CHECK(patient().try_lock({ name, name + "/2" }, seconds(5), seconds(10)));
+}
+
+TEST_CASE("the end of a client frees no lock beneath its holder")
+{
+    const std::string name = fresh("working");
+    const redlock::lease lease = patient().lock(name, seconds(600));
+    const redlock::client other = patient();
+    CHECK_FALSE(other.try_lock(name, seconds(5), milliseconds(300)));
+    CHECK(lease.held());
+    std::error_code code;
+    CHECK_FALSE(lease.wait_lost(seconds(10), code));
+    CHECK(code == redlock::errc::closed);
+    lease.unlock();
+    CHECK(other.try_lock(name, seconds(5), seconds(10)));
+}
+
+TEST_CASE("without its client a lease extends itself no more")
+{
+    const std::string name = fresh("orphan");
+    redlock::client c = patient();
+    const redlock::lease lease = c.lock(redlock::request(name, seconds(1)).auto_extend());
+    for (int i = 0; i < 20; i++)
+        c.lock(fresh("passing"), seconds(30)).unlock();
+    c = patient();
+    CHECK(c.try_lock(name, seconds(5), seconds(10)));
+    CHECK_FALSE(lease.held());
+}
+
+TEST_CASE("the end of a client ends a wait for the loss")
+{
+    redlock::client c = patient();
+    const redlock::lease lease = c.lock(fresh("watched"), seconds(60));
+    std::error_code code;
+    std::thread watcher([&] { lease.wait_lost(seconds(30), code); });
+    std::this_thread::sleep_for(milliseconds(100));
+    c = redlock::client();
+    watcher.join();
+    CHECK(code == redlock::errc::closed);
+}
+
+TEST_CASE("a held lease says why it is not extended")
+{
+    const char *const pids = std::getenv("REDLOCK_TEST_PIDS");
+    REQUIRE(pids != nullptr);
+    const redlock::client c(nodes().front(), redlock::options().node_timeout(milliseconds(300)));
+    const redlock::lease lease = c.lock(redlock::request(fresh("stopped"), seconds(4)).auto_extend());
+    CHECK_FALSE(lease.why_not_extended());
+    kill(std::stoi(pids), SIGSTOP);
+    redlock::failure why;
+    while (lease.held() && !(why = lease.why_not_extended()))
+        std::this_thread::sleep_for(milliseconds(20));
+    kill(std::stoi(pids), SIGCONT);
+    CHECK(std::string(why.message()).find("node 1") != std::string::npos);
+}
+
+TEST_CASE("objects that were passed to C stay in use")
+{
+    redlock::client c = patient();
+    redlock::lease first = c.lock(fresh("passed"), seconds(30));
+    const redlock::client second(c.release());
+    CHECK_FALSE(c);
+    c = redlock::client();
+    first.extend(seconds(40));
+    const redlock::lease again(first.release());
+    CHECK_FALSE(first);
+    again.unlock();
+}
+
+TEST_CASE("an observer hears once of the beginning and the end of every kind of lock")
+{
+    record seen;
+    const redlock::client c = patient(seen.options());
+    const std::string name = fresh("observed");
+    const std::string both = "acquired " + name + "; released " + name + "; ";
+    c.lock(name, seconds(30)).unlock();
+    CHECK(seen.take() == both);
+    {
+        const redlock::lease lease = c.lock(name, seconds(30));
+        CHECK_FALSE(c.try_lock(name, seconds(30)));
+    }
+    CHECK(seen.take() == both);
+    redlock::recursive_mutex mutex(c, name, seconds(30));
+    {
+        const std::lock_guard<redlock::recursive_mutex> outer(mutex), inner(mutex);
+    }
+    CHECK(seen.take() == both);
+    redlock::semaphore places(c, name, seconds(30), 2);
+    places.acquire();
+    places.release();
+    CHECK(seen.take() == both);
+    const std::string several = name + "/b, " + name + "/a";
+    c.lock({ name + "/b", name + "/a" }, seconds(5)).abandon();
+    CHECK(seen.take() == "acquired " + several + "; released " + several + "; ");
+}
+
+TEST_CASE("an observer gets the times")
+{
+    record seen;
+    const redlock::client c = patient(seen.options());
+    const std::string name = fresh("times");
+    c.lock(name, seconds(1)).abandon();
+    const redlock::lease lease = c.lock(name, seconds(30));
+    std::this_thread::sleep_for(milliseconds(50));
+    lease.unlock();
+    CHECK((seen.waited > 0.2 && seen.waited < 30));
+    CHECK((seen.held >= 0.05 && seen.held < 30));
+}
+
+TEST_CASE("an observer hears once of a loss and its reason")
+{
+    record seen;
+    const redlock::client c = patient(seen.options());
+    const std::string name = fresh("loss");
+    redlock::lease lease = c.lock(name, seconds(1));
+    std::error_code code;
+    SUBCASE("from a wait") { CHECK(lease.wait_lost(seconds(30))); }
+    SUBCASE("from the release")
+    {
+        patient().unlock_token(name, lease.token(), code);
+        lease.unlock(code);
+    }
+    SUBCASE("from the destructor")
+    {
+        std::this_thread::sleep_for(seconds(1));
+        lease.reset();
+    }
+    CHECK(seen.take() == "acquired " + name + "; lost " + name + "; ");
+    CHECK(seen.why.find(name) != std::string::npos);
+    lease.reset();
+    CHECK(seen.take().empty());
+}
+
+TEST_CASE("an observer that throws changes nothing")
+{
+    redlock::observer broken;
+    broken.acquired = [](const std::string &, redlock::observer::seconds) { throw std::runtime_error("no metrics"); };
+    const redlock::client c = patient(redlock::options().observed_by(broken));
+    CHECK(c.lock(fresh("throws"), seconds(30)).held());
+}
