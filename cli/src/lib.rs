@@ -22,6 +22,9 @@ mod run;
 mod session;
 pub mod settings;
 mod status;
+#[cfg_attr(any(posix_only, target_os = "macos"), path = "system/posix.rs")]
+#[cfg_attr(not(any(posix_only, target_os = "macos")), path = "system/linux.rs")]
+mod system;
 mod top;
 mod version;
 

@@ -23,7 +23,7 @@ const STEP_NS: u64 = 1_000_000_000;
 const STEP_RECENT_NS: u64 = 60_000_000_000;
 
 /// Notices that this process was stopped, the machine suspended, or its clock set forward.
-pub struct Watch {
+pub struct Pauses {
     /// When this process should do something next.
     due_ns: u64,
     /// How long the last pause took, and when it ended.
@@ -42,10 +42,10 @@ fn start_of_machine_ns() -> u64 {
     u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX).saturating_sub(boottime_ns())
 }
 
-impl Watch {
-    pub fn new() -> Watch {
+impl Pauses {
+    pub fn new() -> Pauses {
         let started_ns = start_of_machine_ns();
-        Watch { due_ns: u64::MAX, pause_ns: 0, ended_ns: 0, started_ns, step_ns: 0, stepped_ns: 0 }
+        Pauses { due_ns: u64::MAX, pause_ns: 0, ended_ns: 0, started_ns, step_ns: 0, stepped_ns: 0 }
     }
 
     /// This process sleeps until then, at most.
@@ -89,14 +89,14 @@ pub fn reason(
     session: &mut Session,
     names: &[&str],
     token: Option<&[u8]>,
-    watch: &Watch,
+    pauses: &Pauses,
     patience: Duration,
 ) -> String {
-    if let Some(pause) = watch.recent_pause() {
+    if let Some(pause) = pauses.recent_pause() {
         return format!("this process was stopped or the machine suspended for {pause} or more");
     }
     let until = Instant::now() + patience;
-    let step = watch.recent_step().map(|step| format!("the clock of this machine was set forward by {step}"));
+    let step = pauses.recent_step().map(|step| format!("the clock of this machine was set forward by {step}"));
     let mut told: Vec<String> = step.into_iter().collect();
     for name in names {
         match session.ask(name, until) {

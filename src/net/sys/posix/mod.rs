@@ -1,5 +1,6 @@
 //! POSIX and the standard library in place of what only Linux has. The tests run with this on Linux, too.
 
+pub mod caught;
 mod futex;
 mod ppoll;
 mod urgency;

@@ -1,0 +1,56 @@
+//! Signals and processes on Linux. `posix.rs` has the same for macOS.
+
+use std::io;
+use std::os::fd::{AsRawFd as _, RawFd};
+
+use nix::sys::prctl;
+use nix::sys::signal::{SigSet, Signal, raise};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use redlock::net::sys::{Interest, PollFd, poll, stop_ignoring_children};
+
+/// Whether [`die_with_parent`] has an effect.
+pub const CAN_DIE_WITH_PARENT: bool = true;
+
+/// Signals that this thread reads, instead of their default actions.
+pub struct Signals(SignalFd);
+
+impl Signals {
+    /// Receives these signals, even those that the process was started to ignore: a job may have its own handler.
+    pub fn new(set: SigSet) -> io::Result<Signals> {
+        stop_ignoring_children();
+        set.thread_block()?;
+        Ok(Signals(SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?))
+    }
+
+    /// Returns a signal that has arrived.
+    pub fn take(&self) -> io::Result<Option<Signal>> {
+        Ok(self.0.read_signal()?.and_then(|info| Signal::try_from(info.ssi_signo.cast_signed()).ok()))
+    }
+
+    /// Waits until a signal arrives or `other` is readable.
+    pub fn wait(&self, other: RawFd, timeout_ns: Option<u64>) -> io::Result<()> {
+        poll(&mut [other, self.0.as_raw_fd()].map(|fd| PollFd::new(fd, Interest::READ)), timeout_ns).map(drop)
+    }
+}
+
+/// Stops or ends this process by a signal that it otherwise reads, unless it was started to ignore it.
+pub fn take_default_action(signal: Signal) {
+    let _ = raise(signal);
+    let _ = SigSet::from(signal).thread_unblock();
+    let _ = SigSet::from(signal).thread_block();
+}
+
+/// Asks the kernel to kill this process when its parent dies.
+pub fn die_with_parent() -> nix::Result<()> {
+    prctl::set_pdeathsig(Signal::SIGKILL)
+}
+
+/// Makes this process the parent of its orphaned descendants.
+pub fn adopt_orphans() {
+    let _ = prctl::set_child_subreaper(true);
+}
+
+/// Names a process that was started as `/proc/self/exe`, which ps and top would list as `exe`.
+pub fn name_process() {
+    let _ = prctl::set_name(c"redlock");
+}
