@@ -44,7 +44,10 @@ impl Peer {
     pub fn refusing() -> Peer {
         // SAFETY: socket returns a new descriptor, which OwnedFd closes; the address is a local of the right size.
         unsafe {
-            let fd = libc::socket(libc::AF_INET, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0);
+            let kind = libc::SOCK_STREAM;
+            #[cfg(target_os = "linux")]
+            let kind = kind | libc::SOCK_CLOEXEC;
+            let fd = libc::socket(libc::AF_INET, kind, 0);
             assert!(fd >= 0);
             let reserved = OwnedFd::from_raw_fd(fd);
             let mut address: libc::sockaddr_in = std::mem::zeroed();

@@ -393,7 +393,12 @@ fn poll(from: &TcpStream, reads: bool, to: &TcpStream, writes: bool, wait: Durat
     ];
     let timeout = libc::timespec { tv_sec: 0, tv_nsec: wait.as_nanos().min(999_999_999) as libc::c_long };
     // SAFETY: both descriptors are open as long as the borrowed streams, and the array has two elements.
-    unsafe { libc::ppoll(fds.as_mut_ptr(), 2, &timeout, std::ptr::null()) };
+    unsafe {
+        #[cfg(target_os = "linux")]
+        libc::ppoll(fds.as_mut_ptr(), 2, &timeout, std::ptr::null());
+        #[cfg(not(target_os = "linux"))]
+        libc::poll(fds.as_mut_ptr(), 2, (timeout.tv_nsec / 1_000_000 + 1) as libc::c_int);
+    }
 }
 
 /// Makes the next close send RST instead of FIN.

@@ -31,6 +31,7 @@ pub fn spawn(mut command: Command) -> io::Result<Child> {
     // SAFETY: between fork and exec only prctl, getppid and raise are called, all async-signal-safe.
     unsafe {
         command.pre_exec(move || {
+            #[cfg(target_os = "linux")]
             libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
             // The parent may have died before the call of prctl.
             if libc::getppid() != parent {
