@@ -26,7 +26,7 @@ impl Milliseconds {
         parts.map(|(count, unit)| format!("{count} {unit}")).collect::<Vec<_>>().join(" ")
     }
 
-    /// The same for the standard library.
+    /// This time as the type of the standard library.
     pub fn duration(self) -> Duration {
         Duration::from_millis(self.0)
     }

@@ -54,7 +54,7 @@ impl Pauses {
         self.due_ns = boottime_ns().saturating_add(u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// It is awake. Call this also after work that may have stopped it, such as Ctrl-Z.
+    /// This process is awake. Call this also after work that may have stopped it, such as Ctrl-Z.
     pub fn is_awake(&mut self) {
         let now_ns = boottime_ns();
         let late_ns = now_ns.saturating_sub(self.due_ns);

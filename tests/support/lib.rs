@@ -50,7 +50,7 @@ impl Cluster {
         Cluster::start_with(count, &[])
     }
 
-    /// The same with additional server arguments, such as `&["--requirepass", "x"]`. They are added at the end and thus
+    /// Starts servers with additional server arguments, such as `&["--requirepass", "x"]`. They are added at the end and thus
     /// take precedence.
     pub fn start_with(count: usize, arguments: &[&str]) -> Cluster {
         let nodes = (0..count).map(|_| Node::start(arguments)).collect();

@@ -70,7 +70,7 @@ impl Node {
         Node::start_in(Environment::new(), arguments)
     }
 
-    /// The same with variables in its environment.
+    /// Starts a server with variables in its environment.
     pub fn start_in(environment: Environment, arguments: &[&str]) -> Node {
         for _ in 0..START_TRIES {
             let port = spawn::free_port();
@@ -196,13 +196,13 @@ impl Node {
         self.connect().query(command).unwrap_or_else(|error| panic!("node {}: no reply: {error}", self.port))
     }
 
-    /// The same with text arguments and a text result, including errors, in the format of redis-cli.
+    /// Sends a command with text arguments and a text result, including errors, in the format of redis-cli.
     pub fn cli(&self, command: &[&str]) -> String {
         let parts: Vec<&[u8]> = command.iter().map(|part| part.as_bytes()).collect();
         self.query(&parts).text()
     }
 
-    /// The same, or nothing if the server closes the connection, as it does when a Sentinel gives it another role.
+    /// Returns the reply as text, or nothing if the server closes the connection, as it does when a Sentinel gives it another role.
     pub fn try_cli(&self, command: &[&str]) -> Option<String> {
         let mut conn = self.try_connect().ok()?;
         let parts: Vec<&[u8]> = command.iter().map(|part| part.as_bytes()).collect();

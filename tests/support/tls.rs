@@ -89,7 +89,7 @@ impl Certificates {
         self.arguments_of("server", tls_port, needs_client)
     }
 
-    /// The same for a server with this certificate.
+    /// The arguments for a server with this certificate.
     pub fn arguments_of(&self, certificate: &str, tls_port: u16, needs_client: bool) -> Vec<String> {
         let path = |name: &str| self.path(name).to_string_lossy().into_owned();
         let pairs = [

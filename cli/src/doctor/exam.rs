@@ -51,7 +51,7 @@ pub enum Persistence {
     Snapshots,
     /// All except about the last second: appendonly without `appendfsync always`.
     Nearly,
-    /// It is not known whether the last second is lost: INFO does not tell.
+    /// INFO does not tell whether the last second is lost.
     AtLeastNearly,
     /// Everything that was confirmed.
     All,

@@ -159,7 +159,7 @@ fn a_sentinel_is_recognised_without_further_advice() {
     drop(sentinel);
 }
 
-/// It is less available than three, which is a choice and no misconfiguration.
+/// One server is less available than three, which is a choice and no misconfiguration.
 #[test]
 fn a_single_server_that_keeps_its_data_passes() {
     let cluster = Cluster::start_with(1, &DURABLE);

@@ -22,7 +22,7 @@ const SOON: Duration = Duration::from_secs(20);
 
 /// A job that writes "beat" again and again, and "term" when it is asked to end, which it ignores.
 const DEAF: &str = "trap 'echo term >>\"$0\"' TERM; while :; do echo beat >>\"$0\"; sleep 0.02; done";
-/// The same, but it ends when asked.
+/// A job like the one above that ends when asked.
 const OBEDIENT: &str = "trap 'echo term >>\"$0\"; exit 3' TERM; while :; do echo beat >>\"$0\"; sleep 0.02; done";
 
 /// The command on these nodes, with nothing of our own environment that could tell it of others.

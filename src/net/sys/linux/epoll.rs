@@ -8,7 +8,7 @@ use super::super::{Descriptor, Interest, checked, timespec};
 
 /// A set of descriptors and a timer that is itself a descriptor, readable (level-triggered) while one of them is ready.
 ///
-/// It watches open files, not descriptor numbers. Remove a descriptor from the set before closing it. Otherwise a
+/// A set has open files, not descriptor numbers. Remove a descriptor from the set before closing it. Otherwise a
 /// duplicate in a forked child keeps the file in the set, and it cannot be removed any more (epoll(7)).
 #[derive(Debug)]
 pub struct Epoll {
