@@ -31,7 +31,10 @@
 //
 // # Requirements
 //
-// The package requires Linux, cgo, Go 1.24, and libredlock, which pkg-config finds after `make install`. The module that `make
-// dist-go` builds contains the library: nothing needs to be installed, and the build tag redlock_shared selects the installed
-// one. On other systems and without cgo programs compile, and [New] returns [ErrUnsupported].
+// The package requires Go 1.24. With cgo on Linux and macOS it links libredlock, which pkg-config finds after `make install`. The
+// module that `make dist-go` builds contains the library: nothing needs to be installed, and the build tag redlock_shared selects
+// the installed one.
+//
+// Everywhere else, and with the build tag redlock_wasm, it runs the same library as WebAssembly, which it contains. That is pure
+// Go and needs nothing else: see [Client.Backend].
 package redlock

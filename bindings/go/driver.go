@@ -3,7 +3,6 @@ package redlock
 import (
 	"runtime"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/libredlock/libredlock/bindings/go/internal/capi"
@@ -15,13 +14,13 @@ import (
 // needs no thread while it waits. But each reply of a node wakes a thread of the poller. A caller that is alone therefore
 // leads itself: it sleeps in C until its result is there, and nothing else is woken.
 type driver struct {
-	fd      int // the handle's
+	gate    capi.Gate
 	leading atomic.Bool
 	// batch belongs to the leader.
 	batch capi.Batch
 	// visits counts how often a caller was the leader.
 	visits atomic.Uint64
-	// wanted wakes the engine's goroutine while the gate is closed.
+	// wanted wakes the engine's goroutine while the gate is shut.
 	wanted  chan struct{}
 	stopped chan struct{}
 }
@@ -34,18 +33,17 @@ const patience = 10 * time.Millisecond
 // a yield brings no new one.
 const gatherYields = 16
 
-func newDriver(fd int) driver {
-	return driver{fd: fd, batch: capi.NewBatch(), wanted: make(chan struct{}, 1), stopped: make(chan struct{})}
+func newDriver(gate capi.Gate) driver {
+	return driver{gate: gate, batch: capi.NewBatch(), wanted: make(chan struct{}, 1), stopped: make(chan struct{})}
 }
 
 // drive runs in the engine's own goroutine.
-func (e *engine) drive(raw syscall.RawConn) {
+func (e *engine) drive() {
 	defer close(e.stopped)
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
 	isOpen := false
-	// Read waits in the poller whenever the function returns false, and ends when the file is closed.
-	_ = raw.Read(func(epoll uintptr) bool {
+	e.gate.Run(func() bool {
 		for !e.isOver() {
 			visits := e.visits.Load()
 			if e.lead() {
@@ -58,7 +56,7 @@ func (e *engine) drive(raw syscall.RawConn) {
 					break
 				}
 				if visits == e.visits.Load() || e.isAwaited() {
-					isOpen = isOpen || e.openGate(epoll)
+					isOpen = isOpen || e.gate.Open()
 					if isOpen {
 						return false
 					}
@@ -66,7 +64,7 @@ func (e *engine) drive(raw syscall.RawConn) {
 			}
 			// A caller leads. Look again soon, because nobody reads between its calls.
 			if isOpen {
-				e.closeGate(epoll)
+				e.gate.Shut()
 				isOpen = false
 			}
 			timer.Reset(patience)
@@ -94,7 +92,7 @@ func (d *driver) lead() bool { return d.leading.CompareAndSwap(false, true) }
 
 // callerLeads makes a caller the leader if there is none. With one processor for Go, other goroutines would have to wait while
 // it sleeps in C.
-func (d *driver) callerLeads() bool { return runtime.GOMAXPROCS(0) > 1 && d.lead() }
+func (d *driver) callerLeads() bool { return capi.TurnWaits && runtime.GOMAXPROCS(0) > 1 && d.lead() }
 
 // stepDown ends the lead of a caller.
 func (e *engine) stepDown() {

@@ -38,9 +38,9 @@ var (
 	ErrReleased = errors.New("redlock: released")
 	// ErrVersion: the library is older than the header that the program was compiled with.
 	ErrVersion = errors.New("redlock: the library is too old")
-	// ErrUnsupported is what [New] returns in programs that were built for another system than Linux, or without cgo. It
-	// also matches [errors.ErrUnsupported].
-	ErrUnsupported = fmt.Errorf("redlock: %w in this program: %s", errors.ErrUnsupported, capi.Missing)
+	// ErrUnsupported matches what [New] returns where the library cannot run: on Plan 9, and in programs that are themselves
+	// WebAssembly. It also matches [errors.ErrUnsupported].
+	ErrUnsupported = fmt.Errorf("redlock: %w in this program", errors.ErrUnsupported)
 )
 
 type code int32

@@ -30,6 +30,8 @@ type leaseState struct {
 	token    string
 	fence    uint64
 	work     <-chan struct{} // of the request
+	// endsWithCaller means that ctx ends with values.
+	endsWithCaller bool
 
 	report report
 	// isEndangered means that its last extension has failed. It is guarded by the tables of the engine.
@@ -48,7 +50,7 @@ type leaseState struct {
 }
 
 func newLeaseState(ctx context.Context, e *engine, r *request) *leaseState {
-	return &leaseState{engine: e, resource: r.Resource, ttl: duration(r.TTLMs), work: r.work, values: ctx}
+	return &leaseState{engine: e, resource: r.Resource, ttl: duration(r.TTLMs), work: r.work, values: ctx, endsWithCaller: r.endsWithCaller}
 }
 
 func (s *leaseState) begin(event *capi.Event) {
@@ -59,7 +61,11 @@ func (s *leaseState) context() context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx == nil {
-		s.ctx, s.cancel = context.WithCancelCause(withFence(context.WithoutCancel(s.values), s.fence))
+		parent := s.values
+		if !s.endsWithCaller {
+			parent = context.WithoutCancel(parent)
+		}
+		s.ctx, s.cancel = context.WithCancelCause(withFence(parent, s.fence))
 		if s.ended != nil {
 			s.cancel(s.ended)
 		}
@@ -147,9 +153,9 @@ func newLease(c *Client, s *leaseState) *Lease {
 
 // Context returns a context that is cancelled when the lease ends: with cause [ErrLost] if the lease was lost,
 // [ErrReleased] after an unlock, [ErrClosed] if the client was closed, and [ErrInternal] after a bug in the library. It has
-// the values of the context that the lock was acquired with. It does not end with that context, which only limits the wait
-// for the lock: see [Lease.WithContext]. It does not keep the lease: a Lease that nothing refers to is garbage-collected, no
-// longer extends itself, and ends.
+// the values of the context that the lock was acquired with. That context only limits the wait for the lock, unless
+// [WithCallerContext] is given; see also [Lease.WithContext]. It does not keep the lease: a Lease that nothing refers to is
+// garbage-collected, no longer extends itself, and ends.
 func (l *Lease) Context() context.Context { return l.state.context() }
 
 // WithContext returns a context that ends with the lease, like [Lease.Context], and also with parent. Call the returned
@@ -177,7 +183,7 @@ func (l *Lease) Err() error {
 	return s.ended
 }
 
-// Done returns a channel that is closed when the lease ends.
+// Done returns a channel that is closed when [Lease.Context] ends.
 func (l *Lease) Done() <-chan struct{} { return l.Context().Done() }
 
 // Resource returns the name of the locked resource, or the first one of several. With any of them and the token, another

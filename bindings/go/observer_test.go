@@ -126,12 +126,17 @@ type redisOptions struct {
 }
 
 func TestAClientConnectsWhereGoRedisDoes(t *testing.T) {
+	ca := issue(t, nil, nil)
+	secure, local := tlsServer(t, issue(t, ca, nil), ca, "--requirepass", "a/b@c"), newServer(t, "--requirepass", "a b&c")
 	for want, options := range map[string]any{
-		"redis://10.0.0.1:6380/3": &redisOptions{Addr: "10.0.0.1:6380", DB: 3, Password: "a/b@c"},
-		"rediss://localhost:6379": redisOptions{TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12}},
-		"unix:///run/redis?db=1":  &redisOptions{Network: "unix", Addr: "/run/redis", DB: 1},
+		nodes()[0] + "/3":     &redisOptions{Addr: strings.TrimPrefix(nodes()[0], "redis://"), DB: 3},
+		"rediss://" + secure:  redisOptions{Addr: secure, Password: "a/b@c", TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12}},
+		local.url() + "?db=1": &redisOptions{Network: "unix", Addr: local.socket, DB: 1, Password: "a b&c"},
 	} {
-		c, err := redlock.NewLike(options)
+		c, err := redlock.NewLike(options, redlock.WithTLSCAFile(ca.file))
+		if err == nil {
+			err = c.WaitReady(context.Background())
+		}
 		if err != nil {
 			t.Fatal(want, err)
 		}

@@ -94,7 +94,8 @@ func urlOf(redisOptions any) (string, error) {
 	}
 	if text("Network") == "unix" || strings.HasPrefix(server.Host, "/") {
 		server.Scheme, server.Path, server.Host = "unix", server.Host, ""
-		server.RawQuery = "db=" + database
+		server.User = nil
+		server.RawQuery = url.Values{"db": {database}, "user": {text("Username")}, "pass": {text("Password")}}.Encode()
 		return server.String(), nil
 	}
 	if isSet("TLSConfig") {

@@ -39,7 +39,7 @@ func newRedsync(t *testing.T) *Redsync {
 func name(t *testing.T) string { return fmt.Sprintf("%s-%d", t.Name(), time.Now().UnixNano()) }
 
 func TestNothingPrintedShowsAPassword(t *testing.T) {
-	pool := NewPool("redis://:secret@127.0.0.1")
+	pool := NewPool("unix://" + t.TempDir() + "/none?pass=secret")
 	rs := New(pool)
 	if text := fmt.Sprintf("%+v %#v %+v %#v", pool, pool, rs, rs); strings.Contains(text, "secret") {
 		t.Error(text)

@@ -4,7 +4,7 @@
 
 #if defined(__has_include)
 #if !__has_include(<redlock.h>)
-#error "redlock.h was not found. Install libredlock (make install) and let PKG_CONFIG_PATH name the folder of redlock.pc, or use the module of make dist-go."
+#error "redlock.h was not found. Install libredlock (make install) and let PKG_CONFIG_PATH name the folder of redlock.pc, use the module of make dist-go, or build with -tags redlock_wasm."
 #endif
 #endif
 #include <poll.h>

@@ -1,4 +1,4 @@
-//go:build !redlock_static
+//go:build cgo && (linux || darwin) && !redlock_wasm && !redlock_static
 
 package capi
 

@@ -1,6 +1,34 @@
+// Package capi wraps redlock.h: with cgo, or in the files wasm_*.go as a WebAssembly module. It is the only package of the module
+// that contains C. No function here waits, except [Handle.WaitReady], [Handle.Close], [Gate.Run] and, for as long as it is told
+// to, [Handle.Turn]. C never keeps a pointer to Go memory and never calls back.
 package capi
 
-import "time"
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Gate lets a goroutine wait, without a thread, until a handle has work.
+type Gate interface {
+	// Run calls step at once, and again whenever the gate is open and there is work, until step returns true or the gate is freed.
+	Run(step func() (isOver bool))
+	// Open reports success. Only step may call it.
+	Open() bool
+	// Shut saves wake-ups while another goroutine drives the handle. Only step may call it.
+	Shut()
+	Free()
+}
+
+// checkURLs refuses what would be another URL in C.
+func checkURLs(urls []string) *Failure {
+	for i, url := range urls {
+		if strings.Contains(url, "\x00") {
+			return &Failure{Status: Config, Message: fmt.Sprintf("%s: node %d: the URL contains a NUL byte", StatusText(Config), i+1)}
+		}
+	}
+	return nil
+}
 
 // Node is the outcome on one node.
 type Node struct {

@@ -4,4 +4,9 @@ go 1.25
 
 require github.com/libredlock/libredlock/bindings/go v0.0.0
 
+require (
+	github.com/tetratelabs/wazero v1.10.1 // indirect
+	golang.org/x/sys v0.35.0 // indirect
+)
+
 replace github.com/libredlock/libredlock/bindings/go => ../../../../bindings/go

@@ -1,0 +1,5 @@
+//go:build cgo && (linux || darwin) && !redlock_wasm
+
+package capi
+
+func newGate(fd int) (Gate, error) { return newPlainGate(fd) }

@@ -1,0 +1,210 @@
+//go:build !(cgo && (linux || darwin) && !redlock_wasm)
+
+package capi
+
+import (
+	"math"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/libredlock/libredlock/bindings/go/internal/wasm"
+)
+
+// closingNap is how often a handle that is being closed is driven while nothing arrives.
+const closingNap = 5 * time.Millisecond
+
+type (
+	// Handle is a redlock_t.
+	Handle struct{ *library }
+	// Options is a redlock_options_t, for one handle.
+	Options struct {
+		*library
+		p uint64
+	}
+	// Canceller ends [Handle.WaitReady].
+	Canceller struct {
+		cancelled chan struct{}
+		// Cancel ends all current and future waits that carry the canceller.
+		Cancel func()
+	}
+	// Batch has room for the events fetched by one call.
+	Batch struct{ events *[BatchSize]Event }
+)
+
+// NewOptions creates options, and the instance of the library for their handle.
+func NewOptions() (Options, error) {
+	in, err := wasm.New()
+	if err != nil {
+		return Options{}, err
+	}
+	in.Enter()
+	defer in.Leave()
+	p := in.Size("redlock_options_new")
+	return Options{&library{Instance: in}, p}, in.Err()
+}
+
+// Free frees options.
+func (o Options) Free() {
+	o.Enter()
+	defer o.Leave()
+	o.Call("redlock_options_free", o.p)
+	if o.handle == 0 {
+		o.Close()
+	}
+}
+
+// SetString sets a string option. Only the key prefix may contain NUL bytes.
+func (o Options) SetString(name, value string) int32 {
+	o.Enter()
+	defer o.Leave()
+	at, length := o.Pass(value)
+	switch {
+	case name == "key_prefix":
+		return o.status("redlock_options_set_key_prefix_bytes", o.p, at, length)
+	case strings.Contains(value, "\x00") || int(length) < len(value):
+		return Invalid
+	}
+	return o.status("redlock_options_set_"+name, o.p, at)
+}
+
+// SetNumber sets a numeric option.
+func (o Options) SetNumber(name string, value int64) int32 {
+	isNarrow := name == "protocol" || name == "restart_guard"
+	if value < 0 && name != "retry_count" || isNarrow && value > math.MaxInt32 {
+		return Invalid
+	}
+	o.Enter()
+	defer o.Leave()
+	return o.status("redlock_options_set_"+name, o.p, uint64(value))
+}
+
+// New creates a handle.
+func New(urls []string, o Options) (Handle, int32, *Failure) {
+	if failure := checkURLs(urls); failure != nil {
+		return Handle{}, failure.Status, failure
+	}
+	o.Enter()
+	defer o.leave()
+	list, place := o.Room(4*len(urls)), o.Room(4)
+	for i, url := range urls {
+		at, _ := o.Pass(url)
+		o.Store(list+uint64(4*i), at)
+	}
+	status, failure := o.try("redlock_new", list, uint64(len(urls)), o.p, place)
+	o.handle = o.Load(place)
+	return Handle{o.library}, status, failure
+}
+
+// Close closes the handle and waits at most timeoutMs until the nodes have confirmed all releases.
+func (h Handle) Close(release bool, timeoutMs int64) (int32, *Failure) {
+	h.Enter()
+	defer h.Leave()
+	if h.isClosing {
+		return OK, nil
+	}
+	h.isClosing = true
+	h.announceTurn()
+	for {
+		if status, failure := h.try("redlock_close", h.handle, flag(release), uint64(timeoutMs)); status != interrupted {
+			return status, failure
+		}
+		h.Leave()
+		select {
+		case <-h.Due:
+		case <-time.After(closingNap):
+		}
+		h.Enter()
+	}
+}
+
+// Free frees the handle and its leases.
+func (h Handle) Free() {
+	h.Enter()
+	defer h.Leave()
+	h.Call("redlock_free", h.handle)
+	h.Instance.Close()
+}
+
+// WaitReady waits until a quorum of nodes is ready.
+func (h Handle) WaitReady(canceller Canceller) (int32, *Failure) {
+	for {
+		h.Enter()
+		status, failure := h.try("redlock_wait_ready", h.handle, math.MaxUint64) // -1: no limit
+		if h.turned == nil {
+			h.turned = make(chan struct{})
+		}
+		turned := h.turned
+		h.leave()
+		if status != interrupted {
+			return status, failure
+		}
+		select {
+		case <-turned:
+		case <-canceller.cancelled:
+			failure.Status, failure.Message = Cancelled, strings.Replace(failure.Message, StatusText(interrupted), StatusText(Cancelled), 1)
+			return Cancelled, failure
+		}
+	}
+}
+
+// NewCanceller creates a canceller.
+func NewCanceller() Canceller {
+	cancelled := make(chan struct{})
+	return Canceller{cancelled, sync.OnceFunc(func() { close(cancelled) })}
+}
+
+// Free has nothing to do.
+func (Canceller) Free() {}
+
+// NewBatch allocates a batch.
+func NewBatch() Batch { return Batch{new([BatchSize]Event)} }
+
+// Free has nothing to do.
+func (Batch) Free() {}
+
+// Take returns an event, which now belongs to the caller. Call it once for each.
+func (b Batch) Take(i int) (event Event) {
+	event, b.events[i] = b.events[i], Event{}
+	return event
+}
+
+// Turn calls redlock_process once, and returns the number of events in the batch.
+func (h Handle) Turn(_ time.Duration, batch Batch) (count int, status int32) {
+	h.Enter()
+	defer h.leave()
+	h.announceTurn()
+	status = h.status("redlock_process", h.handle)
+	events := h.Room(4 * BatchSize)
+	count = int(h.Size("redlock_next_events", h.handle, events, BatchSize))
+	for i := range count {
+		batch.events[i] = h.takeEvent(h.Load(events + uint64(4*i)))
+	}
+	if h.Err() != nil {
+		// An event that was read in part would look like a success.
+		return 0, h.unlessEnded(status)
+	}
+	return count, status
+}
+
+// channelGate is always open: only one goroutine drives the library.
+type channelGate struct{ due, closed chan struct{} }
+
+// NewGate returns the gate of the handle.
+func (h Handle) NewGate() (Gate, int32, error) {
+	return channelGate{h.Due, make(chan struct{})}, OK, nil
+}
+
+func (g channelGate) Run(step func() bool) {
+	for !step() {
+		select {
+		case <-g.due:
+		case <-g.closed:
+			return
+		}
+	}
+}
+
+func (channelGate) Open() bool { return true }
+func (channelGate) Shut()      {}
+func (g channelGate) Free()    { close(g.closed) }

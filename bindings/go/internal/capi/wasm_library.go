@@ -1,0 +1,158 @@
+//go:build !(cgo && (linux || darwin) && !redlock_wasm)
+
+package capi
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/libredlock/libredlock/bindings/go/internal/wasm"
+)
+
+// Backend is the way in which the program has the library.
+const Backend = "wasm"
+
+// TurnWaits is false, because [Handle.Turn] never sleeps.
+const TurnWaits = false
+
+// Constants of redlock.h.
+const (
+	OK          = 0
+	NotAcquired = -1
+	NoQuorum    = -2
+	Lost        = -3
+	Cancelled   = -4
+	interrupted = -5
+	Invalid     = -6
+	Config      = -7
+	Unknown     = -9
+	Closed      = -10
+	Internal    = -11
+
+	EventDone = 1
+	EventLost = 2
+
+	EventExtended = 3
+
+	NodeDone        = 0
+	NodeHeld        = 1
+	NodeNotMine     = 2
+	NodeNotAwaited  = 3
+	NodeGuarded     = 4
+	NodeRefused     = 5
+	NodePermanent   = 6
+	NodeTimeout     = 7
+	NodeUnreachable = 8
+	NodeProtocol    = 9
+
+	GuardOff    = 0
+	GuardSeen   = 1
+	GuardStrict = 2
+
+	HeaderNumber = 0
+	HandleRetry  = -2
+	BatchSize    = 64
+)
+
+// facts are what the library says without a handle.
+type facts struct {
+	version            string
+	number             uint32
+	statuses, outcomes [32]string
+	err                error
+}
+
+var known = sync.OnceValue(func() *facts {
+	in, err := wasm.New()
+	if err != nil {
+		return &facts{err: err}
+	}
+	in.Enter()
+	defer in.Leave()
+	defer in.Close()
+	f := &facts{version: in.Text("redlock_version"), number: uint32(in.Call("redlock_version_number"))}
+	for i := range f.statuses {
+		f.statuses[i] = in.Text("redlock_status_text", uint64(uint32(-i)))
+		f.outcomes[i] = in.Text("redlock_node_outcome_text", uint64(i))
+	}
+	f.err = in.Err()
+	return f
+})
+
+// VersionNumber returns the version of the library.
+func VersionNumber() uint32 { return known().number }
+
+// Version returns the version of the library.
+func Version() string { return known().version }
+
+// StatusText returns an English phrase for a status.
+func StatusText(status int32) string { return phrase(known().statuses[:], -status) }
+
+// OutcomeText returns an English phrase for the outcome on a node.
+func OutcomeText(outcome int32) string { return phrase(known().outcomes[:], outcome) }
+
+// phrase returns the last one, which is that for unknown numbers, if there is no other.
+func phrase(phrases []string, i int32) string {
+	if known().err != nil {
+		return "not supported"
+	}
+	return phrases[min(uint32(i), uint32(len(phrases)-1))]
+}
+
+// library is an instance of the module with at most one handle, so that clients do not wait for each other.
+type library struct {
+	*wasm.Instance
+	handle uint64
+	// turned is closed when the library has been driven. nil: nobody waits for that.
+	turned    chan struct{}
+	isClosing bool
+}
+
+// leave ends calls that may have given the handle something to do.
+func (l *library) leave() {
+	l.Schedule(int64(l.Call("redlock_timeout_ms", l.handle)))
+	l.Leave()
+}
+
+func (l *library) announceTurn() {
+	if l.turned != nil {
+		close(l.turned)
+		l.turned = nil
+	}
+}
+
+// status calls a function that returns one.
+func (l *library) status(name string, arguments ...uint64) int32 {
+	return l.unlessEnded(int32(l.Call(name, arguments...)))
+}
+
+func (l *library) unlessEnded(status int32) int32 {
+	switch err := l.Err(); {
+	case err == nil:
+		return status
+	case errors.Is(err, wasm.ErrClosed):
+		return Closed
+	}
+	return Internal
+}
+
+// try calls a function that has one more parameter, for an error.
+func (l *library) try(name string, arguments ...uint64) (int32, *Failure) {
+	place := l.Room(4)
+	var all [8]uint64
+	status := l.status(name, append(append(all[:0], arguments...), place)...)
+	if status == Internal && l.Err() != nil {
+		line, _, _ := strings.Cut(l.Err().Error(), "\n")
+		return status, &Failure{Status: status, Message: fmt.Sprintf("%s: %s", StatusText(status), line)}
+	}
+	return status, l.takeFailure(l.Load(place))
+}
+
+func flag(b bool) uint64 {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,147 @@
+//go:build !(cgo && (linux || darwin) && !redlock_wasm)
+
+package capi
+
+// Lease is a redlock_lease_t. Like NULL in C, the zero value does nothing.
+type Lease struct {
+	*library
+	p uint64
+}
+
+// SubmitLock submits a lock.
+func (h Handle) SubmitLock(r *Request) (int32, *Failure) {
+	h.Enter()
+	defer h.leave()
+	request := h.Size("redlock_request_new")
+	defer h.Call("redlock_request_free", request)
+	if objection := h.describe(request, r); objection != "" {
+		return Invalid, &Failure{Status: Invalid, Message: StatusText(Invalid) + ": " + objection}
+	}
+	status, failure := h.try("redlock_submit_lock", h.handle, request)
+	if status == OK && r.Send {
+		h.Call("redlock_process", h.handle)
+	}
+	return status, failure
+}
+
+// describe fills a redlock_request_t. If an argument is invalid, it says which one.
+func (h Handle) describe(request uint64, r *Request) (objection string) {
+	refuses := func(setter string, value int64) bool { return int32(h.Call(setter, request, uint64(value))) != OK }
+	refusesText := func(setter, text string) bool {
+		at, length := h.Pass(text)
+		return int32(h.Call(setter, request, at, length)) != OK
+	}
+	if refusesText("redlock_request_set_resource_bytes", r.Resource) {
+		return "the resource is empty or too long"
+	}
+	for _, name := range r.More {
+		if refusesText("redlock_request_add_resource_bytes", name) {
+			return "a resource is empty or too long, or there are too many"
+		}
+	}
+	switch {
+	case r.Token != "" && refusesText("redlock_request_set_token_bytes", r.Token):
+		return "WithToken is too long"
+	case refuses("redlock_request_set_ttl_ms", r.TTLMs):
+		return "WithTTL is out of range; ten seconds are 10*time.Second"
+	case refuses("redlock_request_set_retries", r.Retries):
+		return "WithRetries is out of range"
+	case r.MaxHoldMs < 0 || refuses("redlock_request_set_max_hold_ms", r.MaxHoldMs):
+		return "WithMaxHold is negative"
+	case r.MinHoldMs < 0 || refuses("redlock_request_set_min_hold_ms", r.MinHoldMs):
+		return "WithMinHold is out of range"
+	case r.Limit != 1 && refuses("redlock_request_set_limit", r.Limit):
+		return "WithLimit is out of range"
+	}
+	// These accept every value that the package passes.
+	h.Call("redlock_request_set_wait_ms", request, uint64(r.WaitMs))
+	h.Call("redlock_request_set_tag", request, r.Tag)
+	h.Call("redlock_request_set_fence", request, flag(r.Fence))
+	h.Call("redlock_request_set_auto_extend", request, flag(r.AutoExtend))
+	h.Call("redlock_request_set_watch", request, flag(r.Watch))
+	h.Call("redlock_request_set_shared", request, flag(r.Shared))
+	h.Call("redlock_request_set_report_remaining", request, flag(r.ReportRemaining))
+	return ""
+}
+
+// SubmitUnlockToken submits a release by token.
+func (h Handle) SubmitUnlockToken(resource, token string, tag uint64) (int32, *Failure) {
+	h.Enter()
+	defer h.leave()
+	r, rn := h.Pass(resource)
+	t, tn := h.Pass(token)
+	return h.try("redlock_submit_unlock_token_bytes", h.handle, r, rn, t, tn, tag)
+}
+
+// SubmitExtendToken submits an extension by token.
+func (h Handle) SubmitExtendToken(resource, token string, ttlMs, tag uint64) (int32, *Failure) {
+	h.Enter()
+	defer h.leave()
+	r, rn := h.Pass(resource)
+	t, tn := h.Pass(token)
+	return h.try("redlock_submit_extend_token_bytes", h.handle, r, rn, t, tn, ttlMs, tag)
+}
+
+// SubmitInspect submits an inspection.
+func (h Handle) SubmitInspect(resource string, tag uint64) (int32, *Failure) {
+	h.Enter()
+	defer h.leave()
+	r, rn := h.Pass(resource)
+	return h.try("redlock_submit_inspect_bytes", h.handle, r, rn, tag)
+}
+
+// Cancel ends the operations with this tag.
+func (h Handle) Cancel(tag uint64) {
+	h.Enter()
+	defer h.leave()
+	h.Call("redlock_cancel", h.handle, tag)
+}
+
+// Valid reports whether there is a lease.
+func (l Lease) Valid() bool { return l.p != 0 }
+
+// SubmitUnlock submits the release of the lease and frees the lease.
+func (l Lease) SubmitUnlock(h Handle, tag uint64, send bool) (int32, *Failure) {
+	h.Enter()
+	defer h.leave()
+	status, failure := h.try("redlock_submit_unlock", l.p, tag)
+	h.Call("redlock_lease_free", l.p)
+	if status == OK && send {
+		h.Call("redlock_process", h.handle)
+	}
+	return status, failure
+}
+
+// SubmitExtend submits an extension.
+func (l Lease) SubmitExtend(ttlMs, tag uint64) (int32, *Failure) {
+	if !l.Valid() {
+		return Invalid, nil
+	}
+	l.Enter()
+	defer l.leave()
+	return l.try("redlock_submit_extend", l.p, ttlMs, tag)
+}
+
+// DropMinHold lets others get the lock as soon as it is released, in spite of its minimum.
+func (l Lease) DropMinHold() { l.call("redlock_lease_drop_min_hold") }
+
+// StopExtending lets the lease end with its TTL.
+func (l Lease) StopExtending() { l.call("redlock_lease_stop_extending") }
+
+// UnlockNowait releases the lock without waiting.
+func (l Lease) UnlockNowait() { l.call("redlock_unlock_nowait") }
+
+// Free frees the lease without unlocking.
+func (l Lease) Free() { l.call("redlock_lease_free") }
+
+// RemainingMs returns the remaining time of the lease.
+func (l Lease) RemainingMs() int64 { return int64(l.call("redlock_lease_remaining_ms")) }
+
+func (l Lease) call(name string) uint64 {
+	if !l.Valid() {
+		return 0
+	}
+	l.Enter()
+	defer l.leave()
+	return l.Call(name, l.p)
+}

@@ -1,0 +1,6 @@
+package wasm
+
+import "golang.org/x/sys/unix"
+
+// sleeplessClock continues while the machine is suspended.
+const sleeplessClock = unix.CLOCK_BOOTTIME

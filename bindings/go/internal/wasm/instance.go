@@ -1,0 +1,231 @@
+package wasm
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/tetratelabs/wazero"
+	"github.com/tetratelabs/wazero/api"
+)
+
+const (
+	// scratchBytes is the room for the arguments of usual calls.
+	scratchBytes = 4096
+	// argumentBytesMax is more than the library accepts anywhere. Longer texts are cut, because its memory never shrinks.
+	argumentBytesMax = 16 << 20
+	// napMax limits a sleep before a deadline: Go's timers stand still while the machine sleeps, but leases do not.
+	napMax = 100 * time.Millisecond
+)
+
+// ErrClosed is the error of an instance after [Instance.Close].
+var ErrClosed = errors.New("closed")
+
+// Instance is one copy of the library with its own memory. Call its methods between [Instance.Enter] and [Instance.Leave]. After
+// it has failed or was closed, they do nothing and return zeros.
+type Instance struct {
+	// Due receives a value when redlock_process is to be called.
+	Due chan struct{}
+
+	mu        sync.Mutex
+	ctx       context.Context // leads imports to the instance
+	module    api.Module
+	functions map[string]api.Function
+	stack     [8]uint64
+	err       error
+
+	scratch span
+	// large are the arguments for which scratch had no room.
+	large []span
+
+	timer *time.Timer
+	// alarm is when the timer fires or has fired; zero if nothing is due.
+	alarm time.Time
+
+	ports    map[int32]*port
+	lastPort int32
+	trusts   []*trust
+	// reason is about the last import that failed.
+	reason string
+}
+
+// span is a part of the library's memory.
+type span struct{ at, length uint64 }
+
+type instanceKey struct{}
+
+// New creates an instance. The first call of a process compiles the library.
+func New() (*Instance, error) {
+	m, err := shared()
+	if err != nil {
+		return nil, err
+	}
+	in := &Instance{Due: make(chan struct{}, 1), functions: map[string]api.Function{}, ports: map[int32]*port{}}
+	in.ctx = context.WithValue(context.Background(), instanceKey{}, in)
+	in.module, err = m.runtime.InstantiateModule(in.ctx, m.compiled, wazero.NewModuleConfig().WithName("").WithStartFunctions("start"))
+	if err != nil {
+		return nil, err
+	}
+	in.timer = time.AfterFunc(napMax, in.wake)
+	in.scratch.at = in.allocate(scratchBytes)
+	return in, in.err
+}
+
+// Enter waits until no other goroutine uses the instance.
+func (in *Instance) Enter() { in.mu.Lock() }
+
+// Leave wipes and frees the arguments, and lets other goroutines in.
+func (in *Instance) Leave() {
+	clear(in.view(in.scratch.at, in.scratch.length))
+	in.scratch.length = 0
+	for _, s := range in.large {
+		clear(in.view(s.at, s.length))
+		in.Call("deallocate", s.at, s.length)
+	}
+	in.large = nil
+	in.mu.Unlock()
+}
+
+// Err returns why the instance does nothing any more.
+func (in *Instance) Err() error { return in.err }
+
+// Close frees the memory and closes all connections.
+func (in *Instance) Close() { in.fail(ErrClosed) }
+
+func (in *Instance) fail(err error) {
+	if in.err != nil {
+		return
+	}
+	in.err = err
+	in.timer.Stop()
+	for _, p := range in.ports {
+		p.close(false)
+	}
+	_ = in.module.Close(in.ctx)
+	in.module, in.functions, in.ports, in.trusts = nil, nil, nil, nil
+	in.wake()
+}
+
+// Call calls an exported function. Of a result with 32 bits, the upper ones are undefined: see [Instance.Size].
+func (in *Instance) Call(name string, arguments ...uint64) uint64 {
+	if in.err != nil {
+		return 0
+	}
+	function := in.functions[name]
+	if function == nil {
+		function = in.module.ExportedFunction(name)
+		if function == nil || len(function.Definition().ParamTypes()) != len(arguments) {
+			in.fail(fmt.Errorf("the module has no function %s with %d parameters", name, len(arguments)))
+			return 0
+		}
+		in.functions[name] = function
+	}
+	copy(in.stack[:], arguments)
+	if err := function.CallWithStack(in.ctx, in.stack[:]); err != nil {
+		in.fail(err)
+		return 0
+	}
+	return in.stack[0]
+}
+
+// Size calls a function that returns a size_t or a pointer.
+func (in *Instance) Size(name string, arguments ...uint64) uint64 {
+	return uint64(uint32(in.Call(name, arguments...)))
+}
+
+// Text calls a function that returns a string or NULL.
+func (in *Instance) Text(name string, arguments ...uint64) string {
+	at := in.Size(name, arguments...)
+	if at == 0 {
+		return ""
+	}
+	text, _, _ := bytes.Cut(in.view(at, uint64(in.module.Memory().Size()-uint32(at))), []byte{0})
+	return string(text)
+}
+
+// Bytes calls a function that returns bytes, and their number through one more parameter.
+func (in *Instance) Bytes(name string, arguments ...uint64) string {
+	length := in.Room(4)
+	at := in.Size(name, append(arguments, length)...)
+	return string(in.view(at, in.Load(length)))
+}
+
+// Room returns the address of zeros that last until [Instance.Leave].
+func (in *Instance) Room(length int) uint64 {
+	s := span{in.scratch.at + in.scratch.length, uint64(length+7) &^ 7}
+	if in.scratch.length+s.length <= scratchBytes {
+		in.scratch.length += s.length
+	} else {
+		s.at = in.allocate(s.length)
+		in.large = append(in.large, s)
+	}
+	return s.at
+}
+
+// Pass copies a text into the library until [Instance.Leave], with a NUL after it.
+func (in *Instance) Pass(text string) (at, length uint64) {
+	text = text[:min(len(text), argumentBytesMax)]
+	at = in.Room(len(text) + 1)
+	return at, uint64(copy(in.view(at, uint64(len(text))), text))
+}
+
+// Load reads a pointer or a size_t.
+func (in *Instance) Load(at uint64) uint64 {
+	if in.err != nil {
+		return 0
+	}
+	return uint64(binary.LittleEndian.Uint32(in.view(at, 4)))
+}
+
+// Store writes a pointer.
+func (in *Instance) Store(at, pointer uint64) {
+	if in.err == nil {
+		binary.LittleEndian.PutUint32(in.view(at, 4), uint32(pointer))
+	}
+}
+
+func (in *Instance) allocate(length uint64) uint64 {
+	at := in.Size("allocate", length)
+	if at == 0 {
+		in.fail(errors.New("the module has no memory left"))
+	}
+	clear(in.view(at, length))
+	return at
+}
+
+// view returns memory of the library. The next call may move it.
+func (in *Instance) view(at, length uint64) []byte {
+	if in.err != nil {
+		return nil
+	}
+	view, _ := in.module.Memory().Read(uint32(at), uint32(length))
+	return view
+}
+
+// Schedule lets Due receive a value after this many milliseconds at the latest; -1: nothing is due.
+func (in *Instance) Schedule(ms int64) {
+	switch {
+	case ms == 0:
+		in.wake()
+	case ms < 0:
+		in.alarm = time.Time{}
+	default:
+		now, nap := time.Now(), time.Duration(min(ms, napMax.Milliseconds()))*time.Millisecond
+		if alarm := now.Add(nap); !in.alarm.After(now) || alarm.Before(in.alarm) {
+			in.alarm = alarm
+			in.timer.Reset(nap)
+		}
+	}
+}
+
+// wake may be called by any goroutine.
+func (in *Instance) wake() {
+	select {
+	case in.Due <- struct{}{}:
+	default:
+	}
+}

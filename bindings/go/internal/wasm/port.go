@@ -1,0 +1,240 @@
+package wasm
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Parts of the result of port.ready.
+const (
+	readable = 1
+	writable = 2
+	heard    = 4
+)
+
+const (
+	// receiveBytes is how much the library takes at once.
+	receiveBytes = 16 << 10
+	// sendBytesMax limits what is kept for a connection whose kernel has no room.
+	sendBytesMax = 64 << 10
+	// grace is the time for a goroutine to notice what has happened while the process was paused.
+	grace = 10 * time.Millisecond
+)
+
+// The values of the C library.
+var dialer = net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 3}}
+
+// port is what a descriptor of the module stands for: a connection, or a query to the name service. Only the goroutine that has
+// entered the instance uses it.
+type port struct {
+	wake func()
+	// step is in progress, or nil.
+	step *step
+	// wire is the connection, once it is made.
+	wire *wire
+	// stream is the wire, or TLS on it.
+	stream io.ReadWriter
+	// received has been read from the stream. end follows it.
+	received bytes.Buffer
+	end      error
+	// failure is that of a step.
+	failure error
+	// isNews means that a step has ended, and the library has not asked for its result.
+	isNews bool
+}
+
+// step is what must wait, and therefore has a goroutine: resolving, connecting, a TLS handshake.
+type step struct {
+	begun  time.Time
+	cancel context.CancelFunc
+	done   chan outcome
+}
+
+type outcome struct {
+	conn   net.Conn
+	answer string
+	err    error
+}
+
+func (p *port) begin(work func(context.Context) outcome) *port {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan outcome, 1)
+	p.step = &step{time.Now(), cancel, done}
+	go func() {
+		done <- work(ctx)
+		cancel()
+		p.wake()
+	}()
+	return p
+}
+
+func resolve(name string, wake func()) *port {
+	return (&port{wake: wake}).begin(func(ctx context.Context) outcome {
+		addresses, err := net.DefaultResolver.LookupHost(ctx, name)
+		var dns *net.DNSError
+		if errors.As(err, &dns) {
+			if err = errors.New(dns.Err); dns.IsNotFound {
+				err = permanent(dns.Err)
+			}
+		}
+		return outcome{answer: strings.Join(addresses, "\n") + "\n", err: err}
+	})
+}
+
+func connect(address string, number uint16, wake func()) *port {
+	p := &port{wake: wake}
+	if number == 0 {
+		// A unix socket accepts or refuses at once.
+		conn, err := dialer.Dial("unix", address)
+		p.finish(outcome{conn: conn, err: err})
+		return p
+	}
+	return p.begin(func(ctx context.Context) outcome {
+		conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(number))))
+		return outcome{conn: conn, err: err}
+	})
+}
+
+func (p *port) secure(config *tls.Config) {
+	w := p.wire
+	conn := tls.Client(w, config)
+	p.stream = session{conn}
+	// Closing the wire ends the handshake.
+	p.begin(func(context.Context) outcome {
+		w.waits = true
+		defer func() { w.waits = false }()
+		return outcome{err: explainHandshake(conn.Handshake())}
+	})
+}
+
+// isBusy reports whether a step is still in progress.
+func (p *port) isBusy() bool {
+	if p.step != nil && len(p.step.done) > 0 {
+		p.finish(<-p.step.done)
+	}
+	return p.step != nil
+}
+
+func (p *port) finish(o outcome) {
+	if o.conn != nil {
+		p.wire, o.err = newWire(o.conn, p.wake)
+		p.stream = p.wire
+	}
+	p.step, p.failure, p.end, p.isNews = nil, o.err, o.err, true
+	if o.err == nil && p.wire == nil {
+		p.received.WriteString(o.answer)
+		p.end = io.EOF
+	}
+}
+
+// progress returns errAgain or the result of the last step. due is when the library wanted to be called.
+func (p *port) progress(due time.Time) error {
+	// The library is about to give up, but the process has been paused.
+	if p.isBusy() && p.step.begun.Before(due) && time.Since(due) > grace {
+		select {
+		case o := <-p.step.done:
+			p.finish(o)
+		case <-time.After(grace):
+		}
+	}
+	if p.step != nil {
+		return errAgain
+	}
+	p.isNews = false
+	return p.failure
+}
+
+func (p *port) ready() (flags int64) {
+	if !p.isBusy() {
+		// TLS may have bytes that the wire no longer has. Without it nothing is read ahead, because it may still begin.
+		if _, isSecure := p.stream.(session); isSecure {
+			p.pull()
+		}
+		// The library waits to read during a handshake.
+		if p.received.Len() > 0 || p.end != nil || p.isNews || p.wire.isReadable() {
+			flags |= readable
+		}
+		if p.wire == nil || p.wire.isWritable() {
+			flags |= writable
+		}
+	}
+	if p.wire != nil && p.wire.hasHeard.Load() {
+		flags |= heard
+	}
+	return flags
+}
+
+// pull reads from the stream what the library can take.
+func (p *port) pull() {
+	for p.end == nil && p.received.Len() < receiveBytes {
+		p.received.Grow(receiveBytes)
+		room := p.received.AvailableBuffer()[:receiveBytes]
+		n, err := p.stream.Read(room)
+		p.received.Write(room[:n])
+		if err == errAgain {
+			return
+		}
+		p.end = err
+	}
+}
+
+func (p *port) receive(to []byte) (int, error) {
+	if p.isBusy() {
+		return 0, errAgain
+	}
+	p.pull()
+	switch {
+	case p.received.Len() > 0:
+		if p.end != nil {
+			p.wake()
+		}
+		return p.received.Read(to)
+	case p.end == nil:
+		return 0, errAgain
+	case p.end == io.EOF:
+		return 0, nil
+	}
+	return 0, p.end
+}
+
+func (p *port) send(data []byte) (int, error) {
+	if !p.wire.isWritable() {
+		return 0, errAgain
+	}
+	n, err := p.stream.Write(data[:min(len(data), sendBytesMax)])
+	if err != nil {
+		// What the server sent before still counts, and an alert of TLS has the better reason.
+		p.catchUp()
+		if p.pull(); errors.As(p.end, new(permanent)) {
+			err = p.end
+		}
+	}
+	return n, err
+}
+
+func (p *port) catchUp() {
+	if p.wire != nil {
+		p.wire.catchUp()
+	}
+}
+
+func (p *port) close(resets bool) {
+	if p.wire != nil {
+		p.wire.hangUp(resets)
+	}
+	if s := p.step; s != nil {
+		s.cancel()
+		go func() {
+			if o := <-s.done; o.conn != nil {
+				_ = o.conn.Close()
+			}
+		}()
+	}
+}

@@ -1,0 +1,89 @@
+package wasm
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"io"
+	"net"
+	"testing"
+	"time"
+)
+
+func connected(t *testing.T) (*port, net.Conn) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	p := connect("127.0.0.1", listener.Addr().(*net.TCPAddr).AddrPort().Port(), func() {})
+	if p.finish(<-p.step.done); p.failure != nil {
+		t.Fatal(p.failure)
+	}
+	peer, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	peer.SetDeadline(time.Now().Add(30 * time.Second))
+	t.Cleanup(func() { p.close(true); peer.Close() })
+	return p, peer
+}
+
+func TestAFloodWaitsInTheKernelAndArrivesInOrder(t *testing.T) {
+	p, peer := connected(t)
+	flood := make([]byte, 16*inboxBytesMax)
+	rand.Read(flood)
+	go func() { peer.Write(flood); peer.Close() }()
+	time.Sleep(100 * time.Millisecond)
+	var all []byte
+	for part := make([]byte, receiveBytes); ; {
+		p.wire.mu.Lock()
+		kept := p.wire.inbox.Len()
+		p.wire.mu.Unlock()
+		n, err := p.receive(part)
+		if kept > inboxBytesMax+receiveBytes || err != nil && err != errAgain {
+			t.Fatal(kept, err)
+		}
+		if all = append(all, part[:n]...); n == 0 && err == nil {
+			break
+		}
+	}
+	if !bytes.Equal(all, flood) {
+		t.Error(len(all), "of", len(flood))
+	}
+}
+
+func TestWhatWasTakenForAFullKernelIsDeliveredAfterTheEnd(t *testing.T) {
+	p, peer := connected(t)
+	var sent []byte
+	for part := make([]byte, sendBytesMax); p.ready()&writable != 0; {
+		rand.Read(part)
+		n, err := p.send(part)
+		if sent = append(sent, part[:n]...); err != nil || len(sent) > 256<<20 {
+			t.Fatal(len(sent), err)
+		}
+	}
+	p.close(false)
+	if all, err := io.ReadAll(peer); err != nil || !bytes.Equal(all, sent) {
+		t.Error(len(all), "of", len(sent), err)
+	}
+}
+
+func TestAfterAPauseAConnectionGetsAMoment(t *testing.T) {
+	for range 20 { // On a busy machine the moment can be too short.
+		p := (&port{wake: func() {}}).begin(func(context.Context) outcome { time.Sleep(grace / 10); return outcome{} })
+		p.step.begun = time.Now().Add(-time.Hour)
+		if p.progress(time.Time{}) == errAgain && p.progress(time.Now().Add(-time.Minute)) == nil {
+			return
+		}
+	}
+	t.Error("it would time out")
+}
+
+func TestAServerThatAnotherHasNamedMayProveTheNameInTheURL(t *testing.T) {
+	leaf := &x509.Certificate{DNSNames: []string{"cluster.example"}}
+	if verifyName(leaf, []string{"192.0.2.1", "cluster.example"}, false) != nil || verifyName(leaf, []string{"192.0.2.1", ""}, true) == nil {
+		t.Fail()
+	}
+}

@@ -1,0 +1,85 @@
+package wasm
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// Alerts of RFC 8446 §6.
+const (
+	handshakeFailure    tls.AlertError = 40
+	certificateRequired tls.AlertError = 116
+)
+
+// lastingAlerts are about the client's certificate (42 to 49) and the version of the protocol (70).
+var lastingAlerts = []tls.AlertError{42, 43, 44, 45, 46, 48, 49, 70}
+
+// session is a TLS connection whose errors say whether another attempt can succeed.
+type session struct{ *tls.Conn }
+
+func (s session) Read(to []byte) (int, error) {
+	n, err := s.Conn.Read(to)
+	switch err {
+	case nil, errAgain:
+		return n, err
+	case io.EOF, io.ErrUnexpectedEOF: // Replies show themselves whether they are complete.
+		return n, io.EOF
+	}
+	// With TLS 1.3, a server refuses a client's certificate after the handshake.
+	return n, explain(err)
+}
+
+func explainHandshake(err error) error {
+	var header tls.RecordHeaderError
+	switch {
+	case err == nil:
+		return nil
+	case err == io.EOF || err == io.ErrUnexpectedEOF:
+		return errors.New("TLS: the server closed the connection during the handshake")
+	case errors.As(err, &header) && header.Conn != nil: // The very first bytes.
+		if strings.IndexByte("-+:$*%>_", header.RecordHeader[0]) >= 0 {
+			return refusal("the port does not speak TLS: use redis:// instead of rediss://")
+		}
+		return refusal("the port does not speak TLS, and is not a Redis server")
+	}
+	// crypto/tls has no types for these.
+	for _, sign := range []string{"unsupported", "unconfigured cipher", "failed to parse certificate"} {
+		if strings.HasPrefix(err.Error(), "tls: ") && strings.Contains(err.Error(), sign) {
+			return refusal("the server's TLS configuration is not compatible: %s", words(err))
+		}
+	}
+	return explain(err)
+}
+
+// explain makes problems of trust and compatibility permanent.
+func explain(err error) error {
+	if errors.As(err, new(permanent)) || errors.As(err, new(syscall.Errno)) {
+		return err
+	}
+	var remote *net.OpError
+	if !errors.As(err, &remote) || remote.Op != "remote error" {
+		return errors.New("TLS: " + words(err))
+	}
+	// The type of received alerts is private.
+	is := func(alert tls.AlertError) bool { return remote.Err.Error() == alert.Error() }
+	switch {
+	case is(handshakeFailure):
+		return refusal("the server refuses the connection: handshake failure. It requires a client certificate (tls_cert_file), or " +
+			"allows only ciphers that are not supported: allow TLS 1.3, or ECDHE with AES-GCM or CHACHA20")
+	case is(certificateRequired):
+		return refusal("the server requires a client certificate: set tls_cert_file and tls_key_file")
+	case slices.ContainsFunc(lastingAlerts, is):
+		return refusal("the server refuses the connection: %s", words(remote.Err))
+	}
+	return errors.New("TLS: the server refuses the connection: " + words(remote.Err))
+}
+
+// words returns a message without the names of Go's packages.
+func words(err error) string {
+	return strings.NewReplacer("tls: ", "", "x509: ", "").Replace(err.Error())
+}

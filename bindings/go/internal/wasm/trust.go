@@ -1,0 +1,165 @@
+package wasm
+
+import (
+	"crypto/rsa"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// pemBytesMax limits what is read of a file with certificates or a key.
+	pemBytesMax = 16 << 20
+	rsaBitsMin  = 2048
+)
+
+// ciphers are those that the C library offers with TLS 1.2.
+var ciphers = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+}
+
+// trust says which servers are accepted, and who the client is.
+type trust struct {
+	origin
+	roots *x509.CertPool
+	// listed are the certificates of the CA file.
+	listed []*x509.Certificate
+	own    tls.Certificate
+}
+
+// origin is what a trust was made from.
+type origin struct {
+	digests    [3][sha256.Size]byte
+	isInsecure bool
+}
+
+func refusal(format string, a ...any) error { return permanent("TLS: " + fmt.Sprintf(format, a...)) }
+
+// loadTrust reads the CA certificates, the client's certificate and its key. It returns a place in trusts, counted from 1.
+func (in *Instance) loadTrust(paths [3]string, isInsecure bool) (place int, err error) {
+	t := &trust{origin: origin{isInsecure: isInsecure}}
+	var files [3][]byte
+	defer func() { clear(files[2]) }()
+	for i, what := range []string{"certificate", "certificate", "private key"} {
+		if paths[i] == "" {
+			continue
+		}
+		if files[i], err = readFile(paths[i], pemBytesMax); err != nil {
+			return 0, refusal("cannot read %s %s: %s", what, paths[i], reason(err))
+		}
+		t.digests[i] = sha256.Sum256(files[i])
+	}
+	if known := slices.IndexFunc(in.trusts, func(other *trust) bool { return other.origin == t.origin }); known >= 0 {
+		return known + 1, nil
+	}
+	if !isInsecure {
+		if err := t.loadRoots(paths[0], files[0]); err != nil {
+			return 0, err
+		}
+	}
+	if paths[1] != "" {
+		if t.own, err = tls.X509KeyPair(files[1], files[2]); err != nil {
+			return 0, refusal("%s with %s: %s", paths[1], paths[2], words(err))
+		}
+	}
+	in.trusts = append(in.trusts, t)
+	return len(in.trusts), nil
+}
+
+func (t *trust) loadRoots(path string, file []byte) (err error) {
+	if path == "" {
+		if t.roots, err = x509.SystemCertPool(); err != nil || t.roots.Equal(x509.NewCertPool()) {
+			return refusal("no CA certificates found on this system; set tls_ca_file")
+		}
+		return nil
+	}
+	t.roots = x509.NewCertPool()
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		certificate, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return refusal("unusable certificate in %s: %s", path, words(err))
+		}
+		t.roots.AddCert(certificate)
+		t.listed = append(t.listed, certificate)
+	}
+	if len(t.listed) == 0 {
+		return refusal("cannot read certificate %s: no certificate in it (PEM without encryption is expected)", path)
+	}
+	return nil
+}
+
+// config is for a server that must prove one of these names.
+func (t *trust) config(names []string) *tls.Config {
+	config := &tls.Config{ServerName: names[0], MinVersion: tls.VersionTLS12, CipherSuites: ciphers,
+		// The usual check knows only one name. VerifyConnection replaces it.
+		InsecureSkipVerify:   true,
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &t.own, nil }}
+	if !t.isInsecure {
+		config.VerifyConnection = func(state tls.ConnectionState) error { return t.verify(state.PeerCertificates, names) }
+	}
+	return config
+}
+
+// verify checks the certificates of a server. crypto/tls has made sure that there is one.
+func (t *trust) verify(chain []*x509.Certificate, names []string) error {
+	leaf, options := chain[0], x509.VerifyOptions{Roots: t.roots, Intermediates: x509.NewCertPool()}
+	for _, certificate := range chain[1:] {
+		options.Intermediates.AddCert(certificate)
+	}
+	paths, err := leaf.Verify(options)
+	isListed := slices.ContainsFunc(t.listed, leaf.Equal)
+	switch now := time.Now(); {
+	case now.After(leaf.NotAfter):
+		return refusal("the server's certificate has expired: renew it")
+	case now.Before(leaf.NotBefore):
+		return refusal("the server's certificate is not valid yet: compare the clocks")
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return refusal("the server's certificate is not signed by a trusted CA: set tls_ca_file to that CA's certificate")
+	case err != nil:
+		return refusal("the server's certificate is not accepted: %s", words(err))
+	case leaf.IsCA && !isListed:
+		return refusal("the server's certificate is a CA certificate: put it into tls_ca_file, or let the CA sign one for the server")
+	case !slices.ContainsFunc(paths, isStrong):
+		return refusal("the server's certificate rests on a short key: use RSA with at least %d bits", rsaBitsMin)
+	}
+	return verifyName(leaf, names, isListed)
+}
+
+func isStrong(path []*x509.Certificate) bool {
+	return !slices.ContainsFunc(path, func(certificate *x509.Certificate) bool {
+		key, isRSA := certificate.PublicKey.(*rsa.PublicKey)
+		return isRSA && key.N.BitLen() < rsaBitsMin
+	})
+}
+
+func verifyName(leaf *x509.Certificate, names []string, isListed bool) error {
+	presented := slices.Clone(leaf.DNSNames)
+	for _, address := range leaf.IPAddresses {
+		presented = append(presented, address.String())
+	}
+	// That is all that `openssl req -x509 -subj /CN=host` writes.
+	hasCommonName := isListed && len(presented)+len(leaf.URIs)+len(leaf.EmailAddresses) == 0 && leaf.Subject.CommonName != ""
+	for _, name := range names {
+		if leaf.VerifyHostname(name) == nil || hasCommonName && strings.EqualFold(name, leaf.Subject.CommonName) {
+			return nil
+		}
+	}
+	if hasCommonName {
+		presented = []string{leaf.Subject.CommonName}
+	}
+	if len(presented) == 0 {
+		return refusal("the server's certificate contains no host name: create one with subjectAltName %s", names[0])
+	}
+	return refusal("the server's certificate is for %s, not for %s", strings.Join(presented[:min(len(presented), 4)], ", "), names[0])
+}
