@@ -59,6 +59,24 @@ static void set_key(napi_env env, napi_value object, const char *token, size_t l
         set_number(env, object, "remaining", (double)remaining);
 }
 
+static napi_value holders(napi_env env, const redlock_inspection_t *found)
+{
+    size_t count = redlock_inspection_holder_count(found);
+    napi_value out;
+
+    napi_create_array_with_length(env, count, &out);
+    for (size_t i = 0; i < count; i++) {
+        napi_value one = new_object(env);
+        size_t length = 0;
+        const char *token = redlock_inspection_holder_token(found, i, &length);
+        set_key(env, one, token, length, redlock_inspection_holder_remaining_ms(found, i));
+        set_text(env, one, "holder", redlock_inspection_holder_label(found, i));
+        set_number(env, one, "nodeCount", (double)redlock_inspection_holder_node_count(found, i));
+        napi_set_element(env, out, (uint32_t)i, one);
+    }
+    return out;
+}
+
 napi_value inspection(napi_env env, const redlock_inspection_t *found)
 {
     napi_value out = new_object(env), nodes;
@@ -68,6 +86,7 @@ napi_value inspection(napi_env env, const redlock_inspection_t *found)
     set_number(env, out, "held", redlock_inspection_is_held(found));
     set_key(env, out, token, length, redlock_inspection_remaining_ms(found));
     set_text(env, out, "holder", redlock_inspection_holder(found));
+    set(env, out, "holders", holders(env, found));
     set_number(env, out, "nodeCountHeld", (double)redlock_inspection_node_count_held(found));
     napi_create_array_with_length(env, count, &nodes);
     for (size_t i = 0; i < count; i++) {

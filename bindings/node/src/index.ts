@@ -4,6 +4,7 @@ export { LockError } from "./errors";
 export type { ErrorCode, NodeOutcome, Outcome } from "./errors";
 export type { LeadOptions, Term } from "./lead";
 export { Lease } from "./lease";
+export type { Backend } from "./load";
 export type { Stats } from "./native";
 export type { Observer } from "./observer";
 export type { ClientOptions, LockOptions, Name, Names, UsingOptions } from "./options";

@@ -2,6 +2,7 @@ import { randomUUID } from "node:crypto";
 
 import { LockError } from "./errors";
 import { Hold } from "./hold";
+import { library } from "./load";
 import * as native from "./native";
 import { nativeOptions, type Name } from "./options";
 
@@ -49,9 +50,9 @@ export function lose(name: Name): void {
 function refuseImpossible(request: native.Request, maxTtl: number | undefined): void {
   let addon;
   try {
-    addon = native.addon();
+    addon = library().calls;
   } catch {
-    // On other systems than Linux, the tests of a program run without the library.
+    // The tests of a program also run where the library cannot be loaded.
     return;
   }
   const failure = addon.check(nativeOptions({ maxTtl }), ...native.inOrder(request));

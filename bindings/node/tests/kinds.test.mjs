@@ -80,3 +80,19 @@ test(
     await Promise.all(given.map((name) => client.lock(name, { wait: 10_000 })));
   }),
 );
+
+test(
+  "an_inspection_names_all_holders",
+  withClient(
+    async (client, name) => {
+      for (const kind of [{ shared: true }, { limit: 3 }]) {
+        const leases = [await client.lock(name, kind), await client.lock(name, kind)];
+        const { holders } = await client.inspect(name);
+        assert.deepEqual(holders.map(({ token }) => token).sort(), leases.map(({ token }) => token).sort());
+        assert.ok(holders.every(({ holder, remaining = 0, nodeCount }) => holder === "web-3" && remaining > 0 && nodeCount >= 3));
+        await Promise.all(leases.map((lease) => lease.release()));
+      }
+    },
+    { label: "web-3" },
+  ),
+);

@@ -5,9 +5,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Client, LockError, testing } from "libredlock";
 
-import { newName, patient, urls, withClient } from "./support.mjs";
+import { newName, patient, temporary, urls, withClient } from "./support.mjs";
 
 const NOT_ACQUIRED = { name: "LockError", code: "NOT_ACQUIRED" };
+const NOWHERE = `unix://${temporary()("none")}`;
 const LOST = { name: "LockError", code: "LOST" };
 
 test(
@@ -343,7 +344,7 @@ test("a_client_without_servers_reads_the_environment_with_its_first_lock", async
   Object.assign(process.env, { REDLOCK_SERVERS: "", REDIS_URL: "" });
   const client = new Client({ ...patient, label: "from the environment" });
   await assert.rejects(client.lock("a"), { code: "CONFIG", message: /REDLOCK_SERVERS or REDIS_URL/ });
-  process.env["REDIS_URL"] = "redis://there-is-no-such-server.invalid";
+  process.env["REDIS_URL"] = NOWHERE;
   for (const list of [urls.join(" "), `"${urls.join(",")}"`, JSON.stringify(urls)]) {
     process.env["REDLOCK_SERVERS"] = list;
     const one = new Client(patient);
@@ -406,7 +407,7 @@ test(
 test("in_the_test_mode_no_server_is_asked", async (t) => {
   t.after(() => (testing.mode = undefined));
   testing.mode = "bypass";
-  const client = new Client("redis://there-is-no-such-server.invalid");
+  const client = new Client(NOWHERE);
   const [one, two] = [await client.lock("a", { fence: true }), await client.lock("a", { fence: true })];
   assert.ok(one.held && two.held && two.fence > one.fence);
   await two.extend();
@@ -421,7 +422,7 @@ test("in_the_test_mode_no_server_is_asked", async (t) => {
   assert.throws(() => testing.lose("b"), /nobody holds/);
   await client.ready();
   await assert.rejects(client.lock("a", { shared: true, fence: true }), { code: "INVALID", message: /shared/ });
-  await assert.rejects(new Client("redis://none.invalid", { maxTtl: 1_000 }).lock("a"), { code: "INVALID", message: /maxTtl/ });
+  await assert.rejects(new Client(NOWHERE, { maxTtl: 1_000 }).lock("a"), { code: "INVALID", message: /maxTtl/ });
   assert.throws(() => (testing.mode = /** @type {any} */ (null)), TypeError);
   testing.mode = "fail";
   assert.equal(await client.tryLock("a"), undefined);

@@ -19,7 +19,7 @@ test("the_programs_of_the_page_run_as_printed", async () => {
     "no other process is here\n",
     "statistics written\n",
     "batch 1 written\nbatch 2 written\n",
-    "held for 1 time, with fencing token true\n",
+    "true true\n",
     "jobs started\n",
     "orders/42 acquired true\norder 42 shipped\norders/42 released true\n",
   ];
@@ -32,20 +32,6 @@ test("the_programs_of_the_page_run_as_printed", async () => {
 test("bundlers_find_the_types", () => {
   const options = "--noEmit --strict --target es2022 --module esnext --moduleResolution bundler --types node tests/typed.ts";
   execFileSync("node_modules/.bin/tsc", options.split(" "), { cwd: PACKAGE, stdio: "inherit" });
-});
-
-test("what_is_missing_on_a_system_is_named", async () => {
-  const load = (/** @type {string} */ before) =>
-    run(`${before}; const { Client } = require("libredlock"); try { new Client("redis://a") } catch (error) { console.log(error.message) }`, { bare: true });
-  const fail = (/** @type {string} */ message) => `process.dlopen = () => { throw new Error(${JSON.stringify(message)}) }`;
-  const old = await load(fail("libc.so.6: version `GLIBC_9.34' not found (required by redlock.node)"));
-  assert.match(old.out, /needs glibc 9.34 or newer, and this system has \d/);
-  const alpine = await load(`process.report.getReport = () => ({ header: {} }); require("node:fs").existsSync = () => false`);
-  assert.match(alpine.out, /linux-[^/]*-musl\/redlock.node/);
-  const mac = await load(`Object.defineProperty(process, "platform", { value: "darwin" })`);
-  assert.match(mac.out, /runs on Linux, not on darwin/);
-  const bundled = await load(`require("node:fs").existsSync = () => false`);
-  assert.match(bundled.out, /a bundler has copied only its JavaScript/);
 });
 
 test("the_numbers_are_those_of_the_header", () => {

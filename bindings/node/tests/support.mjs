@@ -1,6 +1,8 @@
 // What the tests share: the servers of `tools/servers run 5`, servers of their own for tests that kill some, and programs.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 
@@ -15,6 +17,16 @@ if (urls[0] === "") {
 
 /** A machine that runs other tests answers late. */
 export const patient = { nodeTimeout: 2000, connectTimeout: 5000, stallTimeout: 5000 };
+
+/** The suite runs with each value of REDLOCK_BACKEND. */
+export const { backend } = new Client();
+
+/** Makes a folder that ends with this process. Returns a function for the paths in it. */
+export function temporary() {
+  const folder = mkdtempSync(`${tmpdir()}/redlock-`);
+  process.on("exit", () => rmSync(folder, { recursive: true }));
+  return (/** @type {string} */ name) => `${folder}/${name}`;
+}
 
 let count = 0;
 
@@ -90,9 +102,9 @@ export function signal(pid, name) {
 /**
  * Runs a program that knows `client` and `name`, unless it is a module or bare. Returns its output, errors and exit code.
  * @param {string} program
- * @param {{ name?: string, module?: boolean, bare?: boolean, args?: string[] }} [options]
+ * @param {{ name?: string, module?: boolean, bare?: boolean, args?: string[], env?: object }} [options]
  */
-export async function run(program, { name = "", module = false, bare = module, args = [] } = {}) {
+export async function run(program, { name = "", module = false, bare = module, args = [], env = {} } = {}) {
   const prelude = bare
     ? ""
     : `const { Client } = require("libredlock");
@@ -101,7 +113,7 @@ export async function run(program, { name = "", module = false, bare = module, a
   const input = module ? "--input-type=module" : "--input-type=commonjs";
   const child = spawn(process.execPath, [...args, input, "-e", prelude + program], {
     cwd: PACKAGE,
-    env: { ...process.env, REDIS_URL: /** @type {string} */ (urls[0]) },
+    env: { ...process.env, REDIS_URL: /** @type {string} */ (urls[0]), ...env },
     timeout: 120_000,
   });
   let [out, error] = ["", ""];

@@ -1,0 +1,82 @@
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+
+import type { Addon } from "./native";
+import { onModule } from "./wasm/backend";
+
+/** How the library runs: as machine code, or as a WebAssembly module in a worker thread. */
+export type Backend = "addon" | "wasm";
+
+const PREBUILDS = join(__dirname, "..", "prebuilds");
+
+let loaded: { backend: Backend; calls: Addon } | undefined;
+
+/** Loads the library on first use: programs that only run in the test mode need none. */
+export function library(): NonNullable<typeof loaded> {
+  return (loaded ??= choose(process.env["REDLOCK_BACKEND"] || undefined));
+}
+
+export function hasLibuv(): boolean {
+  return !("bun" in process.versions || "deno" in process.versions);
+}
+
+function choose(wanted: string | undefined): NonNullable<typeof loaded> {
+  const errors: Error[] = [];
+  for (const [backend, load] of [["addon", loadAddon], ["wasm", loadModule]] as const) {
+    try {
+      if (backend === (wanted ?? backend)) {
+        return { backend, calls: load() };
+      }
+    } catch (error) {
+      errors.push(error as Error);
+    }
+  }
+  const why = errors.map(({ message }) => message).join("; ") || `REDLOCK_BACKEND is "addon" or "wasm", not "${wanted}"`;
+  throw new Error(`libredlock cannot be loaded: ${why}`, { cause: errors[0]?.cause });
+}
+
+function loadAddon(): Addon {
+  const file = join(PREBUILDS, `${process.platform}-${process.arch}${isMusl() ? "-musl" : ""}`, "redlock.node");
+  if (!existsSync(file)) {
+    throw new Error(`it has no ${file}`);
+  }
+  try {
+    return createRequire(__filename)(file) as Addon;
+  } catch (error) {
+    throw new Error(whatIsMissing(String(error)), { cause: error });
+  }
+}
+
+function loadModule(): Addon {
+  const file = join(PREBUILDS, "redlock.wasm");
+  const missing = [file, join(__dirname, "wasm", "worker.js")].find((needed) => !existsSync(needed));
+  if (missing !== undefined) {
+    throw new Error(`it has no ${missing}. If a bundler has copied only its JavaScript, exclude it there, as with external: ["libredlock"]`);
+  }
+  // Timeouts are judged by the order in which libuv reads and runs timers: see wasm/turns.ts.
+  if (!hasLibuv() || !("WebAssembly" in globalThis)) {
+    throw new Error("its WebAssembly module needs Node.js, without --jitless");
+  }
+  return onModule(file) as unknown as Addon;
+}
+
+function whatIsMissing(message: string): string {
+  const needed = /GLIBC_([\d.]+)' not found/.exec(message)?.[1];
+  return needed === undefined ? message : `it needs glibc ${needed} or newer, and this system has ${glibcVersion()}`;
+}
+
+/** Whether this is Alpine Linux or another Linux without glibc. */
+function isMusl(): boolean {
+  return process.platform === "linux" && glibcVersion() === undefined;
+}
+
+function glibcVersion(): string | undefined {
+  const report = process.report as typeof process.report & { excludeNetwork?: boolean };
+  const { excludeNetwork } = report;
+  // Otherwise the report asks the name server for the name of every peer.
+  report.excludeNetwork = true;
+  const { header } = report.getReport() as { header: { glibcVersionRuntime?: string } };
+  report.excludeNetwork = excludeNetwork ?? false;
+  return header.glibcVersionRuntime;
+}

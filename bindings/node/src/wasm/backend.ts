@@ -1,0 +1,79 @@
+// The functions of the addon, on the library as a WebAssembly module.
+import type { Addon, Bytes, Failure, Found, Ordered } from "../native";
+import { internal, Remote } from "./remote";
+import { Thread } from "./thread";
+
+/** A handle has a URL, also if it only checks a request. As in addon/calls.c, this is no socket. */
+const NOWHERE = "unix:///dev/null";
+
+export function onModule(file: string): Addon<Remote> {
+  let thread: Thread | undefined;
+
+  function open(urls: string[], options: (string | number)[], onEvents: (count: number) => void, rows: Float64Array): Remote | Failure {
+    try {
+      thread = thread === undefined || thread.hasEnded ? new Thread(file) : thread;
+    } catch (error) {
+      return internal(`cannot start a worker thread: ${String(error)}`);
+    }
+    const client = new Remote(thread, onEvents, rows);
+    let result;
+    try {
+      return (result = client.ask("open", urls, options) ?? client);
+    } finally {
+      if (result !== client) {
+        client.close(0);
+      }
+    }
+  }
+
+  function check(options: (string | number)[], ...request: Ordered): Failure | undefined {
+    const client = open([NOWHERE], options, () => undefined, new Float64Array());
+    if (!(client instanceof Remote)) {
+      return client;
+    }
+    try {
+      return client.ask("check", ...copyRequest(request));
+    } finally {
+      client.close(0);
+    }
+  }
+
+  return {
+    open,
+    check,
+    lock: (client, tag, ...request) => client.lock(tag, copyRequest(request)),
+    unlock: (client, ...values) => client.submit("unlock", ...values),
+    extend: (client, ...values) => client.submit("extend", ...values),
+    byToken: (client, tag, name, token, ttl) => client.submit("byToken", tag, copy(name), copy(token), ttl),
+    inspect: (client, tag, name) => client.submit("inspect", tag, copy(name)),
+    cancel: (client, tag) => client.cancel(tag),
+    stopExtending: (client, lease) => client.order("stopExtending", lease),
+    forget: (client, lease) => client.order("forget", lease),
+    remaining: (client, lease) => client.remaining(lease),
+    token: ({ event }) => event!.lease!.token,
+    reason: ({ event }) => event!.failure!,
+    inspection: ({ event }) => withBuffers(event!.found!),
+    checkReady: (client) => client.ask("checkReady"),
+    stats: (client) => client.ask("stats"),
+    keepAlive: (client, change) => client.keepAlive(change),
+    close: (client, timeout) => client.close(timeout),
+  };
+}
+
+/** The program may change its bytes before they are sent. */
+function copy(bytes: Bytes): Bytes {
+  return typeof bytes === "string" ? bytes : new Uint8Array(bytes);
+}
+
+function copyRequest(request: Ordered): Ordered {
+  const [names, ...rest] = request;
+  return typeof names === "string" ? request : [[names].flat().map(copy), ...rest];
+}
+
+function withBuffers(found: Found): Found {
+  return { ...withBuffer(found), holders: found.holders.map(withBuffer), nodes: found.nodes.map(withBuffer) };
+}
+
+function withBuffer<T extends { token?: Buffer }>(found: T): T {
+  return found.token === undefined ? found : { ...found, token: Buffer.from(found.token) };
+}

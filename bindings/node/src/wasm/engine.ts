@@ -1,0 +1,208 @@
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+
+import { EVENT_DONE, EVENT_LEASE_LOST, ROWS, type Bytes, type Failure, type Ordered, type Stats } from "../native";
+import { Host } from "./host";
+import { E_INTERRUPTED, now, type Event, type Moment, type Orders, type Questions } from "./protocol";
+import { counters, failure, inspection } from "./reports";
+import { setOptions, setRequest, wide } from "./settings";
+import { Turns } from "./turns";
+
+const POINTER = 4;
+
+/** A client in the thread of the module. It has an instance of its own, so that a trap ends no other one. */
+export class Engine implements Orders, Questions {
+  readonly #turns = new Turns(() => this.#turn());
+  readonly #host: Host;
+  #handle = 0;
+  /** Used again for each lock. */
+  readonly #request: number;
+  readonly #leases = new Map<number, number>();
+  #events: Event[] = [];
+
+  constructor(
+    module: object,
+    readonly onEvents: (events: Event[], at: Moment) => void,
+    readonly onBroken: (error: unknown) => void,
+  ) {
+    this.#host = new Host(module, this.#turns);
+    this.#request = this.#host.call("request_new");
+    this.#host.call("request_set_report_remaining", this.#request, 1);
+  }
+
+  open(urls: string[], list: (string | number)[]): Failure | undefined {
+    const host = this.#host;
+    const options = host.call("options_new");
+    const create = (texts: number): Failure | undefined =>
+      host.withRoom(POINTER * (1 + urls.length), (out) => {
+        for (const [index, url] of urls.entries()) {
+          host.memory.writeUInt32LE(texts, out + POINTER * (1 + index));
+          texts += Buffer.byteLength(url) + 1;
+        }
+        const failed = this.#try("new", out + POINTER, urls.length, options, out);
+        this.#handle = host.memory.readUInt32LE(out);
+        return failed;
+      });
+    const failed = setOptions(host, options, list) ?? host.withBytes(urls.join("\0"), create);
+    host.call("options_free", options);
+    return failed;
+  }
+
+  check(...request: Ordered): Failure | undefined {
+    return setRequest(this.#host, this.#request, request) ?? this.#try("check_request", this.#handle, this.#request);
+  }
+
+  lock(tag: number, ...request: Ordered): void {
+    this.#host.call("request_set_tag", this.#request, wide(tag));
+    this.#submitted(tag, setRequest(this.#host, this.#request, request) ?? this.#try("submit_lock", this.#handle, this.#request));
+  }
+
+  unlock(tag: number, lease: number, isUnused: boolean): void {
+    if (isUnused) {
+      this.#host.call("lease_drop_min_hold", this.#lease(lease));
+    }
+    this.#submitted(tag, this.#try("submit_unlock", this.#lease(lease), wide(tag)));
+    this.forget(lease);
+  }
+
+  extend(tag: number, lease: number, ttl: number): void {
+    this.#submitted(tag, this.#try("submit_extend", this.#lease(lease), wide(ttl), wide(tag)));
+  }
+
+  byToken(tag: number, name: Bytes, token: Bytes, ttl: number): void {
+    const submit = (...texts: number[]): Failure | undefined =>
+      ttl < 0
+        ? this.#try("submit_unlock_token_bytes", this.#handle, ...texts, wide(tag))
+        : this.#try("submit_extend_token_bytes", this.#handle, ...texts, wide(ttl), wide(tag));
+    this.#submitted(tag, this.#host.withBytes(name, (...first) => this.#host.withBytes(token, (...second) => submit(...first, ...second))));
+  }
+
+  inspect(tag: number, name: Bytes): void {
+    this.#submitted(tag, this.#host.withBytes(name, (...text) => this.#try("submit_inspect_bytes", this.#handle, ...text, wide(tag))));
+  }
+
+  cancel(tag: number): void {
+    this.#host.call("cancel", this.#handle, wide(tag));
+  }
+
+  stopExtending(lease: number): void {
+    this.#host.call("lease_stop_extending", this.#lease(lease));
+  }
+
+  forget(lease: number): void {
+    this.#host.call("lease_free", this.#lease(lease));
+    this.#leases.delete(lease);
+  }
+
+  remaining(lease: number): number {
+    return this.#host.call("lease_remaining_ms", this.#lease(lease));
+  }
+
+  checkReady(): Failure | undefined {
+    return this.#try("wait_ready", this.#handle, 0n);
+  }
+
+  stats(): Stats {
+    return this.#host.withRoom(POINTER, (out) => {
+      this.#host.call("stats", this.#handle, out, 0);
+      const stats = this.#host.memory.readUInt32LE(out);
+      const copy = counters(this.#host, stats);
+      this.#host.call("stats_free", stats);
+      return copy;
+    });
+  }
+
+  async close(timeout: number, unused: number[]): Promise<void> {
+    this.#turns.stop();
+    this.#host.isClosing = true;
+    unused.forEach((lease) => this.#host.call("lease_drop_min_hold", this.#lease(lease)));
+    while (this.#host.call("close", this.#handle, 1, wide(timeout), 0) === E_INTERRUPTED) {
+      await sleep(1);
+    }
+    this.#host.call("free", this.#handle);
+    // The process may end after the answer, and TLS passes a second write to the kernel only in the next turn.
+    await nextTurn();
+  }
+
+  /** Any call may have made work. */
+  attend(): void {
+    this.#turns.soon();
+  }
+
+  /** Calls the module no more. */
+  end(): void {
+    this.#turns.stop();
+    this.#host.end();
+  }
+
+  #lease(tag: number): number {
+    return this.#leases.get(tag) ?? 0;
+  }
+
+  /** Calls a function whose last parameter receives an error. */
+  #try(name: string, ...values: (number | bigint)[]): Failure | undefined {
+    return this.#host.withRoom(POINTER, (out) => {
+      const status = this.#host.call(name, ...values, out);
+      if (status === 0) {
+        return undefined;
+      }
+      const error = this.#host.memory.readUInt32LE(out);
+      const copy = failure(this.#host, status, error);
+      this.#host.call("error_free", error);
+      return copy;
+    });
+  }
+
+  #submitted(tag: number, failed: Failure | undefined): void {
+    if (failed !== undefined) {
+      this.#events.push({ kind: EVENT_DONE, tag, failure: failed });
+    }
+  }
+
+  #turn(): number {
+    const host = this.#host;
+    try {
+      const status = host.call("process", this.#handle);
+      if (status !== 0) {
+        throw new Error(host.text("status_text", status));
+      }
+      const at = now();
+      host.withRoom(POINTER * ROWS, (list) => {
+        for (let count; (count = host.call("next_events", this.#handle, list, ROWS)) > 0; ) {
+          for (let index = 0; index < count; index++) {
+            this.#take(host.memory.readUInt32LE(list + POINTER * index));
+          }
+        }
+      });
+      if (this.#events.length > 0) {
+        this.onEvents(this.#events, at);
+        this.#events = [];
+      }
+      return host.call("timeout_ms", this.#handle);
+    } catch (error) {
+      this.onBroken(error);
+      return -1;
+    }
+  }
+
+  #take(raw: number): void {
+    const host = this.#host;
+    const event: Event = { kind: host.call("event_kind", raw), tag: host.call("event_tag", raw) };
+    const [status, lease, found] = [host.call("event_status", raw), host.call("event_take_lease", raw), host.call("event_take_inspection", raw)];
+    if (status !== 0 || event.kind === EVENT_LEASE_LOST) {
+      event.failure = failure(host, status, host.call("event_error", raw));
+    }
+    if (lease !== 0) {
+      this.#leases.set(event.tag, lease);
+      const token = Buffer.from(host.token("lease_token", lease)!).toString();
+      event.lease = { token, fence: host.call("lease_fence", lease), remaining: this.remaining(event.tag) };
+    }
+    if (found !== 0) {
+      event.found = inspection(host, found);
+      host.call("inspection_free", found);
+    }
+    host.call("event_free", raw);
+    if (event.kind === EVENT_DONE || event.failure !== undefined) {
+      this.#events.push(event);
+    }
+  }
+}

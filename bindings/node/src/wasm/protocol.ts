@@ -1,0 +1,70 @@
+// What the program's thread (remote.ts, thread.ts) and the thread of the module (worker.ts, engine.ts) tell each other.
+import type { MessagePort } from "node:worker_threads";
+
+import type { Bytes, Failure, Found, Ordered, Stats } from "../native";
+
+/** Calls that nobody waits for. Those with a `tag` end with an event. A lease has the tag of its `lock`. */
+export interface Orders {
+  lock(tag: number, ...request: Ordered): void;
+  unlock(tag: number, lease: number, isUnused: boolean): void;
+  extend(tag: number, lease: number, ttl: number): void;
+  byToken(tag: number, name: Bytes, token: Bytes, ttl: number): void;
+  inspect(tag: number, name: Bytes): void;
+  cancel(tag: number): void;
+  stopExtending(lease: number): void;
+  forget(lease: number): void;
+}
+
+/** Calls that block the program's thread until they are answered. Only `close` waits for the nodes. */
+export interface Questions {
+  open(urls: string[], options: (string | number)[]): Failure | undefined;
+  check(...request: Ordered): Failure | undefined;
+  remaining(lease: number): number;
+  checkReady(): Failure | undefined;
+  stats(): Stats;
+  /** `unused`: leases of which the program has not heard. */
+  close(timeout: number, unused: number[]): Promise<void>;
+}
+
+export type Call = [client: number, isQuestion: boolean, name: keyof Orders | keyof Questions, values: unknown[]];
+export type Answer = { value: unknown } | { broken: string };
+
+export interface Event {
+  kind: number;
+  tag: number;
+  failure?: Failure;
+  found?: Found;
+  lease?: { token: string; fence: number; remaining: number };
+}
+
+/** `at`: before the events were fetched. `broken`: why the client is of no more use. */
+export type News = { client: number; events: Event[]; at: Moment } | { client: number; broken: string };
+
+export interface Start {
+  file: string;
+  /** Carries lists of calls, and news. */
+  calls: MessagePort;
+  answers: MessagePort;
+  /** Changes with each answer; ENDED when no more will come. */
+  bell: Int32Array;
+}
+export const ENDED = -1;
+
+/** The numbers of redlock.h. */
+export const E_NOT_ACQUIRED = -1;
+export const E_INTERRUPTED = -5;
+export const E_INVALID = -6;
+export const E_INTERNAL = -11;
+
+export type Moment = [steady: bigint, wall: number];
+
+export function now(): Moment {
+  return [process.hrtime.bigint(), Date.now()];
+}
+
+/** Milliseconds, by the clock that has advanced further: one may stop while the machine sleeps, the other may be set back. A time
+ * in the future, which fake timers cause, counts as long ago. */
+export function since([steady, wall]: Moment): number {
+  const passed = Number(process.hrtime.bigint() - steady) / 1e6;
+  return passed < 0 ? Infinity : Math.max(passed, Date.now() - wall - 1);
+}

@@ -1,0 +1,150 @@
+import { LockError } from "../errors";
+import { EVENT_DONE, FENCE, KIND, LEASE, STATUS, TAG, type Failure, type Ordered } from "../native";
+import { E_INTERNAL, E_NOT_ACQUIRED, now, since } from "./protocol";
+import type { Event, Moment, News, Orders, Questions } from "./protocol";
+import type { Thread } from "./thread";
+
+/** Of a lock that was granted longer ago, the module is asked whether it is still held. In milliseconds. */
+const FRESH = 20;
+/** Of an operation whose end concerns nobody. */
+const NO_TAG = 0;
+
+/** A client whose engine runs in the thread of the module. It delivers events as the addon does, one row at a time. */
+export class Remote {
+  readonly #number: number;
+  #busy = 0;
+  #isClosed = false;
+  /** The locks that the program has not got yet, by tag. */
+  readonly #wanted = new Map<number, { request: Ordered; begun: number; isCancelled: boolean }>();
+  /** The event in the first row. */
+  event: Event | undefined;
+
+  constructor(
+    readonly thread: Thread,
+    readonly onEvents: (count: number) => void,
+    readonly rows: Float64Array,
+  ) {
+    this.#number = thread.add((news) => this.#onNews(news));
+  }
+
+  /** Throws if the module has failed. */
+  ask<Name extends keyof Questions>(name: Name, ...values: Parameters<Questions[Name]>): Awaited<ReturnType<Questions[Name]>> {
+    const answer = this.thread.ask([this.#number, true, name, values]);
+    if ("broken" in answer) {
+      throw LockError.from(internal(answer.broken));
+    }
+    return answer.value as Awaited<ReturnType<Questions[Name]>>;
+  }
+
+  /** Takes effect even if the program is busy from now on. */
+  order(name: "cancel" | "stopExtending" | "forget", tag: number): void {
+    this.thread.send([this.#number, false, name, [tag]]);
+    this.thread.flush();
+  }
+
+  /** Starts an operation. Also a refusal comes as its event. */
+  submit<Name extends keyof Orders>(name: Name, ...values: Parameters<Orders[Name]>): undefined {
+    this.keepAlive(1);
+    this.thread.send([this.#number, false, name, values]);
+  }
+
+  lock(tag: number, request: Ordered): undefined {
+    this.#wanted.set(tag, { request, begun: performance.now(), isCancelled: false });
+    this.submit("lock", tag, ...request);
+  }
+
+  cancel(tag: number): void {
+    const wanted = this.#wanted.get(tag);
+    if (wanted !== undefined) {
+      wanted.isCancelled = true;
+    }
+    this.order("cancel", tag);
+  }
+
+  /** Only the module says that a lease has ended, so that none becomes valid again. The time of the answer does not count. */
+  remaining(lease: number): number {
+    try {
+      for (;;) {
+        const asked = now();
+        const said = this.ask("remaining", lease);
+        const left = said - Math.floor(since(asked));
+        if (said <= 0 || left > 0) {
+          return left;
+        }
+      }
+    } catch {
+      return 0;
+    }
+  }
+
+  keepAlive(change: number): void {
+    if (!this.#isClosed) {
+      this.#busy += change;
+      this.thread.keepAlive(change);
+    }
+  }
+
+  close(timeout: number): void {
+    this.keepAlive(-this.#busy);
+    this.#isClosed = true;
+    // A module that has failed has nothing to close.
+    this.thread.ask([this.#number, true, "close", [timeout, [...this.#wanted.keys()]]]);
+    this.thread.remove(this.#number);
+  }
+
+  #onNews(news: News): void {
+    if ("broken" in news) {
+      process.emitWarning(`a client is closed: ${internal(news.broken).message}`, { type: "LockWarning" });
+      this.onEvents(-1);
+      return;
+    }
+    for (const event of news.events) {
+      if (this.#isClosed) {
+        return;
+      }
+      if (this.#isStale(event, news.at)) {
+        this.#lockAgain(event.tag);
+      } else {
+        this.#deliver(event);
+      }
+      if (event.kind === EVENT_DONE) {
+        this.keepAlive(-1);
+      }
+    }
+  }
+
+  /** The module also acquires while the program is busy. Such a lock may have ended before the program hears of it. */
+  #isStale({ lease, tag }: Event, at: Moment): boolean {
+    return lease !== undefined && since(at) >= Math.min(FRESH, lease.remaining) && this.remaining(tag) <= 0;
+  }
+
+  #lockAgain(tag: number): void {
+    const { request, begun, isCancelled } = this.#wanted.get(tag)!;
+    const [names, ttl, wait, flags, retries, ...rest] = request;
+    const left = Math.floor(begun + wait - performance.now());
+    this.submit("unlock", NO_TAG, tag, true);
+    if (isCancelled || retries === 0 || (wait >= 0 && left <= 0)) {
+      const message = "not acquired: the lock was granted, but ended while the event loop was busy";
+      this.#deliver({ kind: EVENT_DONE, tag, failure: { status: E_NOT_ACQUIRED, message, nodes: [] } });
+    } else {
+      this.submit("lock", tag, names, ttl, wait < 0 ? wait : left, flags, retries, ...rest);
+    }
+  }
+
+  #deliver(event: Event): void {
+    if (event.kind === EVENT_DONE) {
+      this.#wanted.delete(event.tag);
+    }
+    this.rows[KIND] = event.kind;
+    this.rows[TAG] = event.tag;
+    this.rows[STATUS] = event.failure?.status ?? 0;
+    this.rows[LEASE] = event.lease === undefined ? -1 : event.tag;
+    this.rows[FENCE] = event.lease?.fence ?? 0;
+    this.event = event;
+    this.onEvents(1);
+  }
+}
+
+export function internal(why: string): Failure {
+  return { status: E_INTERNAL, message: `internal error of the WebAssembly module: ${why}`, nodes: [] };
+}

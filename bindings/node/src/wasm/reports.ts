@@ -1,0 +1,87 @@
+// Copies what the module reports, as addon/reports.c does.
+import type { Failure, Found, Stats } from "../native";
+import type { Host } from "./host";
+
+export function failure(host: Host, status: number, error: number): Failure {
+  return {
+    status,
+    message: host.text("error_message", error) || host.text("status_text", status)!,
+    nodes: eachNode(host, "error", error, (number, text) => ({
+      url: text("url")!,
+      outcome: number("outcome"),
+      text: text("text")!,
+      elapsed: number("elapsed_ms"),
+      ...remaining(number("remaining_ms")),
+      ...holder(text("holder")),
+    })),
+  };
+}
+
+export function inspection(host: Host, found: number): Found {
+  return {
+    held: host.call("inspection_is_held", found),
+    ...key(host.token("inspection_token", found), host.call("inspection_remaining_ms", found)),
+    ...holder(host.text("inspection_holder", found)),
+    holders: Array.from({ length: host.call("inspection_holder_count", found) }, (_, index) => ({
+      ...key(host.token("inspection_holder_token", found, index), host.call("inspection_holder_remaining_ms", found, index)),
+      ...holder(host.text("inspection_holder_label", found, index)),
+      nodeCount: host.call("inspection_holder_node_count", found, index),
+    })),
+    nodeCountHeld: host.call("inspection_node_count_held", found),
+    nodes: eachNode(host, "inspection", found, (number, text, node) => ({
+      url: text("url")!,
+      outcome: number("outcome"),
+      text: text("text")!,
+      ...key(host.token("inspection_node_token", found, node), number("remaining_ms")),
+    })),
+  };
+}
+
+export function counters(host: Host, stats: number): Stats {
+  const counter = (name: string): number => host.call(`stats_${name}`, stats);
+  return {
+    attempts: counter("attempts"),
+    acquired: counter("acquired"),
+    contended: counter("contended"),
+    noQuorum: counter("no_quorum"),
+    released: counter("released"),
+    extended: counter("extended"),
+    lost: counter("lost"),
+    nodes: eachNode(host, "stats", stats, (number, text) => ({
+      url: text("url")!,
+      isUp: number("is_up") !== 0,
+      note: text("note")!,
+      requests: number("requests"),
+      replies: number("replies"),
+      timeouts: number("timeouts"),
+      errors: number("errors"),
+      reconnects: number("reconnects"),
+      pendingReleases: number("pending_releases"),
+    })),
+  };
+}
+
+type Reader<T> = (number: (name: string) => number, text: (name: string) => string | undefined, node: number) => T;
+
+function eachNode<T>(host: Host, noun: string, object: number, read: Reader<T>): T[] {
+  return Array.from({ length: host.call(`${noun}_node_count`, object) }, (_, node) =>
+    read(
+      (name) => host.call(`${noun}_node_${name}`, object, node),
+      (name) => host.text(`${noun}_node_${name}`, object, node),
+      node,
+    ),
+  );
+}
+
+function remaining(time: number): { remaining?: number } {
+  return time < 0 ? {} : { remaining: time };
+}
+
+function holder(label: string | undefined): { holder?: string } {
+  return label === undefined ? {} : { holder: label };
+}
+
+/** No Buffer passes between threads: the other one makes it. */
+function key(token: Uint8Array | undefined, time: number): { token?: Buffer; remaining?: number } {
+  return token === undefined ? {} : { token: token as Buffer, ...remaining(time) };
+}
