@@ -148,7 +148,7 @@ func New(pools ...Pool) *Redsync {
 	c := clientsOf(urls)
 	r := &Redsync{clients: c, close: sync.OnceValue(c.leave)}
 	// Programs written for redsync do not call Close.
-	runtime.AddCleanup(r, func(close func() error) { go close() }, r.close)
+	runtime.AddCleanup(r, func(close func() error) { go func() { _ = close() }() }, r.close)
 	return r
 }
 

@@ -85,7 +85,7 @@ func TestLocksErrorsAndClosedClientsLeaveNothingBehind(t *testing.T) {
 	ctx, long := context.Background(), strings.Repeat("n", 5000)
 	bytes, goroutines := heap(), runtime.NumGoroutine()
 	for i := range 1000 {
-		err := c.Do(ctx, long, func(context.Context) error { return c.UnlockToken(ctx, long, "of another") })
+		err := c.Do(ctx, long, func(context.Context) error { return c.UnlockToken(ctx, t.Name(), "of another") })
 		if !errors.Is(err, redlock.ErrLost) {
 			t.Fatal(err)
 		}
