@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn the_thread_has_all_signals_blocked() {
         for _ in 0..10_000 {
-            let resolution = started(&Resolver::new("name.invalid", 6379));
+            let resolution = started(&Resolver::new("name..invalid", 6379));
             if let Some(mask) = blocked_signals_of_a_resolver() {
                 // All signals except SIGKILL and SIGSTOP, which cannot be blocked, and the two that glibc reserves.
                 assert_eq!(mask | 1 << (libc::SIGKILL - 1) | 1 << (libc::SIGSTOP - 1) | 3 << 31, u64::MAX);

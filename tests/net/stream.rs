@@ -260,16 +260,16 @@ fn a_host_name_is_resolved_without_blocking() {
 
 #[test]
 fn an_unresolvable_name_ends_in_a_fault() {
-    let mut stream = Stream::dial(&endpoint("name.invalid", 6379));
+    let mut stream = Stream::dial(&endpoint("name..invalid", 6379));
     let fault = settle(&mut stream).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Unreachable);
     assert!(fault.text.starts_with("cannot resolve host: "), "{}", fault.text);
-    assert!(fault.text.ends_with(" (name.invalid)"), "{}", fault.text);
+    assert!(fault.text.ends_with(" (name..invalid)"), "{}", fault.text);
 }
 
 #[test]
 fn a_stream_dropped_while_resolving_blocks_nobody() {
-    let endpoint = endpoint("name.invalid", 6379);
+    let endpoint = endpoint("name..invalid", 6379);
     let start = Instant::now();
     for _ in 0..50 {
         let mut stream = Stream::dial(&endpoint);
