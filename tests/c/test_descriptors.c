@@ -79,10 +79,13 @@ static void without_descriptors_calls_fail_and_later_they_work(void **state)
     } else {
         redlock_free(none);
     }
-    /* One descriptor is left: enough for the handle, but not for a connection. */
+    /* Enough descriptors for the handle, but not for a connection: one, or two where there is no eventfd. */
     close(taken[--count]);
     error = NULL;
-    OK(redlock_new(cluster_urls(f->cluster), FIXTURE_NODES, options, &rl, &error));
+    if (redlock_new(cluster_urls(f->cluster), FIXTURE_NODES, options, &rl, NULL) != REDLOCK_OK) {
+        close(taken[--count]);
+        OK(redlock_new(cluster_urls(f->cluster), FIXTURE_NODES, options, &rl, &error));
+    }
     assert_int_equal(redlock_lock(rl, cluster_resource("none"), 30000, 0, &lease, &error), REDLOCK_E_NO_QUORUM);
     assert_null(lease);
     assert_int_equal(redlock_error_node_outcome(error, 0), REDLOCK_NODE_UNREACHABLE);
