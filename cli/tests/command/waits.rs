@@ -71,8 +71,13 @@ fn a_wait_goes_on_at_signals_that_the_caller_ignores() {
         assert_eq!((code(&output), stdout(&output).as_str()), (0, "mine\n"), "{output:?}");
         assert_eq!(code(&holder.finish()), 0);
     }
+}
 
-    // A job with its own handler gets them: this is how nginx is asked to end.
+/// This is how nginx is asked to end.
+#[test]
+#[cfg_attr(posix_only, ignore = "only signalfd receives a signal that stays ignored")]
+fn a_job_with_its_own_handler_gets_signals_that_the_caller_ignores() {
+    let cluster = Cluster::start(1);
     let handler = "$SIG{QUIT} = sub { exit 4 }; $| = 1; print 1; sleep 30";
     let inner = redlock(&cluster, &["run", &resource("job"), "perl", "-e", handler]);
     let mut command = std::process::Command::new("env");
