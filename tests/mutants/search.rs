@@ -39,15 +39,21 @@ fn the_simulator_finds_every_seeded_fault() {
 #[test]
 fn the_model_finds_every_seeded_fault_of_its_size() {
     let program = build();
-    let explore = |size: &str, name: &str| {
-        violation(&program, "model::no_interleaving_breaks_a_promise", &[("MODEL", size), (CHOICE, name)])
+    let explore = |size: &str, states: &str, name: &str| {
+        violation(
+            &program,
+            "model::no_interleaving_breaks_a_promise",
+            &[("MODEL", size), ("STATES", states), (CHOICE, name)],
+        )
     };
-    assert_eq!(explore("small", ""), None, "the copy is faulty without any fault");
+    assert_eq!(explore("small", "all", ""), None, "the copy is faulty without any fault");
     println!("| seeded fault | found by | in |\n|---|---|---|");
     all_are_found(
         |fault| fault.is_in_model,
         |fault| {
-            let (scenario, check) = explore("full", fault.name)?;
+            // Most faults show early in some scenario, while all of another one can take minutes.
+            let limits = ["2000", "20000", "200000", "all"];
+            let (scenario, check) = limits.iter().find_map(|states| explore("full", states, fault.name))?;
             Some(format!("{check} | {}", scenario.replace('|', "·")))
         },
     );

@@ -30,7 +30,7 @@ use checks::EXCLUSION;
 use redlock::core::config::RestartGuard;
 use scenario::Act::{Lock, Unlock};
 use scenario::{Scenario, Trouble};
-use search::{Outcome, Ways, explore, shortest, tell};
+use search::{Outcome, Ways, explore, explore_part, shortest, tell};
 
 #[test]
 fn no_interleaving_breaks_a_promise() {
@@ -57,9 +57,10 @@ fn no_interleaving_breaks_a_promise() {
     assert!(!has_failed.into_inner(), "a promise was broken");
 }
 
-/// Explores a scenario, and prints the shortest run with a violation.
+/// Explores a scenario, and prints the shortest run with a violation. The search for seeded faults limits it with `STATES`.
 fn holds(scenario: &Scenario) -> bool {
-    let outcome = explore(scenario, Ways::Fewest);
+    let states_max = std::env::var("STATES").ok().and_then(|states| states.parse().ok()).unwrap_or(usize::MAX);
+    let outcome = explore_part(scenario, Ways::Fewest, states_max);
     println!("{outcome}");
     if let Some((violation, steps)) = &outcome.violation {
         println!("{scenario}: {violation}");

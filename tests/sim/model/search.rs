@@ -70,6 +70,11 @@ pub enum Ways {
 
 /// Explores all runs of a scenario until the first violation.
 pub fn explore(scenario: &Scenario, ways: Ways) -> Outcome {
+    explore_part(scenario, ways, usize::MAX)
+}
+
+/// Explores a scenario until the first violation, or until it has seen so many states.
+pub fn explore_part(scenario: &Scenario, ways: Ways, states_max: usize) -> Outcome {
     let began = Instant::now();
     // For each state, the steps that have not been explored from it.
     let mut seen: ByFingerprint<Steps> = ByFingerprint::default();
@@ -77,7 +82,7 @@ pub fn explore(scenario: &Scenario, ways: Ways) -> Outcome {
     let start = World::new(scenario);
     let steps_of = |world: &World| if ways == Ways::Fewest { world.sufficient_steps() } else { world.steps() };
     let mut path = vec![Junction { ahead: steps_of(&start), world: start, asleep: 0, step: None }];
-    while let Some(junction) = path.last_mut() {
+    while let Some(junction) = path.last_mut().filter(|_| seen.len() < states_max) {
         junction.step = junction.ahead.pop();
         let Some(step) = junction.step else {
             path.pop();
