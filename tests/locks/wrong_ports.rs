@@ -107,7 +107,9 @@ fn a_server_that_starts_later_than_its_proxy_gets_all_commands() {
         proxy.refuse_next(refused);
         let handle = Redlock::new(&[proxy.url()], &options()).expect("valid options");
         handle.lock(&request(&resource("early"), 10_000)).expect("the server is there").unlock().expect("ours");
-        let never = ["hello", "info", "client|tracking"].into_iter().find(|command| calls(&node, command) == 0);
+        // Redis 6.2 does not count subcommands.
+        let tracking = if support::server_version().major < 7 { "client" } else { "client|tracking" };
+        let never = ["hello", "info", tracking].into_iter().find(|command| calls(&node, command) == 0);
         assert_eq!(never, None, "after {refused} connections");
     }
 }
