@@ -52,8 +52,6 @@ unsafe extern "C" {
     /// Writes at most `room` bytes about the last [`FAILED`] or [`PERMANENT`] of any import, such as `connection refused`,
     /// without the address or path. Those about TLS begin with `TLS: `. Returns their number.
     pub fn reason(to: *mut u8, room: usize) -> i32;
-    /// The end of the lease with this tag may have moved, in either direction: for hosts that keep a copy of it.
-    pub safe fn lease_changed(tag: u64);
     /// Tells of a bug in the module. A trap follows.
     pub fn panicked(text: *const u8, length: usize);
 

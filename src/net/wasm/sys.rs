@@ -9,7 +9,7 @@ mod interest;
 mod waiting;
 
 pub use calls::{Socket, is_file, is_permanent, load_tls, random, read_file};
-pub use host::{boottime_ns, lease_changed, process_id, realtime_ns};
+pub use host::{boottime_ns, process_id, realtime_ns};
 pub use interest::Interest;
 pub use waiting::*;
 

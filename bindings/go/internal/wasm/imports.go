@@ -31,12 +31,11 @@ var bootClock, wallClock = boottimeNs, realtimeNs
 
 // imports are the functions that the module calls, with its arguments in a.
 var imports = map[string]func(in *Instance, a []uint64) int64{
-	"boottime_ns":   func(*Instance, []uint64) int64 { return bootClock() },
-	"realtime_ns":   func(*Instance, []uint64) int64 { return max(wallClock(), 0) },
-	"process_id":    func(*Instance, []uint64) int64 { return int64(os.Getpid()) },
-	"lease_changed": func(*Instance, []uint64) int64 { return 0 },
-	"random":        func(in *Instance, a []uint64) int64 { return in.result(rand.Read(in.view(a[0], a[1]))) },
-	"reason":        func(in *Instance, a []uint64) int64 { return int64(copy(in.view(a[0], a[1]), in.reason)) },
+	"boottime_ns": func(*Instance, []uint64) int64 { return bootClock() },
+	"realtime_ns": func(*Instance, []uint64) int64 { return max(wallClock(), 0) },
+	"process_id":  func(*Instance, []uint64) int64 { return int64(os.Getpid()) },
+	"random":      func(in *Instance, a []uint64) int64 { return in.result(rand.Read(in.view(a[0], a[1]))) },
+	"reason":      func(in *Instance, a []uint64) int64 { return int64(copy(in.view(a[0], a[1]), in.reason)) },
 	// wazero returns this from the call of the module.
 	"panicked": func(in *Instance, a []uint64) int64 { panic(errors.New(strings.ReplaceAll(in.text(a), "\n", " "))) },
 

@@ -105,8 +105,6 @@ export class Host {
       // Where this stops while the machine sleeps, the module adds what the wall clock gains on it.
       boottime_ns: () => process.hrtime.bigint(),
       realtime_ns: () => BigInt(Date.now()) * 1_000_000n,
-      // The program asks for the end of a lease whenever it needs it.
-      lease_changed: () => undefined,
       process_id: () => process.pid,
       random: (to: number, length: number) => randomFillSync(this.#bytes(to, length)),
       reason: (to: number, room: number) => this.#bytes(to, room).write(this.#reason),
