@@ -110,12 +110,12 @@
 //! use redlock::engine::{LockRequest, Options, Redlock};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // Nobody listens there.
-//! let locks = Redlock::new(&["redis://127.0.0.1:1"], &Options::default())?;
+//! // Nobody can listen there.
+//! let locks = Redlock::new(&["unix:///dev/null/redis.sock"], &Options::default())?;
 //! let request = LockRequest { resource: b"doc/x".to_vec(), ttl_ms: 1_000, ..LockRequest::default() };
 //! let error = locks.lock(&request).unwrap_err();
 //! assert_eq!(error.status, Status::NoQuorum);
-//! assert_eq!(&*error.nodes[0].url, "redis://127.0.0.1:1");
+//! assert_eq!(&*error.nodes[0].url, "unix:///dev/null/redis.sock");
 //! println!("{error}");
 //! # Ok(())
 //! # }

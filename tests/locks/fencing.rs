@@ -362,7 +362,7 @@ fn locks_with_and_without_a_token_exclude_each_other() {
 
 #[test]
 fn a_resource_may_not_be_named_like_a_counter() {
-    let handle = Redlock::new(&["redis://127.0.0.1:1"], &options()).expect("valid options");
+    let handle = Redlock::new(&["unix:///dev/null/redis.sock"], &options()).expect("valid options");
     let error = try_lock(&handle, "{x}:redlock-fence", 0).expect_err("reserved");
     assert_eq!(error.status, Status::Invalid);
 }
