@@ -13,11 +13,11 @@
 //! reason, restarted nodes are guarded for as long as clocks may differ, and no clock or counter may be further ahead.
 
 use super::{Context, Machine};
-use crate::core::operation::{LeaseId, LeaseState};
+use crate::core::operation::LeaseId;
 use crate::core::report::Milliseconds;
 use crate::core::request::{Fault, FaultKind, MAX_NODES, NodeId};
 use crate::core::state::fencing::Fencing;
-use crate::core::state::lease::Stage;
+
 use crate::core::state::node::ReplyTo;
 use crate::core::state::round::Answer;
 use crate::core::time::Now;
@@ -119,10 +119,7 @@ impl Machine {
             };
             were_any = true;
             lease.bounds.clear(node);
-            let is_wanted = match lease.stage {
-                Stage::Attempt(_) => true,
-                Stage::Acquired(state) => state == LeaseState::Held && !lease.is_releasing,
-            };
+            let is_wanted = lease.stage.wants_keys();
             let (request, ttl_ms) = (lease.extend_request(lease.ttl_ms, limit, None), lease.ttl_ms);
             lease.votes.revise(node, Answer::Awaited);
             lease.want_token(node);

@@ -5,7 +5,7 @@
 //! that is missing is not set again, because another client may have had it.
 
 use super::Machine;
-use crate::core::operation::{LeaseId, LeaseState};
+use crate::core::operation::LeaseId;
 use crate::core::quorum::NodeSet;
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::time::{NS_PER_MS, Now};
@@ -18,7 +18,7 @@ impl Machine {
     #[cold]
     pub(super) fn is_in_question(&mut self, now: Now, lease_id: LeaseId) -> bool {
         if let Some(op) = self.leases.get(lease_id).and_then(|lease| lease.inquiry) {
-            return self.ops.contains_key(op) && self.leases[lease_id].stage == Stage::Acquired(LeaseState::Held);
+            return self.ops.contains_key(op) && self.leases[lease_id].stage == Stage::Held;
         }
         let Some((witnesses, ttl_ms)) = self.surprise(now, lease_id) else { return false };
         let limit = self.counter_limit(self.median_time_us(now));
@@ -34,7 +34,7 @@ impl Machine {
     /// The nodes that can prove that a lease goes on although its deadline has passed, and for how long it would. `None`: it
     /// is over.
     pub(super) fn surprise(&self, now: Now, lease_id: LeaseId) -> Option<(NodeSet, u64)> {
-        let lease = self.leases.get(lease_id).filter(|lease| lease.stage == Stage::Acquired(LeaseState::Held))?;
+        let lease = self.leases.get(lease_id).filter(|lease| lease.stage == Stage::Held)?;
         let mut witnesses = NodeSet::EMPTY;
         (0..self.nodes.len()).filter(|&node| lease.is_witness(node)).for_each(|node| witnesses.insert(node));
         let ttl_ms = lease.ttl_after_surprise(now)?;
