@@ -42,10 +42,10 @@ impl NodeSet {
         self.0 |= nodes.0;
     }
 
-    /// The nodes that are also in the other set.
+    /// The nodes of which this is true.
     #[must_use]
-    pub fn among(self, others: NodeSet) -> NodeSet {
-        NodeSet(self.0 & others.0)
+    pub fn filter(self, is_kept: impl Fn(NodeId) -> bool) -> NodeSet {
+        NodeSet(self.iter().filter(|&node| is_kept(node)).map(|node| 1 << node).sum())
     }
 
     /// The nodes that are not in the other set.
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!((set.len(), set.contains(0), set.contains(14)), (1, false, true));
         set.insert_all(NodeSet::first(3));
         assert_eq!(set.without(NodeSet::of(1)).iter().collect::<Vec<_>>(), [0, 2, 14]);
-        assert_eq!(set.among(NodeSet::first(2)).iter().collect::<Vec<_>>(), [0, 1]);
+        assert_eq!(set.filter(|node| node < 2).iter().collect::<Vec<_>>(), [0, 1]);
         assert_eq!(NodeSet::first(MAX_NODES).len(), MAX_NODES);
     }
 }

@@ -1,7 +1,7 @@
 //! The clocks of the nodes, and jumps of lease time relative to the wait clock.
 
 use super::Machine;
-use crate::core::operation::LeaseId;
+
 use crate::core::request::{MAX_NODES, NodeId};
 use crate::core::state::server_time::ServerTime;
 use crate::core::time::{NS_PER_MS, Now};
@@ -62,8 +62,7 @@ impl Machine {
         if self.has_lease_time_leapt(now) {
             self.lease_ahead_ns = now.lease_ns.saturating_sub(now.mono_ns);
             self.leapt_mono_ns = now.mono_ns;
-            let leases: Vec<LeaseId> = self.leases.keys().collect();
-            for lease in leases {
+            for lease in self.leases_that(|_| true) {
                 self.publish(now, lease);
             }
         }

@@ -15,7 +15,7 @@
 use super::{Context, Machine};
 use crate::core::operation::LeaseId;
 use crate::core::report::Milliseconds;
-use crate::core::request::{Fault, FaultKind, MAX_NODES, NodeId};
+use crate::core::request::{Fault, FaultKind, NodeId};
 use crate::core::state::fencing::Fencing;
 
 use crate::core::state::node::ReplyTo;
@@ -72,7 +72,7 @@ impl Machine {
         if fencing.credible.contains(node) || counter <= fencing.proposal {
             return None;
         }
-        let voters = (0..self.nodes.len()).filter(|&node| matches!(lease.votes.of(node), Answer::Done));
+        let voters = lease.votes.done.iter();
         let median_counter = self.median(voters.map(|node| fencing.counters[node])).unwrap_or(0);
         let limit_us = self.median_time_us(now)?.saturating_add(self.ahead_max_us());
         let are_all_ahead = median_counter > limit_us && counter <= median_counter.saturating_add(self.ahead_max_us());
@@ -98,7 +98,7 @@ impl Machine {
     pub(super) fn settle_fence(&mut self, cx: &mut Context<'_>, attempt: LeaseId) -> bool {
         let Some(lease) = self.leases.get_mut(attempt) else { return false };
         let Some(fencing) = lease.fencing.as_mut() else { return true };
-        let voters = (0..MAX_NODES).filter(|&node| matches!(lease.votes.of(node), Answer::Done));
+        let voters = lease.votes.done.iter();
         let largest_vote = voters.map(|node| fencing.counters[node]).max();
         fencing.token = fencing.token.max(largest_vote.unwrap_or(fencing.proposal));
         self.highest_fence = self.highest_fence.max(fencing.token);

@@ -35,8 +35,7 @@ impl Machine {
     /// is over.
     pub(super) fn surprise(&self, now: Now, lease_id: LeaseId) -> Option<(NodeSet, u64)> {
         let lease = self.leases.get(lease_id).filter(|lease| lease.stage == Stage::Held)?;
-        let mut witnesses = NodeSet::EMPTY;
-        (0..self.nodes.len()).filter(|&node| lease.is_witness(node)).for_each(|node| witnesses.insert(node));
+        let witnesses = self.all_nodes().filter(|node| lease.is_witness(node));
         let ttl_ms = lease.ttl_after_surprise(now)?;
         (witnesses.len() >= self.quorum).then_some((witnesses, ttl_ms))
     }

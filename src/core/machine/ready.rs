@@ -5,12 +5,12 @@ use crate::core::operation::{Completion, OpId};
 use crate::core::report::{Failure, NodeReport, Outcome, Status};
 use crate::core::request::FaultKind;
 use crate::core::state::node::{LinkState, Node};
-use crate::core::state::ops::{Op, ReadyOp};
+use crate::core::state::ops::Op;
 use crate::core::state::timers::Sleeper;
 
 impl Machine {
     pub(super) fn submit_ready(&mut self, cx: &mut Context<'_>, wait_ms: Option<u64>) -> OpId {
-        let op = self.ops.insert(Op::Ready(ReadyOp { is_due: wait_ms == Some(0) }));
+        let op = self.ops.insert(Op::Ready { is_due: wait_ms == Some(0) });
         self.timers.set(Sleeper::Op(op), wait_ms.map(|wait_ms| cx.now.mono_after_ms(wait_ms)));
         self.runnable.push_back(op);
         op
@@ -18,22 +18,19 @@ impl Machine {
 
     /// A node connected or disconnected: operations that wait for connections check again.
     pub(super) fn check_ready(&mut self) {
-        let waiting = self.ops.iter().filter(|(_, op)| matches!(op, Op::Ready(_))).map(|(key, _)| key);
-        self.runnable.extend(waiting);
+        self.runnable.extend(self.ops_that(|op| matches!(op, Op::Ready { .. })));
     }
 
     pub(super) fn resume_ready(&mut self, op: OpId) {
-        let Some(Op::Ready(ready)) = self.ops.get(op) else { return };
+        let Some(&Op::Ready { is_due }) = self.ops.get(op) else { return };
         let up = self.nodes.iter().filter(|node| node.link == LinkState::Up).count();
-        let is_permanent = |kind: FaultKind| kind == FaultKind::Permanent;
-        let incurable =
-            self.nodes.iter().filter(|node| node.last_fault.as_ref().is_some_and(|fault| is_permanent(fault.kind)));
-        let is_hopeless = self.rules_out_quorum(incurable.count());
+        let faults = self.nodes.iter().filter_map(|node| node.last_fault.as_ref());
+        let is_hopeless = self.rules_out_quorum(faults.filter(|fault| fault.kind == FaultKind::Permanent).count());
         if up >= self.quorum {
             self.complete(op, Ok(Completion::Done));
-        } else if is_hopeless || ready.is_due {
+        } else if is_hopeless || is_due {
             let status = if is_hopeless { Status::Config } else { Status::NoQuorum };
-            self.complete(op, Err(Failure { status, detail: None, nodes: self.connection_reports() }));
+            self.complete(op, Err(Failure::of(status, self.connection_reports())));
         }
     }
 

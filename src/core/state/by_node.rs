@@ -7,14 +7,9 @@ use crate::core::request::NodeId;
 #[derive(Debug, Clone, Hash)]
 pub struct ByNode<T>(Vec<(NodeId, T)>);
 
-impl<T> ByNode<T> {
-    /// No node has a value.
-    pub const EMPTY: ByNode<T> = ByNode(Vec::new());
-}
-
 impl<T> Default for ByNode<T> {
     fn default() -> ByNode<T> {
-        ByNode::EMPTY
+        ByNode(Vec::new())
     }
 }
 

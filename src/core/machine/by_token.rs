@@ -1,0 +1,215 @@
+//! Releasing and extending a lock by its name and token. Usually, another process has acquired it, so that only the nodes'
+//! answers decide.
+//!
+//! The caller knows neither the other names of the lock nor its kind. Nearly always it is a plain lock, which the first request
+//! releases or extends. Only if a quorum does not have it, the nodes are asked what the token has there, and the call goes on with
+//! all of it.
+
+use super::cause::End;
+use super::{Context, Machine};
+use crate::core::claim::{Claim, RESTING};
+use crate::core::operation::{Completion, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::report::Status;
+use crate::core::request::{Bytes, Fault, How, NodeId, Reply, Request};
+use crate::core::state::lease::{Lease, Trace};
+use crate::core::state::node::ReplyTo;
+use crate::core::state::ops::{Op, Search, TokenOp};
+use crate::core::state::releases::PendingRelease;
+use crate::core::state::round::{Answer, Round};
+use crate::core::state::timers::Sleeper;
+use crate::core::validity::upper_bound;
+
+/// How long a release by token stays pending for an unreachable node, at least, if `max_ttl` is not set, because the
+/// TTL of the key is unknown.
+const UNKNOWN_TTL_MS: u64 = 3_600_000;
+
+impl Machine {
+    /// Extends the lock to `ttl_ms`, or releases it without one.
+    pub(super) fn submit_by_token(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: Bytes,
+        token: Bytes,
+        ttl_ms: Option<u64>,
+    ) -> OpId {
+        let plain = Claim::from(key);
+        let claim = self.holder_with(&plain, &token).map_or(plain, |lease| self.leases[lease].claim_at(cx.now));
+        let op = self.ops.insert(Op::Unlock(Round::default()));
+        self.begin_by_token(cx, op, claim, token, ttl_ms);
+        op
+    }
+
+    /// The operation is about this claim from now on.
+    fn begin_by_token(&mut self, cx: &mut Context<'_>, op: OpId, claim: Claim, token: Bytes, ttl_ms: Option<u64>) {
+        let (round, own_lease) = (Round::new(cx.now), self.holder_with(&claim, &token));
+        let call = TokenOp { claim, token, ttl_ms, round, own_lease, not_again: NodeSet::EMPTY, search: None };
+        self.ops[op] = Op::ByToken(call.clone().into());
+        match ttl_ms {
+            Some(ttl_ms) => self.extend_token(cx, op, call, ttl_ms),
+            None => self.unlock_token(cx, op, call),
+        }
+        self.judge_by_token(cx, op);
+    }
+
+    /// If a lease of this handle has the token, its owner is told that it is lost.
+    fn unlock_token(&mut self, cx: &mut Context<'_>, op: OpId, TokenOp { claim, token, own_lease, .. }: TokenOp) {
+        self.end_repairs(&claim, &token);
+        let ttl_ms = match self.config.max_ttl_ms {
+            // This is not the name of one holder: a repetition could end the next rest.
+            _ if *token == *RESTING => self.config.connect_timeout_ms,
+            max_ttl_ms => max_ttl_ms.unwrap_or(self.largest_ttl_ms.max(UNKNOWN_TTL_MS)),
+        };
+        let release = PendingRelease {
+            claim: claim.clone(),
+            token: token.clone(),
+            is_callers_token: true,
+            void_after_mono_ns: upper_bound(cx.now.mono_ns, ttl_ms, self.config.drift_ppm),
+            is_open_ended: false,
+            since_mono_ns: cx.now.mono_ns,
+        };
+        self.ask_release(cx, op, self.all_nodes(), &release.into());
+        if let Some(lease) = own_lease {
+            // Only now, because this also releases the keys, and would do so before the caller's request.
+            self.leases[lease].told_until_mono_ns = 0;
+            self.lease_ended(cx.now, lease, End::Released);
+        }
+        self.fail_attempts_with(cx, &claim, &token);
+        self.hint_released(&claim, self.resources.first(&claim));
+    }
+
+    fn extend_token(&mut self, cx: &mut Context<'_>, op: OpId, call: TokenOp, ttl_ms: u64) {
+        if let Some(lease) = call.own_lease.map(|lease| &mut self.leases[lease]) {
+            // Its release must stay pending for as long as the key may exist.
+            lease.largest_ttl_ms = lease.largest_ttl_ms.max(ttl_ms);
+            lease.is_extended_by_token = true;
+        }
+        if self.token_extensions.len() == self.token_extensions.capacity() {
+            self.token_extensions.retain(|&other| self.ops.contains_key(other));
+            self.token_extensions.reserve(self.token_extensions.len() + 1);
+        }
+        self.token_extensions.push(op);
+        let reply_to = ReplyTo::TokenExtension { op, is_plain: call.claim.plain().is_some() };
+        let request = Request::grant(How::Extend, call.claim, call.token, ttl_ms);
+        self.ask_round(cx.now, op, self.all_nodes(), request, reply_to);
+    }
+
+    /// `is_plain`: whether the request was about a plain lock. Late answers to that one do not count.
+    pub(super) fn on_token_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        op: OpId,
+        is_plain: bool,
+        reply: &Reply,
+    ) {
+        let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
+        if call.search.is_none() && call.claim.plain().is_some() == is_plain {
+            // Whoever only knows a token cannot know whether the lock is held.
+            let guard =
+                if call.ttl_ms.is_some() && *reply == Reply::Done { self.guarded(cx.now, from, 0) } else { None };
+            self.note_answer(cx.now, op, from, guard.map_or(Answer::from(reply), Answer::Guarded));
+            self.judge_by_token(cx, op);
+        }
+    }
+
+    /// A node has told what the token has there.
+    pub(super) fn on_names(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, reply: &Reply) {
+        let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return };
+        let Some(Search { found, .. }) = &mut call.search else { return };
+        // A node that has lost one of them knows fewer.
+        if let Reply::Names(known) = reply
+            && known.names.len() > found.as_ref().map_or(0, |found| found.names.len())
+        {
+            *found = Some(known.clone());
+        }
+        let answer = if matches!(reply, Reply::Names(_)) { Answer::Done } else { reply.into() };
+        call.round.answer(from, answer, cx.now);
+        self.judge_by_token(cx, op);
+    }
+
+    pub(super) fn judge_by_token(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return };
+        if let Some(Search { found, failure }) = &call.search {
+            if call.round.awaited.is_empty() || call.round.done.len() >= self.quorum {
+                let (token, ttl_ms, failure) = (call.token.clone(), call.ttl_ms, failure.clone());
+                match found.as_ref().and_then(|found| Claim::known(found.names.clone(), found.how)) {
+                    Some(claim) => self.begin_by_token(cx, op, claim, token, ttl_ms),
+                    None => self.complete(op, Err(failure)),
+                }
+            }
+            return;
+        }
+        match (call.round.verdict(self.nodes.len(), self.quorum), call.ttl_ms) {
+            (None, _) => {}
+            (Some(Err(failure)), _) if failure.status == Status::Lost && call.claim.plain().is_some() => {
+                (call.round, call.search) = (Round::new(cx.now), Some(Search { found: None, failure }));
+                let request = Request::Names { claim: call.claim.clone(), token: call.token.clone() };
+                self.ask_round(cx.now, op, self.all_nodes(), request, ReplyTo::Question(op));
+                self.judge_by_token(cx, op);
+            }
+            (Some(Err(failure)), _) => self.complete(op, Err(failure)),
+            (Some(Ok(())), None) => {
+                self.stats.released += 1;
+                self.complete(op, Ok(Completion::Done));
+            }
+            (Some(Ok(())), Some(ttl_ms)) => {
+                if !self.repairs(cx, op, ttl_ms) {
+                    self.stats.extended += 1;
+                    self.complete(op, Ok(Completion::Done));
+                }
+            }
+        }
+    }
+
+    /// A quorum has extended the lock. If a node has lost the key, it is set again there, as for a lease: otherwise the lock
+    /// would not survive when the next node restarts. The caller may be a process that ends at once, so that the extension
+    /// waits for these nodes, but not beyond the node timeout. Returns whether it does.
+    fn repairs(&mut self, cx: &mut Context<'_>, op: OpId, ttl_ms: u64) -> bool {
+        let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
+        let due = call.round.asked.mono_after_ms(self.config.node_timeout_ms);
+        if due <= cx.now.mono_ns {
+            return false;
+        }
+        let lacking = call.round.not.without(call.not_again);
+        call.not_again.insert_all(lacking);
+        let (claim, token, own_lease) = (call.claim.clone(), call.token.clone(), call.own_lease);
+        for node in lacking.iter() {
+            // At the start, an attempt with this token may have been in progress.
+            let has_token = |lease: &Lease| lease.token == token && lease.claim.overlaps(&claim);
+            let own_lease = own_lease.or_else(|| self.leases_that(has_token).first().copied());
+            if let Some(lease) = own_lease.and_then(|lease| self.leases.get_mut(lease)) {
+                lease.leave(NodeSet::of(node), Trace::LostSet);
+            }
+            let request = Request::grant(How::Renew, claim.clone(), token.clone(), ttl_ms);
+            let reply_to = ReplyTo::TokenExtension { op, is_plain: claim.plain().is_some() };
+            if self.ask(cx.now, node, request, reply_to).is_none() {
+                self.note_answer(cx.now, op, node, Answer::Awaited);
+            }
+        }
+        self.timers.set(Sleeper::Op(op), Some(due));
+        self.ops[op].round().is_some_and(|round| !round.awaited.is_empty())
+    }
+
+    /// The lock is being released: extensions in progress must not set its keys again.
+    pub(super) fn end_repairs(&mut self, claim: &Claim, token: &Bytes) {
+        self.token_extensions.retain(|&op| {
+            let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
+            let is_released = call.claim.overlaps(claim) && call.token == *token;
+            if is_released {
+                call.not_again = NodeSet::first(self.nodes.len());
+            }
+            !is_released
+        });
+    }
+
+    /// The node may have forgotten what it extended.
+    pub(super) fn revoke_token_extensions(&mut self, cx: &mut Context<'_>, restarted: NodeId, fault: &Fault) {
+        let is_hit =
+            |call: &TokenOp| call.ttl_ms.is_some() && call.search.is_none() && call.round.done.contains(restarted);
+        for op in self.ops_that(|op| matches!(op, Op::ByToken(call) if is_hit(call))) {
+            self.note_answer(cx.now, op, restarted, Answer::Failed(fault.into()));
+            self.judge_by_token(cx, op);
+        }
+    }
+}
