@@ -67,7 +67,7 @@ impl NodeNews {
     pub(crate) fn next(&mut self, machine: &Machine, now: Now) -> Option<News> {
         let note = |node| machine.node_note(now, node).unwrap_or_default();
         while let Some(node) = self.changed.pop_front() {
-            let is_up = machine.is_up(node);
+            let is_up = machine.is_connected(node);
             if is_up == self.up.contains(node) {
                 continue;
             }

@@ -139,7 +139,7 @@ impl World {
                     );
                     self.meet(conn, &info);
                     self.handle(client, Input::Up { node, info: *info });
-                    self.clients[client].accepted |= u16::from(self.clients[client].machine.is_up(node)) << node;
+                    self.clients[client].accepted |= u16::from(self.clients[client].machine.is_connected(node)) << node;
                 }
                 Message::Reply(kind, reply, about) => {
                     let awaited = self.clients[client].machine.awaited(node);

@@ -122,7 +122,7 @@ impl Server {
             self.data.remove(key);
             self.story += &format!("{}: {} is gone\n", self.now_ms, key.escape_ascii());
             // The keys beside a name begin with it.
-            let is_hit = |claim: &Claim| claim.has_name(|name| key.starts_with(name));
+            let is_hit = |claim: &Claim| claim.names().any(|name| key.starts_with(name));
             self.holders.iter_mut().for_each(|holder| holder.is_robbed |= is_hit(&holder.claim));
             self.rests.retain(|(claim, _)| !is_hit(claim));
         }

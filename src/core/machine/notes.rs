@@ -3,7 +3,7 @@
 use super::Machine;
 use crate::core::config::RestartGuard;
 use crate::core::request::NodeId;
-use crate::core::state::node::LinkState;
+
 use crate::core::time::Now;
 
 /// A lasting problem with a connected node.
@@ -22,7 +22,7 @@ impl Machine {
     #[must_use]
     pub fn flaw(&self, now: Now, node: NodeId) -> Option<Flaw> {
         let process = &self.nodes[node].process;
-        if !self.is_up(node) {
+        if !self.is_connected(node) {
             None
         } else if self.guarded_until(now, node, 0).is_some() {
             Some(Flaw::Guarded)
@@ -39,7 +39,7 @@ impl Machine {
     #[must_use]
     pub fn node_note(&self, now: Now, node: NodeId) -> Option<Box<str>> {
         let state = &self.nodes[node];
-        if state.link != LinkState::Up {
+        if !self.is_connected(node) {
             return Some(state.why_down().text);
         }
         if let Some(fault) = state.refusal(now) {

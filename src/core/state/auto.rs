@@ -4,7 +4,7 @@ use crate::core::operation::OpId;
 use crate::core::time::{NS_PER_MS, Now};
 
 /// The automatic extension of one lease.
-#[derive(Debug, Clone, Hash)]
+#[derive(Debug, Clone, Default, Hash)]
 pub struct Auto {
     /// The TTL requested each time.
     pub ttl_ms: u64,
@@ -29,16 +29,7 @@ impl Auto {
     #[must_use]
     pub fn new(ttl_ms: u64, max_hold_ms: Option<u64>, now: Now) -> Auto {
         let hold_until_mono_ns = max_hold_ms.map(|max_hold_ms| now.mono_after_ms(max_hold_ms));
-        Auto {
-            ttl_ms,
-            max_hold_ms,
-            hold_until_mono_ns,
-            next_mono_ns: u64::MAX,
-            is_at_maximum: false,
-            op: None,
-            is_of_loop: false,
-            is_paused: false,
-        }
+        Auto { ttl_ms, max_hold_ms, hold_until_mono_ns, next_mono_ns: u64::MAX, ..Auto::default() }
     }
 
     /// The TTL to request now, limited by the maximum duration. `None`: the maximum has been reached.

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::hash::{Hash, Hasher};
 
-use slotmap::SecondaryMap;
+use slotmap::{DefaultKey, Key, SecondaryMap};
 
 use crate::core::operation::{LeaseId, OpId};
 
@@ -22,6 +22,17 @@ pub enum Sleeper {
     Ticket(OpId),
 }
 
+impl Sleeper {
+    /// Its kind and its key in [`Timers::due`].
+    fn place(self) -> (usize, DefaultKey) {
+        match self {
+            Sleeper::Op(op) => (0, op.data().into()),
+            Sleeper::Lease(lease) => (1, lease.data().into()),
+            Sleeper::Ticket(op) => (2, op.data().into()),
+        }
+    }
+}
+
 type WakeUp = (u64, Sleeper);
 
 /// At most one wake-up per sleeper, on the wait clock.
@@ -33,9 +44,7 @@ type WakeUp = (u64, Sleeper);
 pub struct Timers {
     line: VecDeque<WakeUp>,
     heap: BinaryHeap<Reverse<WakeUp>>,
-    of_ops: SecondaryMap<OpId, u64>,
-    of_leases: SecondaryMap<LeaseId, u64>,
-    of_tickets: SecondaryMap<OpId, u64>,
+    due: [SecondaryMap<DefaultKey, u64>; 3],
 }
 
 impl Timers {
@@ -67,11 +76,8 @@ impl Timers {
     /// When the timer of this owner expires.
     #[must_use]
     pub fn of(&self, sleeper: Sleeper) -> Option<u64> {
-        match sleeper {
-            Sleeper::Op(op) => self.of_ops.get(op).copied(),
-            Sleeper::Lease(lease) => self.of_leases.get(lease).copied(),
-            Sleeper::Ticket(op) => self.of_tickets.get(op).copied(),
-        }
+        let (kind, key) = sleeper.place();
+        self.due[kind].get(key).copied()
     }
 
     /// Removes the next timer that has expired at `mono_ns`, and returns its owner.
@@ -87,7 +93,7 @@ impl Timers {
     /// The number of timers.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.of_ops.len() + self.of_leases.len() + self.of_tickets.len()
+        self.due.iter().map(SecondaryMap::len).sum()
     }
 
     /// When the next timer expires.
@@ -123,26 +129,18 @@ impl Timers {
     }
 
     fn note(&mut self, sleeper: Sleeper, due_mono_ns: Option<u64>) {
-        match (sleeper, due_mono_ns) {
-            (Sleeper::Op(op), Some(due)) => drop(self.of_ops.insert(op, due)),
-            (Sleeper::Op(op), None) => drop(self.of_ops.remove(op)),
-            (Sleeper::Lease(lease), Some(due)) => drop(self.of_leases.insert(lease, due)),
-            (Sleeper::Lease(lease), None) => drop(self.of_leases.remove(lease)),
-            (Sleeper::Ticket(op), Some(due)) => drop(self.of_tickets.insert(op, due)),
-            (Sleeper::Ticket(op), None) => drop(self.of_tickets.remove(op)),
-        }
+        let (kind, key) = sleeper.place();
+        match due_mono_ns {
+            Some(due) => self.due[kind].insert(key, due),
+            None => self.due[kind].remove(key),
+        };
     }
 }
 
 /// Only the valid wake-ups matter, not how they are stored, nor in which order those are that are due at the same time.
 impl Hash for Timers {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let of_ops = self.of_ops.iter().map(|(op, due)| (*due, Sleeper::Op(op)));
-        let of_leases = self.of_leases.iter().map(|(lease, due)| (*due, Sleeper::Lease(lease)));
-        let of_tickets = self.of_tickets.iter().map(|(op, due)| (*due, Sleeper::Ticket(op)));
-        let mut wake_ups: Vec<WakeUp> = of_ops.chain(of_leases).chain(of_tickets).collect();
-        wake_ups.sort_unstable();
-        wake_ups.hash(state);
+        self.due.iter().for_each(|of_kind| Vec::from_iter(of_kind).hash(state));
     }
 }
 

@@ -11,7 +11,7 @@ fn nodes_are_up_while_they_are_connected() {
     let mut script = Scripted::connected(Config::new(3));
     script.down(1);
     assert_eq!(script.machine.node_count(), 3);
-    assert_eq!([0, 1, 2].map(|node| script.machine.is_up(node)), [true, false, true]);
+    assert_eq!([0, 1, 2].map(|node| script.machine.is_connected(node)), [true, false, true]);
 }
 
 #[test]
