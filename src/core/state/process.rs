@@ -19,15 +19,9 @@ pub enum Past {
     Found,
     /// The first attempt failed, at this time on the wait clock. Another process may have been running then, out of
     /// reach, and may have ended since.
-    Awaited {
-        /// When it failed.
-        since_mono_ns: u64,
-    },
+    Awaited { since_mono_ns: u64 },
     /// Another process was connected, and certainly running at this time on the wait clock.
-    Replaced {
-        /// When it last answered.
-        alive_mono_ns: u64,
-    },
+    Replaced { alive_mono_ns: u64 },
 }
 
 /// The server process behind a node.
