@@ -60,6 +60,27 @@ test("after_a_pause_within_a_turn_timeouts_wait_for_the_sockets_but_not_for_ever
   assert.ok(refusals > 5 && refusals < 20, String(refusals));
 });
 
+test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", { skip: once.skip || process.platform !== "linux" }, async () => {
+  // As after a sleep of an hour, in which the wall clock was set back by as much: only the uptime has grown.
+  const inWorker = `const [os, { workerData }] = [require("node:os"), require("node:worker_threads")];
+    const { uptime } = os;
+    os.uptime = () => uptime() + Atomics.load(workerData.slept, 0);
+    require("./lib/wasm/worker.js")`;
+  const program = `
+    const threads = require("node:worker_threads");
+    const slept = new Int32Array(new SharedArrayBuffer(4));
+    threads.Worker = class extends threads.Worker {
+      constructor(_, options) { super(${JSON.stringify(inWorker)}, { ...options, workerData: { ...options.workerData, slept }, eval: true }) }
+    };
+    new (require("libredlock").Client)({ nodeTimeout: 2000 }).lock("${newName()}", 60_000).then((lease) => {
+      const before = lease.held;
+      Atomics.store(slept, 0, 3600);
+      setTimeout(() => console.log(before, lease.held), 20);
+    });`;
+  const { out, error } = await run(program, { bare: true, env: { REDLOCK_BACKEND: "wasm" } });
+  assert.equal(out, "true false\n", error);
+});
+
 for (const [what, fault] of [
   ["a_trap_of_the_module", `require("node:crypto").randomFillSync = () => { throw new Error("seeded") }`],
   ["the_end_of_the_thread_of_the_module", `throw new Error("seeded")`],

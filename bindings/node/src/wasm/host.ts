@@ -3,6 +3,7 @@ import { randomFillSync } from "node:crypto";
 import { closeSync, openSync, readFileSync, readSync, statSync } from "node:fs";
 
 import type { Bytes } from "../native";
+import { boottime } from "./clock";
 import { Descriptor } from "./descriptor";
 import { Fault, wordsOf } from "./fault";
 import { Configurations } from "./tls";
@@ -102,8 +103,7 @@ export class Host {
 
   #system(): object {
     return {
-      // Where this stops while the machine sleeps, the module adds what the wall clock gains on it.
-      boottime_ns: () => process.hrtime.bigint(),
+      boottime_ns: boottime,
       realtime_ns: () => BigInt(Date.now()) * 1_000_000n,
       process_id: () => process.pid,
       random: (to: number, length: number) => randomFillSync(this.#bytes(to, length)),

@@ -1,3 +1,5 @@
+import { boottime } from "./clock";
+
 /** Timers may stop while the machine sleeps. Afterwards the module runs within this many milliseconds. */
 const NAP_MAX = 250;
 /** How old the last look at the sockets may be when the module judges a timeout, in nanoseconds. */
@@ -52,7 +54,7 @@ export class Turns {
     } else if (wait > 0 && !this.#isStopped) {
       this.#wakeAfter(Math.min(wait, NAP_MAX));
     }
-    this.#beforeNext = process.hrtime.bigint();
+    this.#beforeNext = boottime();
   }
 
   #wakeAfter(wait: number): void {
@@ -62,7 +64,7 @@ export class Turns {
       this.#timerAt = at;
       this.#timer = setTimeout(() => {
         this.#timerAt = Infinity;
-        this.#beforeNext = process.hrtime.bigint();
+        this.#beforeNext = boottime();
         this.soon();
       }, wait);
     }
