@@ -86,7 +86,7 @@ fn a_lease_that_extends_itself_survives_the_crash_of_its_master() {
     lease.unlock().expect("released");
 }
 
-/// It is cut off from the others, and has not heard of the failover.
+/// The Sentinel is cut off from the others, and has not heard of the failover.
 #[test]
 fn a_sentinel_that_names_a_dead_master_is_not_asked_for_ever() {
     let (old, new) = (Node::start(&[]), Node::start(&[]));

@@ -46,7 +46,7 @@ pub struct Conn {
     /// `u64::MAX`: they are not.
     pub steady_ns: u64,
     pub is_server_open: bool,
-    /// It leads to the master that the server has replaced.
+    /// The connection leads to the master that the server has replaced.
     pub is_to_former: bool,
     /// Messages in flight, with their time of arrival.
     pub to_server: VecDeque<(u64, Item)>,

@@ -16,7 +16,7 @@ pub enum Mood {
     Refusing,
     /// Its memory is full: it applies only what needs no more.
     Full,
-    /// It has become a replica of another server, and keeps its connections.
+    /// The server has become a replica of another server, and keeps its connections.
     Demoted,
     /// NOPERM: nothing is applied, and this requires operator intervention.
     Forbidding,
@@ -99,7 +99,7 @@ pub struct Node {
     pub is_paused: bool,
     pub mood: Mood,
     pub mood_until_ns: u64,
-    /// It has answered with errors after which a command may have been applied, or has forbidden clients to use its queues.
+    /// The server has answered with errors after which a command may have been applied, or has forbidden its queues.
     pub may_keep_tickets: bool,
     /// Until then it accepts connections, but does not answer their handshakes.
     pub mute_until_ns: u64,

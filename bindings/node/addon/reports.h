@@ -9,7 +9,7 @@
 /// Why something failed. The functions of the addon return it, and JavaScript throws an error of its own class.
 napi_value failure(napi_env env, redlock_status_t status, const redlock_error_t *error);
 
-/// The same with a message of the addon.
+/// Like failure(), with a message of the addon.
 napi_value failure_because(napi_env env, redlock_status_t status, const char *message);
 
 /// The failure if a setter of redlock.h refuses an argument. Without the value, which may be a password.

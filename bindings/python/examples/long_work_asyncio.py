@@ -1,4 +1,4 @@
-"""The same with asyncio: if the lock is lost, the body is cancelled and LockLostError is raised instead."""
+"""Long work with asyncio: if the lock is lost, the body is cancelled and LockLostError is raised instead."""
 
 import asyncio
 import os

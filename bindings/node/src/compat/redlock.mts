@@ -1,4 +1,4 @@
-/** The same for ES modules, whose default export is the class itself. */
+/** The interface of redlock 5 for ES modules, whose default export is the class itself. */
 export { ExecutionError, Lock, Redlock as default, ResourceLockedError } from "./redlock.js";
 export type {
   ClientExecutionResult,

@@ -4,7 +4,7 @@ import { getSystemErrorMap } from "node:util";
 export class Fault extends Error {
   constructor(
     message: string,
-    /** It fails until somebody changes a setting. */
+    /** Whether the call fails until somebody changes a setting. */
     readonly isPermanent = false,
   ) {
     super(message);
