@@ -30,6 +30,8 @@ pub const ASKING: &str = "asks connected nodes only";
 pub const ENDING: &str = "every operation ends once";
 /// A successful unlock requires a quorum of deletions.
 pub const RELEASE: &str = "a release deletes a quorum of keys";
+/// A successful extension requires a quorum of nodes that had the key.
+pub const EXTENSION: &str = "an extension reaches a quorum of keys";
 /// A client that has nothing left to do or send has left no keys except those of its lease.
 pub const CLEANLINESS: &str = "no key outlives its release";
 /// No state is kept forever.
@@ -105,9 +107,9 @@ impl World {
         self.highest_fence = self.highest_fence.max(fence);
     }
 
-    pub fn check_release(&mut self, client: usize, deletions: usize, is_released: bool) {
-        if is_released && deletions < QUORUM {
-            self.fail(RELEASE, format!("c{client}'s lock is released by {deletions} deletions"));
+    pub fn check_success(&mut self, check: &'static str, client: usize, confirmations: usize, has_succeeded: bool) {
+        if has_succeeded && confirmations < QUORUM {
+            self.fail(check, format!("c{client}'s call has succeeded with {confirmations} confirmations"));
         }
     }
 

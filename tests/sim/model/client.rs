@@ -41,8 +41,8 @@ pub struct Claim {
     pub valid_until_ns: u64,
     /// Its owner has started to release it.
     pub is_let_go: bool,
-    /// Number of nodes that have reported the deletion of the key since then.
-    pub deletions: usize,
+    /// Number of nodes that have confirmed the extension or the release in progress.
+    pub confirmations: usize,
 }
 
 impl Claim {

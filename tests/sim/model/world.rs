@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use redlock::core::operation::{Completion, Input, LeaseState, OpId, Output};
 use redlock::core::report::Failure;
-use redlock::core::request::{Bytes, Fault, FaultKind, Push, Reply, Request, RequestKind, ServerInfo};
+use redlock::core::request::{Bytes, Fault, FaultKind, Granter, Push, Reply, Request, RequestKind, ServerInfo};
 
-use super::checks::{ASKING, ENDING, FINALITY, ORDER, Violation};
+use super::checks::{ASKING, ENDING, EXTENSION, FINALITY, ORDER, RELEASE, Violation};
 use super::client::{Claim, Client, at};
 use super::node::{BEGIN_NS, Node};
 use super::scenario::{Act, Scenario, Trouble};
@@ -222,10 +222,15 @@ impl World {
 
     // ---- clients ----
 
-    fn note_deletion(&mut self, client: usize, kind: RequestKind, reply: &Reply) {
-        let is_deletion = kind == RequestKind::Release && *reply == Reply::Done;
-        if let Some(claim) = self.client(client).claim.as_mut().filter(|claim| is_deletion && claim.is_let_go) {
-            claim.deletions += 1;
+    fn note_confirmation(&mut self, client: usize, kind: RequestKind, reply: &Reply) {
+        let of = self.client(client);
+        let is_awaited = matches!(
+            (of.pending, kind),
+            (Some((_, Act::Unlock)), RequestKind::Release)
+                | (Some((_, Act::Extend)), RequestKind::Grant(Granter::Extend | Granter::Claim))
+        );
+        if let Some(claim) = of.claim.as_mut().filter(|_| is_awaited && *reply == Reply::Done) {
+            claim.confirmations += 1;
         }
     }
 
@@ -296,7 +301,7 @@ impl World {
             (Act::Lock | Act::Retry | Act::Wait, Ok(Completion::Locked { lease, token, fence, view, .. })) => {
                 of.script = of.script.strip_prefix(&[Act::Retry]).unwrap_or(of.script);
                 let (token, state, valid_until_ns) = (TokenId::of(&token), view.state, view.valid_until_ns);
-                of.claim = Some(Claim { lease, token, state, valid_until_ns, is_let_go: false, deletions: 0 });
+                of.claim = Some(Claim { lease, token, state, valid_until_ns, is_let_go: false, confirmations: 0 });
                 self.check_grant(client, fence);
             }
             (Act::Lock | Act::Retry | Act::Wait, _) => {
@@ -304,14 +309,18 @@ impl World {
             }
             (Act::Unlock, result) => {
                 if let Some(claim) = of.claim.take() {
-                    self.check_release(client, claim.deletions, result.is_ok());
+                    self.check_success(RELEASE, client, claim.confirmations, result.is_ok());
                     let now_ns = self.now_ns;
                     let (machine, context) = self.client(client).context(now_ns);
                     machine.forget(|| context.now, claim.lease);
                     self.settle(client);
                 }
             }
-            (Act::Extend | Act::Inspect, _) => {}
+            (Act::Extend, result) => {
+                let confirmations = of.claim.as_mut().map_or(0, |claim| std::mem::take(&mut claim.confirmations));
+                self.check_success(EXTENSION, client, confirmations, result.is_ok());
+            }
+            (Act::Inspect, _) => {}
         }
     }
 
@@ -362,7 +371,7 @@ impl World {
                 if awaited != Some(kind) {
                     return self.fail(ORDER, format!("n{node} answers c{client}'s {kind:?}, which awaits {awaited:?}"));
                 }
-                self.note_deletion(client, kind, &reply);
+                self.note_confirmation(client, kind, &reply);
                 self.handle(client, Input::Reply { node, reply });
                 if matches!(kind, RequestKind::Track | RequestKind::Enqueue) {
                     self.deliver(client, node);
