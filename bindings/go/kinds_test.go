@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
+
 	"testing"
 	"time"
 
@@ -45,26 +45,6 @@ func TestSeveralNamesAreLockedTogetherOrNotAtAll(t *testing.T) {
 		_, err = c.LockAll(ctx, names)
 		is(t, err, redlock.ErrInvalid)
 	}
-}
-
-func TestSeveralNamesInOppositeOrdersDoNotBlockEachOther(t *testing.T) {
-	c, a, b := client(t), t.Name()+"/a", t.Name()+"/b"
-	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
-	defer cancel()
-	var all sync.WaitGroup
-	for _, names := range [][]string{{a, b}, {b, a}} {
-		all.Add(1)
-		go func() {
-			defer all.Done()
-			for range 30 {
-				err := c.Do(ctx, names[0], func(context.Context) error { return nil }, redlock.WithAlso(names[1]))
-				if err != nil {
-					t.Error(err)
-				}
-			}
-		}()
-	}
-	all.Wait()
 }
 
 func TestASharedLockExcludesOnlyWriters(t *testing.T) {

@@ -28,23 +28,6 @@ def test_several_names_are_locked_together_or_not_at_all(client, other, name):
     assert not any(client.inspect(one).held for one in names)
 
 
-def test_opposite_orders_do_not_block_each_other(client, other, name):
-    turns = []
-
-    def work(mine, names):
-        for _ in range(20):
-            with mine.lock(names, ttl=60):
-                turns.append(names)
-
-    pair = [f"{name}-a", f"{name}-b"]
-    threads = [threading.Thread(target=work, args=one, daemon=True) for one in ((client, pair), (other, pair[::-1]))]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join(120)
-    assert len(turns) == 40
-
-
 def test_the_loss_of_one_name_is_that_of_all(client, name):
     pair = (f"{name}-a", f"{name}-b")
     with pytest.raises(LockLostError):

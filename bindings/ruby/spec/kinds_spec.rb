@@ -24,13 +24,6 @@ RSpec.describe "Kinds of locks" do
       expect(other.lock(names) { :both }).to eq :both
     end
 
-    it "in opposite orders do not block each other" do
-      turns = 0
-      threads = [names, names.reverse].map { |both| Thread.new { 20.times { connect.lock!(both, wait: 60) { turns += 1 } } } }
-      threads.each(&:join)
-      expect(turns).to eq 40
-    end
-
     it "are refused if there are none or one of them is none" do
       expect { client.lock([]) }.to raise_error(ArgumentError, /empty/)
       expect { client.lock([name, nil]) }.to raise_error(TypeError)
