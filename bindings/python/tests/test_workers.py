@@ -69,9 +69,16 @@ def test_requests_to_workers_with_threads_take_turns(python, place, name, preloa
     try:
         until(is_up)
         (place["cwd"] / "number").write_text("0")
-        with ThreadPoolExecutor(8) as pool:
-            assert len(set(pool.map(get, range(40)))) == 2
-        assert (place["cwd"] / "number").read_text() == "40"
+        pids = []
+
+        def have_both_served():
+            # The second worker may start later, and the kernel decides which one gets a request.
+            with ThreadPoolExecutor(8) as pool:
+                pids.extend(pool.map(get, range(40)))
+            return len(set(pids)) == 2
+
+        until(have_both_served)
+        assert (place["cwd"] / "number").read_text() == str(len(pids))
     finally:
         server.terminate()
         server.wait(120)
