@@ -6,8 +6,6 @@
 //!
 //! `model/` tries small scenarios completely.
 
-#![cfg(test)]
-
 mod checks;
 mod client;
 mod clock;
