@@ -26,7 +26,7 @@ use client::Orders;
 use plan::{Defect, Plan};
 use rig::Rig;
 
-/// The duration in `make test`.
+/// The duration in `make test-all`.
 const STORMY: Duration = Duration::from_secs(30);
 const CLIENTS: usize = 7;
 

@@ -35,6 +35,15 @@ for _one in _silent:
 NOWHERE, ELSEWHERE = (f"redis://127.0.0.1:{_one.getsockname()[1]}" for _one in _silent)
 
 
+def pytest_collection_modifyitems(config, items):
+    """Without THOROUGH, leaves out the tests that need environments of their own, or are marked."""
+    if not os.environ.get("THOROUGH"):
+        own = {"python", "original", "downloads"}
+        left_out = [item for item in items if own & set(item.fixturenames) or item.get_closest_marker("thorough")]
+        config.hook.pytest_deselected(items=left_out)
+        items[:] = [item for item in items if item not in left_out]
+
+
 def pytest_unconfigure():
     # Python waits for the threads that a failed test has left behind.
     faulthandler.dump_traceback_later(30, exit=True)
@@ -142,7 +151,7 @@ def environment(name, *packages):
     with alone(name):
         if not ready.exists() or ready.read_text() != " ".join(packages):
             venv.create(home, clear=True, with_pip=True)
-            subprocess.run([str(python), "-m", "pip", "--quiet", "install", *packages], check=True)
+            subprocess.run([str(python), "-m", "pip", "--quiet", "install", "--no-compile", *packages], check=True)
             ready.write_text(" ".join(packages))
     return str(python)
 

@@ -1,6 +1,7 @@
 """Locks in greenlets of gevent and eventlet: a greenlet that waits lets the others run."""
 
 import subprocess
+import sys
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -40,7 +41,7 @@ def kind(request):
 
 
 @pytest.fixture
-def run(python, kind, place, name):
+def run(kind, place, name):
     def run(program):
         before = f"""{BEFORE[kind]}
 import os, threading, time
@@ -49,7 +50,7 @@ urls, name, nowhere = os.environ["NODES"].split(","), {name!r}, {NOWHERE!r}
 client = Client(urls, node_timeout_ms=2000)
 """
         # eventlet itself recommends others.
-        command = [python, "-W", "ignore", "-c", before + program]
+        command = [sys.executable, "-W", "ignore", "-c", before + program]
         done = subprocess.run(command, capture_output=True, text=True, timeout=300, **place)
         assert done.stderr == ""
         return done.stdout

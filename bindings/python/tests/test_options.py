@@ -153,6 +153,7 @@ job(1).upper()  # It returns None if it is skipped.
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("checker", [["mypy", "--strict", "--no-incremental"], ["pyright"]])
 def test_type_checkers_find_misspelled_options(tmp_path, checker):
     tool = Path(sys.executable).parent / checker[0]
