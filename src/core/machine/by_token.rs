@@ -8,7 +8,7 @@
 use super::cause::End;
 use super::{Context, Machine};
 use crate::core::claim::{Claim, RESTING};
-use crate::core::operation::{Completion, OpId};
+use crate::core::operation::{Completion, LeaseId, OpId};
 use crate::core::quorum::NodeSet;
 use crate::core::report::Status;
 use crate::core::request::{Bytes, Fault, How, NodeId, Reply, Request};
@@ -192,7 +192,7 @@ impl Machine {
     }
 
     /// The lock is being released: extensions in progress must not set its keys again.
-    pub(super) fn end_repairs(&mut self, claim: &Claim, token: &Bytes) {
+    fn end_repairs(&mut self, claim: &Claim, token: &Bytes) {
         self.token_extensions.retain(|&op| {
             let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
             let is_released = call.claim.overlaps(claim) && call.token == *token;
@@ -201,6 +201,13 @@ impl Machine {
             }
             !is_released
         });
+    }
+
+    /// The keys of this lease are being released, in time or after its end.
+    pub(super) fn end_repairs_of(&mut self, lease: LeaseId) {
+        if !self.token_extensions.is_empty() {
+            self.end_repairs(&self.leases[lease].claim.clone(), &self.leases[lease].token.clone());
+        }
     }
 
     /// The node may have forgotten what it extended.

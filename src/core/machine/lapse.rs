@@ -1,4 +1,4 @@
-//! The deadline of a lease has passed by surprise: a clock was set forward, or this process did not run.
+//! The deadline of a lease has passed by surprise: a clock was set forward, this process did not run, or a node has lost the key.
 //!
 //! No time may have passed for the nodes. Before the lease counts as lost, those that have certainly had its key all along
 //! are asked to extend it. If a quorum of them does, nobody else can have had the lock in the meantime, and it goes on. A key
