@@ -31,7 +31,12 @@ fn the_simulator_finds_every_seeded_fault() {
         |_| true,
         |fault| {
             let (schedule, check) = play(&seeds, fault.only, fault.name)?;
-            Some(format!("{check} | {}", schedule.trim_start_matches("schedule ")))
+            let seed = schedule.trim_start_matches("schedule ");
+            let mut without = Command::new(&program);
+            without.args(["no_schedule_breaks_a_promise", "--exact"]).env("SIM_SEED", seed).env_remove(CHOICE);
+            let is_sound = without.output().expect("the program starts").status.success();
+            assert!(is_sound, "schedule {seed} also fails without {}: make sim SEED={seed}", fault.name);
+            Some(format!("{check} | {seed}"))
         },
     );
 }
