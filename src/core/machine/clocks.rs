@@ -1,7 +1,6 @@
 //! The clocks of the nodes, and jumps of lease time relative to the wait clock.
 
 use super::Machine;
-
 use crate::core::request::{MAX_NODES, NodeId};
 use crate::core::state::server_time::ServerTime;
 use crate::core::time::{NS_PER_MS, Now};

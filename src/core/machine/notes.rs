@@ -3,7 +3,6 @@
 use super::Machine;
 use crate::core::config::RestartGuard;
 use crate::core::request::NodeId;
-
 use crate::core::time::Now;
 
 /// A lasting problem with a connected node.
