@@ -35,7 +35,7 @@ in_thread = tpool.execute
 }
 
 
-@pytest.fixture(scope="session", params=sorted(BEFORE))
+@pytest.fixture(scope="session", params=["gevent", pytest.param("eventlet", marks=pytest.mark.thorough)])
 def kind(request):
     return request.param
 
