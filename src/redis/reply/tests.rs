@@ -18,7 +18,9 @@ fn fault(awaited: Option<RequestKind>, frame: &[u8]) -> Box<str> {
 #[test]
 fn answers_mean_what_their_command_says() {
     use RequestKind::*;
-    let table: [(RequestKind, &[u8], Reply); 27] = [
+    let table: [(RequestKind, &[u8], Reply); 29] = [
+        (Grant(Granter::Claim), b"*2\r\n:1\r\n:64\r\n", Reply::Free(1 | 1 << 63)),
+        (Holder, b"+token\r\n", Reply::Holder(b"token"[..].into())),
         (Fenced(Granter::Set), b":1\r\n", Reply::Done),
         (Fenced(Granter::Set), b"$5\r\n12 34\r\n", Reply::Fenced { counter: 12, time_us: 34 }),
         (Fenced(Granter::Set), b"_\r\n", Reply::Not),
