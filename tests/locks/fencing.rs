@@ -313,7 +313,9 @@ fn locks_with_tokens_and_their_counters_survive_restarts_whatever_the_default_us
     wait_for_all(&handle);
     cluster[1].cli(&["DEL", &counter_key(&names[1])]);
     cluster[2].cli(&["DEL", &counter_key(&names[1]), &names[1]]);
+    cluster[2].stop();
     leases[1].extend(ttl_ms).expect("two nodes have it");
+    cluster[2].cont();
     let are_complete = || {
         names.iter().zip(&leases).all(|(name, lease)| {
             let counts = |node: &Node| {
@@ -323,7 +325,8 @@ fn locks_with_tokens_and_their_counters_survive_restarts_whatever_the_default_us
             cluster.holding(name) == 3 && cluster.iter().all(counts)
         })
     };
-    assert!(wait_for(Duration::from_secs(2), are_complete), "set again");
+    // An idle handle reads the late answer with its next call.
+    assert!(wait_for(Duration::from_secs(10), || up_count(&handle) == 3 && are_complete()), "set again");
     cluster.iter().for_each(|node| {
         node.restart();
         assert!(wait_for(Duration::from_secs(10), || node.cli(&["PING"]) == "PONG"), "it loads its data");
