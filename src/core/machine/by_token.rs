@@ -18,6 +18,7 @@ use crate::core::state::ops::{Op, Search, TokenOp};
 use crate::core::state::releases::PendingRelease;
 use crate::core::state::round::{Answer, Round};
 use crate::core::state::timers::Sleeper;
+use crate::core::time::Now;
 use crate::core::validity::upper_bound;
 
 /// How long a release by token stays pending for an unreachable node, at least, if `max_ttl` is not set, because the
@@ -35,17 +36,20 @@ impl Machine {
     ) -> OpId {
         let plain = Claim::from(key);
         let claim = self.holder_with(&plain, &token).map_or(plain, |lease| self.leases[lease].claim_at(cx.now));
-        let op = self.ops.insert(Op::Unlock(Round::default()));
-        self.begin_by_token(cx, op, claim, token, ttl_ms);
+        let op = self.ops.insert(self.token_op(cx.now, claim, token, ttl_ms));
+        self.begin_by_token(cx, op);
         op
     }
 
-    /// The operation is about this claim from now on.
-    fn begin_by_token(&mut self, cx: &mut Context<'_>, op: OpId, claim: Claim, token: Bytes, ttl_ms: Option<u64>) {
-        let (round, own_lease) = (Round::new(cx.now), self.holder_with(&claim, &token));
-        let call = TokenOp { claim, token, ttl_ms, round, own_lease, not_again: NodeSet::EMPTY, search: None };
-        self.ops[op] = Op::ByToken(call.clone().into());
-        match ttl_ms {
+    fn token_op(&self, now: Now, claim: Claim, token: Bytes, ttl_ms: Option<u64>) -> Op {
+        let (round, own_lease) = (Round::new(now), self.holder_with(&claim, &token));
+        Op::ByToken(TokenOp { claim, token, ttl_ms, round, own_lease, not_again: NodeSet::EMPTY, search: None }.into())
+    }
+
+    fn begin_by_token(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
+        let call = TokenOp::clone(call);
+        match call.ttl_ms {
             Some(ttl_ms) => self.extend_token(cx, op, call, ttl_ms),
             None => self.unlock_token(cx, op, call),
         }
@@ -134,7 +138,10 @@ impl Machine {
             if call.round.awaited.is_empty() || call.round.done.len() >= self.quorum {
                 let (token, ttl_ms, failure) = (call.token.clone(), call.ttl_ms, failure.clone());
                 match found.as_ref().and_then(|found| Claim::known(found.names.clone(), found.how)) {
-                    Some(claim) => self.begin_by_token(cx, op, claim, token, ttl_ms),
+                    Some(claim) => {
+                        self.ops[op] = self.token_op(cx.now, claim, token, ttl_ms);
+                        self.begin_by_token(cx, op);
+                    }
                     None => self.complete(op, Err(failure)),
                 }
             }
