@@ -18,7 +18,7 @@ fn fault(awaited: Option<RequestKind>, frame: &[u8]) -> Box<str> {
 #[test]
 fn answers_mean_what_their_command_says() {
     use RequestKind::*;
-    let table: [(RequestKind, &[u8], Reply); 29] = [
+    let table: [(RequestKind, &[u8], Reply); 30] = [
         (Grant(Granter::Claim), b"*2\r\n:1\r\n:64\r\n", Reply::Free(1 | 1 << 63)),
         (Holder, b"+token\r\n", Reply::Holder(b"token"[..].into())),
         (Fenced(Granter::Set), b":1\r\n", Reply::Done),
@@ -41,6 +41,7 @@ fn answers_mean_what_their_command_says() {
         (Holder, b"$-1\r\n", Reply::Not),
         (Holder, b"$3\r\n\r\n\xff\r\n", Reply::Holder((&b"\r\n\xff"[..]).into())),
         (Holder, b"=7\r\ntxt:abc\r\n", Reply::Holder((&b"abc"[..]).into())),
+        (Open, b":0\r\n", Reply::Done),
         (Enqueue, b":0\r\n", Reply::Count(0)),
         (Leave, b":7\r\n", Reply::Count(7)),
         (Turn, b"$1\r\n1\r\n", Reply::Done),

@@ -172,7 +172,7 @@ fn a_timeout_may_have_any_unit_of_go() {
     ] {
         assert_eq!(parse(&format!("redis://h?dial_timeout={time}")).unwrap().connect_timeout_ms, ms, "{time}");
     }
-    for time in ["h", "1w", "1H", "1h30m", "1e3", "."] {
+    for time in ["h", "1w", "1H", "1h30m", "1e3", ".", "1000000000000s"] {
         assert!(parse(&format!("redis://h?dial_timeout={time}")).is_err(), "{time}");
     }
 }

@@ -38,6 +38,8 @@ pub struct Scripted {
     /// Nodes to which a connection was to be made at once.
     pub dialled: Vec<NodeId>,
     pub views: Vec<(LeaseId, LeaseView)>,
+    /// What the owners were told about extensions that they had not asked for.
+    pub extensions: Vec<Result<(), Failure>>,
     /// Whether locks request a fencing token.
     pub fence: bool,
     entropy: Chance,
@@ -75,6 +77,7 @@ impl Scripted {
             completed: Vec::new(),
             dialled: Vec::new(),
             views: Vec::new(),
+            extensions: Vec::new(),
             fence: false,
             entropy,
         }
@@ -218,7 +221,7 @@ impl Scripted {
                 Output::Dial { node } => self.dialled.push(node),
                 Output::Completed { op, result } => self.completed.push((op, result)),
                 Output::Lease { lease, view } => self.views.push((lease, view)),
-                Output::Extended { .. } => {}
+                Output::Extended { result, .. } => self.extensions.push(result),
             }
         }
     }
