@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"log"
 	"os"
 	"regexp"
@@ -26,6 +27,13 @@ func main() {
 	}
 	if len(os.Args) > 1 && os.Args[1] == "clock" {
 		withWrongClock(ctx, client)
+	}
+	if len(os.Args) > 1 && os.Args[1] == "stay" {
+		must(io.Copy(io.Discard, os.Stdin))
+		time.Sleep(time.Second)
+		if err := must(client.Lock(context.Background(), "program")).Unlock(); err != nil {
+			log.Fatal(err)
+		}
 	}
 	fmt.Printf("%s: New took %d ms; memory before %s, after %s\n", client.Backend(), took.Milliseconds(), before, resident())
 }

@@ -1,6 +1,10 @@
 package wasm
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/tetratelabs/wazero"
+)
 
 // What tests do to the clocks of all instances.
 var (
@@ -16,4 +20,12 @@ func init() {
 		}
 		return realtimeNs() + WallAheadNs.Load()
 	}
+}
+
+// Alternate returns a function that lets all instances move from the compiler's code to the interpreter, or back.
+func Alternate() func() {
+	other, _ := load(wazero.NewRuntimeConfigInterpreter())
+	compiled, _ := compile(cacheFolder())
+	fastest.Store(compiled)
+	return func() { other = fastest.Swap(other) }
 }

@@ -79,7 +79,7 @@ var imports = map[string]func(in *Instance, a []uint64) int64{
 	},
 }
 
-func (m module) provideImports(ctx context.Context) error {
+func (m *module) provideImports(ctx context.Context) error {
 	host := m.runtime.NewHostModuleBuilder("redlock")
 	for _, wanted := range m.compiled.ImportedFunctions() {
 		_, name, _ := wanted.Import()

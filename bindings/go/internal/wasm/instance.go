@@ -14,6 +14,8 @@ import (
 )
 
 const (
+	// pageBytes is the unit in which the memory of WebAssembly grows.
+	pageBytes = 1 << 16
 	// scratchBytes is the room for the arguments of usual calls.
 	scratchBytes = 4096
 	// argumentBytesMax is more than the library accepts anywhere. Longer texts are cut, because its memory never shrinks.
@@ -33,6 +35,7 @@ type Instance struct {
 
 	mu        sync.Mutex
 	ctx       context.Context // leads imports to the instance
+	source    *module         // the last one that it was told to run
 	module    api.Module
 	functions map[string]api.Function
 	stack     [8]uint64
@@ -58,16 +61,15 @@ type span struct{ at, length uint64 }
 
 type instanceKey struct{}
 
-// New creates an instance. The first call of a process compiles the library.
+// New creates an instance. The first call of a process loads the library.
 func New() (*Instance, error) {
-	m, err := shared()
+	err := start()
 	if err != nil {
 		return nil, err
 	}
-	in := &Instance{Due: make(chan struct{}, 1), functions: map[string]api.Function{}, ports: map[int32]*port{}}
+	in := &Instance{Due: make(chan struct{}, 1), source: fastest.Load(), functions: map[string]api.Function{}, ports: map[int32]*port{}}
 	in.ctx = context.WithValue(context.Background(), instanceKey{}, in)
-	in.module, err = m.runtime.InstantiateModule(in.ctx, m.compiled, wazero.NewModuleConfig().WithName("").WithStartFunctions("start"))
-	if err != nil {
+	if in.module, err = in.instantiate("start"); err != nil {
 		return nil, err
 	}
 	in.timer = time.AfterFunc(napMax, in.wake)
@@ -75,8 +77,36 @@ func New() (*Instance, error) {
 	return in, in.err
 }
 
+func (in *Instance) instantiate(startFunctions ...string) (api.Module, error) {
+	config := wazero.NewModuleConfig().WithName("").WithStartFunctions(startFunctions...)
+	return in.source.runtime.InstantiateModule(in.ctx, in.source.compiled, config)
+}
+
 // Enter waits until no other goroutine uses the instance.
-func (in *Instance) Enter() { in.mu.Lock() }
+func (in *Instance) Enter() {
+	in.mu.Lock()
+	if m := fastest.Load(); m != in.source && in.err == nil {
+		in.moveTo(m)
+	}
+}
+
+// moveTo goes on with another form of the same code, or stays if that fails. Between calls, the memory is the whole state of the
+// library: its only other variable is the stack pointer, which is back at its start.
+func (in *Instance) moveTo(m *module) {
+	in.source = m
+	next, err := in.instantiate()
+	if err != nil {
+		return
+	}
+	size := in.module.Memory().Size()
+	state := in.view(0, uint64(size))
+	if _, ok := next.Memory().Grow((size - next.Memory().Size()) / pageBytes); ok && next.Memory().Write(0, state) {
+		clear(state)
+		clear(in.functions)
+		in.module, next = next, in.module
+	}
+	_ = next.Close(in.ctx)
+}
 
 // Leave wipes and frees the arguments, and lets other goroutines in.
 func (in *Instance) Leave() {
@@ -106,7 +136,7 @@ func (in *Instance) fail(err error) {
 		p.close(false)
 	}
 	_ = in.module.Close(in.ctx)
-	in.module, in.functions, in.ports, in.trusts = nil, nil, nil, nil
+	in.source, in.module, in.functions, in.ports, in.trusts = nil, nil, nil, nil, nil
 	in.wake()
 }
 

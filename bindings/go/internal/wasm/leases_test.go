@@ -8,6 +8,8 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,6 +54,39 @@ func TestALeaseEndsWhileTheMachineSleeps(t *testing.T) {
 		wasm.BootAheadNs.Add(int64(boot))
 		wasm.WallAheadNs.Add(int64(time.Hour))
 		endsWith(t, lease, redlock.ErrLost)
+	}
+}
+
+func TestLeasesAndWaitersGoOnWhenTheCodeIsReplaced(t *testing.T) {
+	c, lease := hold(t)
+	alternate := wasm.Alternate()
+	var workers sync.WaitGroup
+	var inside, done atomic.Int32
+	// The memory grows for it.
+	name := strings.Repeat("n", 50_000) + lease.Resource()
+	for range 4 {
+		workers.Add(1)
+		go func() {
+			defer workers.Done()
+			for range 10 {
+				err := c.Do(context.Background(), name, func(context.Context) error {
+					if inside.Add(1) != 1 {
+						t.Error("two holders")
+					}
+					alternate()
+					inside.Add(-1)
+					done.Add(1)
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		}()
+	}
+	workers.Wait()
+	if err := lease.Unlock(); err != nil || done.Load() != 40 {
+		t.Error(err, done.Load())
 	}
 }
 

@@ -3,29 +3,84 @@
 package wasm
 
 import (
+	"context"
+	"encoding/binary"
+	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/tetratelabs/wazero"
 )
 
-func TestADamagedCacheIsReplaced(t *testing.T) {
-	folder := t.TempDir()
-	cached := func() []string {
-		if _, err := load(folder); err != nil {
-			t.Fatal(err)
-		}
-		files, _ := filepath.Glob(folder + "/*/*")
-		return files
-	}
-	files := cached()
-	if len(files) == 0 {
+func isCompiled(m *module) bool {
+	instance, _ := m.runtime.InstantiateModule(context.Background(), m.compiled, wazero.NewModuleConfig().WithName(""))
+	return !strings.Contains(fmt.Sprintf("%T", instance.ExportedFunction("start")), "interpreter")
+}
+
+func TestTheInterpreterRunsUntilTheCacheHasCode(t *testing.T) {
+	if runtime.GOARCH != "amd64" && runtime.GOARCH != "arm64" {
 		t.Skip("wazero has no compiler for this machine")
 	}
+	folder := t.TempDir()
+	waitsForCompiler := func() bool {
+		var provided atomic.Pointer[module]
+		if err := provide(&provided, folder); err != nil {
+			t.Fatal(err)
+		}
+		first := provided.Load()
+		for end := time.Now().Add(time.Minute); !isCompiled(provided.Load()); time.Sleep(20 * time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatal("the interpreter is not replaced")
+			}
+		}
+		return !isCompiled(first)
+	}
+	if !waitsForCompiler() || waitsForCompiler() {
+		t.Fatal("only the second start can use the cache")
+	}
+	files, _ := filepath.Glob(folder + "/*/*")
 	contents, _ := os.ReadFile(files[0])
 	contents[len(contents)/2]++
 	os.WriteFile(files[0], contents, 0o600)
-	if len(cached()) != 0 || len(cached()) != 1 {
-		t.Error("it was used, or is not made again")
+	if !waitsForCompiler() || waitsForCompiler() {
+		t.Error("a damaged cache was used, or is not made again")
+	}
+	os.Rename(files[0], files[0]+".1.tmp")
+	if hasCode(folder) {
+		t.Error("a program that ended while it wrote has left no code")
+	}
+}
+
+// An instance that moves takes only its memory along.
+func TestTheStackPointerIsTheOnlyVariableOutsideTheMemory(t *testing.T) {
+	const globalSection, mutableI32, end = 6, "\x7f\x01\x41", 0x0b
+	var globals []byte
+	for rest := code[8:]; globals == nil; {
+		size, n := binary.Uvarint(rest[1:])
+		if rest[0] == globalSection {
+			globals = rest[1+n:][:size]
+		}
+		rest = rest[1+n+int(size):]
+	}
+	var variables []string
+	for rest := globals[1:]; len(rest) > 0; {
+		_, n := binary.Uvarint(rest[3:])
+		if rest[3+n] != end {
+			t.Fatalf("an unknown kind of global: % x", rest)
+		}
+		if rest[1] != 0 {
+			variables = append(variables, string(rest[:3]))
+		}
+		rest = rest[4+n:]
+	}
+	if !slices.Equal(variables, []string{mutableI32}) {
+		t.Errorf("% x", variables)
 	}
 }
 
