@@ -314,11 +314,12 @@ struct Hold {
     lease: Lease,
 }
 
-/// Usually leaves the request for a plain lock as it is. Otherwise it shall lock all resources, share one, be one of several
+/// Often leaves the request for a plain lock as it is. Otherwise it shall lock all resources, share one, be one of several
 /// holders, or keep the lock for a while.
 fn of_any_kind(rng: &mut Rng, resource: usize, request: LockRequest) -> LockRequest {
-    match rng.below(12) {
-        0 => {
+    match rng.below(16) {
+        // Only one in seven of these succeeds, because it needs all resources at once.
+        0 | 5 | 6 => {
             let others = (0..RESOURCES).filter(|&other| other != resource);
             LockRequest { more_resources: others.map(name).collect(), ..request }
         }
