@@ -292,6 +292,8 @@ from celery import Celery
 from libredlock import Client
 nodes = os.environ["NODES"].split(",")
 app = Celery("tasks", broker=nodes[0] + "/1", backend=nodes[0] + "/1")
+# The worker of another test may run, or end, at the same time.
+app.conf.task_default_queue = {name!r}
 client = Client(nodes, node_timeout_ms=2000)
 
 @app.task
@@ -305,7 +307,7 @@ def work(number):
 def test_celery_runs_tasks_that_wait_for_each_other(python, kind, place, name):
     (place["cwd"] / "tasks.py").write_text(TASKS.format(name=name))
     command = [python, "-m", "celery", "-A", "tasks", "worker", "-P", kind, "-c", "5", "--loglevel", "ERROR"]
-    worker = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **place)
+    worker = subprocess.Popen(command, stdout=subprocess.DEVNULL, **place)
     program = "import tasks; print(sum(one.get(timeout=200) for one in [tasks.work.delay(n) for n in range(10)]))"
     try:
         sent = subprocess.run([python, "-c", program], capture_output=True, text=True, timeout=300, **place)
