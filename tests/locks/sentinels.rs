@@ -53,7 +53,9 @@ fn a_handle_and_its_lease_follow_the_master_in_a_failover() {
     // A Sentinel asks the master for its replicas every 10 s.
     assert!(wait_for(Duration::from_secs(30), begins), "the failover does not begin");
     let place = format!("master_port:{}", replica.port());
-    let follows = || other.try_cli(&["INFO", "replication"]).is_some_and(|told| told.contains(&place));
+    // If it was ahead of the new master, it needs all data again, which a server sends only after five seconds.
+    let is_linked = |told: String| told.contains(&place) && told.contains("link_status:up");
+    let follows = || other.try_cli(&["INFO", "replication"]).is_some_and(is_linked);
     assert!(wait_for(Duration::from_secs(30), follows), "the other replica follows the new master");
     // The old master is one for ten seconds more. Without a replica it takes no locks, and the Sentinels are asked again.
     let begun = Instant::now();
