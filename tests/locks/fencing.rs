@@ -326,7 +326,7 @@ fn locks_with_tokens_and_their_counters_survive_restarts_whatever_the_default_us
         })
     };
     // An idle handle reads the late answer with its next call.
-    assert!(wait_for(Duration::from_secs(10), || up_count(&handle) == 3 && are_complete()), "set again");
+    assert!(wait_for(Duration::from_secs(2), || up_count(&handle) == 3 && are_complete()), "set again");
     cluster.iter().for_each(|node| {
         node.restart();
         assert!(wait_for(Duration::from_secs(10), || node.cli(&["PING"]) == "PONG"), "it loads its data");
