@@ -59,6 +59,8 @@ pub struct Conn {
     pub client_buffer: VecDeque<Message>,
     /// `CLIENT CACHING YES` was the last command.
     pub tracks_next: bool,
+    /// Until then the server knows the script for releases, which it had to be sent again.
+    pub remembers_until_ns: u64,
     /// Keys whose next change is pushed.
     pub watched: BTreeSet<Bytes>,
 }
@@ -80,6 +82,7 @@ impl Conn {
             server_buffer: VecDeque::new(),
             client_buffer: VecDeque::new(),
             tracks_next: false,
+            remembers_until_ns: 0,
             watched: BTreeSet::new(),
         }
     }

@@ -72,7 +72,7 @@ impl Machine {
             is_open_ended: false,
             since_mono_ns: cx.now.mono_ns,
         };
-        self.ask_release(cx, op, self.all_nodes(), &release.into());
+        self.ask_release(cx.now, op, self.all_nodes(), &release.into());
         if let Some(lease) = own_lease {
             // Only now, because this also releases the keys, and would do so before the caller's request.
             self.leases[lease].told_until_mono_ns = 0;
@@ -99,14 +99,7 @@ impl Machine {
     }
 
     /// `is_plain`: whether the request was about a plain lock. Late answers to that one do not count.
-    pub(super) fn on_token_answer(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: NodeId,
-        op: OpId,
-        is_plain: bool,
-        reply: &Reply,
-    ) {
+    pub(super) fn on_by_token(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, is_plain: bool, reply: &Reply) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
         if call.search.is_none() && call.claim.plain().is_some() == is_plain {
             // Whoever only knows a token cannot know whether the lock is held.

@@ -42,11 +42,6 @@ impl<T> ByNode<T> {
         self.0.iter().find(|(known, _)| *known == node).map(|(_, value)| value)
     }
 
-    /// The nodes that have a value.
-    pub fn iter(&self) -> impl Iterator<Item = (NodeId, &T)> + '_ {
-        self.0.iter().map(|(node, value)| (*node, value))
-    }
-
     /// The values.
     pub fn values(&self) -> impl Iterator<Item = &T> + '_ {
         self.0.iter().map(|(_, value)| value)
@@ -63,7 +58,7 @@ mod tests {
         for (node, value) in [(3, Some('a')), (1, Some('b')), (2, Some('c')), (3, Some('d')), (2, None), (0, None)] {
             values.set(node, value);
         }
-        assert_eq!(values.iter().collect::<Vec<_>>(), [(1, &'b'), (3, &'d')]);
+        assert_eq!(values.values().collect::<String>(), "bd");
         *values.of(3) = 'e';
         assert_eq!(*values.of(2), char::default());
         assert_eq!((values.get(1), values.get(2), values.get(3)), (Some(&'b'), Some(&'\0'), Some(&'e')));

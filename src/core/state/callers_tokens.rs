@@ -11,33 +11,38 @@ use crate::core::request::Bytes;
 /// The leases and attempts with callers' tokens, by lock key and token. A caller may use its token again, so that a
 /// pending release of an earlier attempt can concern a later one.
 #[derive(Debug, Clone, Default)]
-pub struct CallersTokens(HashMap<(Bytes, Bytes), Vec<LeaseId>, RandomState>);
+pub struct CallersTokens {
+    users: HashMap<(Bytes, Bytes), Vec<LeaseId>, RandomState>,
+    /// Whether one has ever asked for a minimum. Otherwise, no release needs to search for one.
+    pub had_minimum: bool,
+}
 
 impl CallersTokens {
     /// Adds a lease or attempt.
     pub fn insert(&mut self, claim: &Claim, token: &Bytes, lease: LeaseId) {
-        claim.names().for_each(|key| self.0.entry((key.clone(), token.clone())).or_default().push(lease));
+        self.had_minimum |= claim.min_hold_ms() > 0;
+        claim.names().for_each(|key| self.users.entry((key.clone(), token.clone())).or_default().push(lease));
     }
 
     /// The lease no longer exists.
     pub fn remove(&mut self, claim: &Claim, token: &Bytes, lease: LeaseId) {
         for both in claim.names().map(|key| (key.clone(), token.clone())) {
-            let mut others = self.0.remove(&both).unwrap_or_default();
+            let mut others = self.users.remove(&both).unwrap_or_default();
             others.retain(|&other| other != lease);
             if !others.is_empty() {
-                self.0.insert(both, others);
+                self.users.insert(both, others);
             }
         }
     }
 
     /// Those with this token, once for each lock key that they have in common with the claim.
     pub fn of(&self, claim: &Claim, token: &Bytes) -> impl Iterator<Item = LeaseId> {
-        claim.names().filter_map(|key| self.0.get(&(key.clone(), token.clone()))).flatten().copied()
+        claim.names().filter_map(|key| self.users.get(&(key.clone(), token.clone()))).flatten().copied()
     }
 
     /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.users.len()
     }
 }

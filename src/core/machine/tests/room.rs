@@ -1,0 +1,205 @@
+//! Locks with room for several holders: slots and readers.
+
+use super::claims::{answer, claim, lock, one, with_queues};
+use super::scripted::Scripted;
+use crate::core::claim::Claim;
+use crate::core::config::Config;
+use crate::core::operation::{Input, OpId};
+use crate::core::report::Status;
+use crate::core::request::{Fault, FaultKind, How, Remaining, Reply, Request};
+
+/// Even for a caller who does not wait. Votes for different slots never count together.
+#[test]
+fn whoever_finds_a_slot_taken_asks_all_nodes_for_one_that_is_free_on_most_of_them() {
+    let mut script = Scripted::connected(Config::new(3));
+    let op = lock(&mut script, one(|wish| wish.limit = Some(4)), Some(0));
+    let slot = |request: &Request| request.claim().map(Claim::slot);
+    assert!(script.asked.iter().all(|asked| slot(&asked[0]) == Some(0)));
+    script.reply(0, Reply::Done);
+    script.reply(1, Reply::Free(0b0110));
+    script.reply(2, Reply::Free(0b1100));
+    assert!(matches!(script.asked[0].front(), Some(Request::Release { claim, .. }) if claim.slot() == 0));
+    for node in 0..3 {
+        let asked = script.asked[node].back().unwrap();
+        assert!(matches!(asked, Request::Grant { claim, how: How::Lock, .. } if claim.slot() == 2), "{asked:?}");
+    }
+    while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
+        script.reply(node, Reply::Done);
+    }
+    script.lease(op);
+}
+
+/// The node that has neither of them free may be the one that matters least.
+#[test]
+fn a_slot_that_a_majority_may_have_free_is_tried() {
+    let mut script = Scripted::connected(Config::new(3));
+    let op = lock(&mut script, one(|wish| wish.limit = Some(2)), Some(0));
+    script.reply(0, Reply::Free(0b00));
+    script.reply(1, Reply::Free(0b10));
+    let slot = |request: &Request| matches!(request, Request::Grant { claim, how: How::Lock, .. } if claim.slot() == 1);
+    assert!(script.asked.iter().all(|asked| asked.back().is_some_and(slot)));
+    while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
+        script.reply(node, if slot(&script.asked[node][0]) && node == 0 { Reply::Free(0b00) } else { Reply::Done });
+    }
+    script.lease(op);
+}
+
+#[test]
+fn a_slot_is_tried_if_it_is_taken_on_no_more_than_a_minority() {
+    for (node_count, taken_on, is_tried) in [(5, 2, true), (5, 3, false), (2, 1, false)] {
+        let mut script = Scripted::connected(Config::new(node_count));
+        lock(&mut script, one(|wish| wish.limit = Some(2)), Some(0));
+        for node in 0..node_count.div_ceil(2) {
+            script.reply(node, Reply::Free(if node < taken_on { 0b00 } else { 0b10 }));
+        }
+        let is_other = |request: &Request| matches!(request, Request::Grant { claim, .. } if claim.slot() == 1);
+        assert_eq!(script.asked.iter().flatten().any(is_other), is_tried, "{taken_on} of {node_count}");
+    }
+}
+
+/// Each node has another slot free, until they all have the last one free.
+#[test]
+fn a_waiter_tries_all_slots_again_after_each_pause() {
+    let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
+    let mut script = Scripted::connected(config);
+    let op = lock(&mut script, one(|wish| wish.limit = Some(4)), None);
+    let answer = |script: &mut Scripted, free: [u64; 3]| {
+        let mut tried = Vec::new();
+        while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
+            let reply = match &script.asked[node][0] {
+                Request::Grant { claim, how: How::Lock, .. } if free[node] >> claim.slot() & 1 == 0 => {
+                    Reply::Free(free[node])
+                }
+                _ => Reply::Done,
+            };
+            if let Request::Grant { claim, how: How::Lock, .. } = script.reply(node, reply) {
+                tried.push(claim.slot());
+            }
+        }
+        tried
+    };
+    for _ in 0..20 {
+        let mut tried = Vec::new();
+        script.attend_for_ms(400, |script| tried.extend(answer(script, [0b0001, 0b0010, 0b0100])));
+        assert!((0..3).all(|slot| tried.contains(&slot)), "{tried:?}");
+    }
+    script.attend_for_ms(400, |script| drop(answer(script, [0b1000; 3])));
+    script.lease(op);
+}
+
+#[test]
+fn those_who_share_a_name_do_not_wait_for_each_other_in_their_handle() {
+    for claim in [one(|wish| wish.is_shared = true), one(|wish| wish.limit = Some(3))] {
+        let mut script = Scripted::connected(Config::new(1));
+        let ops: Vec<OpId> = (0..3).map(|_| lock(&mut script, claim.clone(), None)).collect();
+        assert_eq!(script.asked[0].len(), 3);
+        (0..3).for_each(|_| drop(script.reply(0, Reply::Done)));
+        for op in ops {
+            script.lease(op);
+        }
+    }
+}
+
+#[test]
+fn a_waiter_who_wants_a_shared_name_alone_keeps_new_holders_away_until_its_wait_ends() {
+    for is_answered in [true, false] {
+        let mut script = with_queues();
+        let op = lock(&mut script, claim(&["a"]), Some(1_000));
+        answer(&mut script, |_| 0, &Reply::Not);
+        script.pass_ms(20);
+        let closes = |request: &Request| matches!(request, Request::Remaining { closes: true, .. });
+        let at = script.asked[0].iter().position(closes).expect("the lock is held for longer than a moment");
+        if is_answered {
+            (0..at).for_each(|_| drop(script.reply(0, Reply::Done)));
+            script.reply(0, Reply::Closed(9_000));
+        }
+        script.handle(Input::Cancel { op, status: Status::Cancelled });
+        let last = script.asked[0].iter().rposition(closes).unwrap_or(0);
+        let opens = script.asked[0].iter().position(|request| matches!(request, Request::Open { .. }));
+        assert!(opens.is_some_and(|opens| is_answered || opens > last), "{:?}", script.asked[0]);
+    }
+}
+
+/// Some servers fail in the script for queues, but not in that for doors.
+#[test]
+fn a_node_that_fails_to_keep_a_queue_still_keeps_new_holders_away() {
+    for (kind, is_asked) in [(FaultKind::Refused, true), (FaultKind::Permanent, false)] {
+        let mut script = with_queues();
+        lock(&mut script, claim(&["a"]), None);
+        script.reply(0, Reply::Not);
+        assert!(matches!(script.reply(0, Reply::Refused(Fault::new(kind, "no"))), Request::Enqueue { .. }));
+        answer(&mut script, |_| 0, &Reply::Not);
+        script.pass_ms(2_000);
+        let closes = |request: &Request| matches!(request, Request::Remaining { closes: true, .. });
+        assert_eq!(answer(&mut script, |_| 0, &Reply::Not).iter().any(closes), is_asked, "{kind:?}");
+    }
+}
+
+#[test]
+fn a_waiter_who_would_share_a_name_has_kept_nobody_away() {
+    let mut script = with_queues();
+    let op = lock(&mut script, one(|wish| wish.is_shared = true), Some(1_000));
+    answer(&mut script, |_| 0, &Reply::Not);
+    script.pass_ms(20);
+    let has = |script: &Scripted, is: fn(&Request) -> bool| script.asked.iter().flatten().any(is);
+    assert!(has(&script, |request| matches!(request, Request::Remaining { .. })));
+    script.handle(Input::Cancel { op, status: Status::Cancelled });
+    assert!(!has(&script, |request| matches!(request, Request::Open { .. })));
+}
+
+/// A writer would find the name taken at every attempt, because those who share it take turns.
+#[test]
+fn without_announcements_a_waiter_keeps_new_holders_away_too() {
+    let closing = |script: &Scripted| {
+        let closes = |request: &&Request| matches!(request, Request::Remaining { closes: true, .. });
+        script.asked.iter().flatten().filter(closes).count()
+    };
+    let answer_all = |script: &mut Scripted| {
+        while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
+            let is_question = matches!(script.asked[node][0], Request::Remaining { .. });
+            script.reply(node, if is_question { Reply::Closed(9_000) } else { Reply::Not });
+        }
+    };
+    for (alone, expected) in [(true, 3), (false, 0)] {
+        let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
+        let mut script = Scripted::connected(config);
+        let op = lock(&mut script, one(|wish| wish.is_shared = !alone), None);
+        let mut closed = Vec::new();
+        for _ in 0..23 {
+            (0..3).for_each(|node| drop(script.reply(node, Reply::Not)));
+            closed.push(closing(&script));
+            answer_all(&mut script);
+            script.pass_ms(100);
+        }
+        assert_eq!((closed[0], closed[1], closed[21]), (0, expected, expected), "from the second attempt on");
+        assert_eq!(closed.iter().sum::<usize>(), 2 * expected, "once in two seconds");
+        script.handle(Input::Cancel { op, status: Status::Cancelled });
+        assert_eq!(script.asked.iter().flatten().any(|request| matches!(request, Request::Open { .. })), alone);
+    }
+}
+
+/// A door closes only while somebody shares the name. A node that has not refused the waiter has nobody to keep away.
+#[test]
+fn without_announcements_a_waiter_that_found_the_name_free_closes_it_after_its_next_attempt() {
+    for (absent_on, closes_again) in [(0, true), (2, false)] {
+        let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
+        let mut script = Scripted::connected(config);
+        lock(&mut script, claim(&["a"]), None);
+        let mut closed = Vec::new();
+        for _ in 0..3 {
+            script.reply(2, Reply::Refused(Fault::new(FaultKind::Refused, "BUSY")));
+            let mut requests = Vec::new();
+            while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
+                let reply = match script.asked[node][0] {
+                    Request::Remaining { .. } if node == absent_on => Reply::Remaining(Remaining::Absent),
+                    Request::Remaining { .. } => Reply::Closed(9_000),
+                    _ => Reply::Not,
+                };
+                requests.push(script.reply(node, reply));
+            }
+            closed.push(requests.iter().any(|request| matches!(request, Request::Remaining { closes: true, .. })));
+            script.pass_ms(100);
+        }
+        assert_eq!(closed, [false, true, closes_again], "{absent_on}");
+    }
+}
