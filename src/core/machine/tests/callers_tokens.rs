@@ -229,3 +229,20 @@ fn a_release_that_a_holder_has_taken_over_spares_its_minimum() {
     let minimums: Vec<u64> = releases.filter_map(Request::claim).map(|claim| claim.min_hold_ms() / 1_000).collect();
     assert_eq!(minimums, [8, 8]);
 }
+
+/// Its holder may still be at work.
+#[test]
+fn an_attempt_deletes_no_keys_of_a_lost_lease_with_its_token() {
+    let mut script = Scripted::connected(Config::new(1));
+    let op = script.submit(lock_with_token(&claim(&["a"])));
+    script.reply(0, Reply::Done);
+    let lease = script.lease(op);
+    script.handle(Input::Expired { lease });
+    let op = script.submit(lock_with_token(&claim(&["a"])));
+    script.handle(Input::Cancel { op, status: Status::Cancelled });
+    let releases =
+        |script: &Scripted| script.asked[0].iter().filter(|it| matches!(it, Request::Release { .. })).count();
+    assert_eq!(releases(&script), 0);
+    script.forget(lease);
+    assert_eq!(releases(&script), 1);
+}
