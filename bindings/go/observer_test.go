@@ -51,6 +51,24 @@ func TestALostLockSaysWhyAndAnObserverHearsOfAll(t *testing.T) {
 	}
 }
 
+func TestALossBeforeTheCallerHasTheLeaseIsToldAfterTheAcquisition(t *testing.T) {
+	told := make(chan string, 10)
+	c := client(t, redlock.WithObserver(redlock.Observer{
+		Acquired: func(name string, _ time.Duration) {
+			command(t, "DEL", name)
+			time.Sleep(300 * time.Millisecond)
+			told <- "acquired"
+		},
+		Lost: func(string, error) { told <- "lost" },
+	}))
+	lease := lock(t, c, t.Name())
+	<-lease.Done()
+	is(t, lease.Unlock(), redlock.ErrLost)
+	if got := <-told + ", " + <-told; got != "acquired, lost" || len(told) > 0 {
+		t.Error(got, len(told))
+	}
+}
+
 func TestTheLogSaysOnceForWhomAThousandGoroutinesWait(t *testing.T) {
 	var log lockedBuffer
 	c := client(t, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
