@@ -58,6 +58,26 @@ def test_it_is_told_of_a_loss_while_the_work_goes_on(urls, client, name):
     assert [told[0] for told in seen.told] == ["acquired", "lost", "acquired", "released", "acquired", "lost"]
 
 
+def test_it_is_told_of_a_loss_before_the_task_runs(urls, name):
+    seen = Recorder()
+
+    async def work():
+        async with AsyncClient(urls, node_timeout=2, observer=seen) as watched:
+            lock = watched.lock(name, ttl=1)
+            task = asyncio.create_task(lock.acquire())
+            await asyncio.sleep(0)
+            events = watched._here()
+            assert events.pending
+            while events.pending:
+                events.turn()
+            time.sleep(1.1)
+            events.turn()
+            assert await task and lock.lost.is_set()
+            assert [told[0] for told in seen.told] == ["acquired", "lost"]
+
+    asyncio.run(work())
+
+
 def test_the_loss_of_the_test_mode_is_told_too():
     seen = Recorder()
     with testing.mode("bypass"), pytest.raises(LockLostError):
