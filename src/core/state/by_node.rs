@@ -58,7 +58,7 @@ mod tests {
         for (node, value) in [(3, Some('a')), (1, Some('b')), (2, Some('c')), (3, Some('d')), (2, None), (0, None)] {
             values.set(node, value);
         }
-        assert_eq!(values.values().collect::<String>(), "bd");
+        assert_eq!(values.0, [(1, 'b'), (3, 'd')]);
         *values.of(3) = 'e';
         assert_eq!(*values.of(2), char::default());
         assert_eq!((values.get(1), values.get(2), values.get(3)), (Some(&'b'), Some(&'\0'), Some(&'e')));

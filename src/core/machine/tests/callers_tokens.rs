@@ -125,13 +125,15 @@ fn a_token_gets_another_slot_only_after_the_release_of_its_first() {
     script.lease(third);
 }
 
+/// The minimum of each release that the first node has not answered, in seconds.
+fn minimums(script: &Scripted) -> Vec<u64> {
+    let releases = script.asked[0].iter().filter(|request| matches!(request, Request::Release { .. }));
+    releases.filter_map(Request::claim).map(|claim| claim.min_hold_ms() / 1_000).collect()
+}
+
 /// The holder's keys are still there, and the release of the attempt matches them.
 #[test]
 fn a_failed_attempt_spares_the_minimum_of_an_earlier_holder_of_its_token() {
-    let minimums = |script: &Scripted| -> Vec<u64> {
-        let releases = script.asked[0].iter().filter(|request| matches!(request, Request::Release { .. }));
-        releases.filter_map(Request::claim).map(|claim| claim.min_hold_ms() / 1_000).collect()
-    };
     let refusal = || Fault::new(FaultKind::Refused, "no");
     for second in [job(1_000), claim(&["job", "other"])] {
         for fate in ["in flight", "to be rephrased", "refused", "confirmed"] {
@@ -225,9 +227,7 @@ fn a_release_that_a_holder_has_taken_over_spares_its_minimum() {
     script.reply(0, Reply::Taken(0));
     let lease = script.lease(op);
     script.submit(Operation::Unlock { lease });
-    let releases = script.asked[0].iter().filter(|request| matches!(request, Request::Release { .. }));
-    let minimums: Vec<u64> = releases.filter_map(Request::claim).map(|claim| claim.min_hold_ms() / 1_000).collect();
-    assert_eq!(minimums, [8, 8]);
+    assert_eq!(minimums(&script), [8, 8]);
 }
 
 /// Its holder may still be at work.
