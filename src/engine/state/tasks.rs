@@ -15,6 +15,16 @@ use super::outcome::{Finished, Success};
 /// How long the driver goes on reading after an operation of a task has ended, so that the next one need not wake it.
 const LINGER_NS: u64 = 10 * NS_PER_MS;
 
+/// A batch of requests is sent as soon as it has one from every fourth task. The server then works on one batch while the tasks
+/// prepare the next. With a single batch, each side would wait for the other.
+const BATCHES: usize = 4;
+
+/// A smaller batch is never sent early, because the additional system calls would cost more than they gain.
+const BATCH_MIN: usize = 16;
+
+/// When a task has yielded in vain, one in this many of the expected tasks is given up.
+const GIVE_UP_ONE_IN: usize = 16;
+
 /// Where a future finds its result, without taking the state mutex.
 #[derive(Debug, Default)]
 pub(crate) struct Promise(Mutex<Kept>);
@@ -78,9 +88,9 @@ pub(crate) struct Tasks {
     /// What [`Tasks::attend`] last returned.
     attended_until_mono_ns: Option<u64>,
     /// The number of tasks that have just received their results and may start their next operations soon.
-    returning: u32,
+    returning: usize,
     /// While a task gathers their requests, the number of those that have joined it.
-    joined: Option<u32>,
+    joined: Option<usize>,
     /// The results in which leases were handed out, so that a close finds those that were not fetched.
     granted: SecondaryMap<LeaseId, Weak<Promise>>,
     /// To be woken once the mutex is free, because a waker may run any code.
@@ -130,7 +140,9 @@ impl Tasks {
     /// to look again, because the executor of the gathering task may be blocked.
     pub(crate) fn choose_sender(&mut self) -> Sender {
         let may_wait = self.returning > 0 && self.attended_until_mono_ns.is_some_and(|until| until != u64::MAX);
-        self.joined = may_wait.then(|| self.joined.map_or(0, |joined| joined.saturating_add(1)));
+        let joined = self.joined.map_or(0, |joined| joined + 1);
+        let batch = (self.count.saturating_add(self.returning) / BATCHES).max(BATCH_MIN);
+        self.joined = (may_wait && joined + 1 < batch).then_some(joined);
         match self.joined {
             None => Sender::Now,
             Some(0) => Sender::AfterYield,
@@ -143,10 +155,11 @@ impl Tasks {
         self.joined.is_some()
     }
 
-    /// What is queued is being sent. If no other task has come in the meantime, none is expected any more.
+    /// What is queued is being sent. If no other task has come in the meantime, fewer are expected. They are not all given
+    /// up, because they may be in the queue of another worker thread, and would then each send for themselves.
     pub(crate) fn end_gathering(&mut self) {
         if self.joined.take() == Some(0) {
-            self.returning = 0;
+            self.returning -= self.returning.div_ceil(GIVE_UP_ONE_IN);
         }
     }
 
@@ -172,5 +185,57 @@ impl State {
             wakers.extend(kept.waker.take());
         }
         wakers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// This many tasks have just received their results, and the driver is about to look again.
+    fn woken(returning: usize) -> Tasks {
+        Tasks { returning, attended_until_mono_ns: Some(LINGER_NS), ..Tasks::default() }
+    }
+
+    fn request(tasks: &mut Tasks) -> Sender {
+        tasks.begin();
+        tasks.choose_sender()
+    }
+
+    /// Lets every woken task make a request, and returns the sizes of the batches.
+    fn batches(mut tasks: Tasks) -> Vec<usize> {
+        let senders: Vec<Sender> = (0..tasks.returning).map(|_| request(&mut tasks)).collect();
+        assert!(!tasks.is_gathering(), "the last task sends");
+        senders.split_inclusive(|sender| *sender == Sender::Now).map(<[Sender]>::len).collect()
+    }
+
+    #[test]
+    fn many_tasks_send_in_several_batches_and_few_in_one() {
+        assert_eq!(batches(woken(1)), [1]);
+        assert_eq!(batches(woken(8)), [8]);
+        assert_eq!(batches(woken(40)), [16, 16, 8]);
+        assert_eq!(batches(woken(1_000)), [250; 4]);
+    }
+
+    #[test]
+    fn one_yield_in_vain_does_not_end_the_batching() {
+        let mut tasks = woken(33);
+        assert_eq!(request(&mut tasks), Sender::AfterYield);
+        tasks.end_gathering();
+        assert_eq!(batches(tasks), [16, 14]);
+    }
+
+    #[test]
+    fn a_lone_task_soon_stops_yielding_to_tasks_that_have_ended() {
+        let mut tasks = woken(10_000);
+        let mut yields = 0;
+        while request(&mut tasks) == Sender::AfterYield {
+            tasks.end_gathering();
+            yields += 1;
+            // Its result arrives.
+            (tasks.count, tasks.returning) = (0, tasks.returning + 1);
+            assert!(yields < 200, "{} tasks are still expected", tasks.returning);
+        }
+        assert!(yields > 0);
     }
 }
