@@ -33,8 +33,8 @@ $(TARGET)/tests-asan/%: tests/c/%.c $(C_SUPPORT) $(wildcard tests/c/support/*.h)
 	$(CC) -std=gnu11 $(CFLAGS) -fsanitize=address -fno-omit-frame-pointer $(WARNINGS) -Iinclude $< $(C_FIXTURE) \
 		-L$(ASAN_LIBRARY) -lredlock -Wl,-rpath,$(ASAN_LIBRARY) -pthread -lcmocka -o $@
 
-# ThreadSanitizer must see the standard library's locks, too: it is built along, which only a nightly toolchain does.
-TSAN_CARGO = RUSTFLAGS=-Zsanitizer=thread CARGO_TARGET_DIR=$(TARGET)/tsan cargo +nightly
+# ThreadSanitizer must see the standard library's locks too, so that is compiled as well. The suite selects a toolchain with its sources.
+TSAN_CARGO = RUSTC_BOOTSTRAP=1 RUSTFLAGS=-Zsanitizer=thread CARGO_TARGET_DIR=$(TARGET)/tsan cargo
 TSAN_FLAGS = -Zbuild-std --no-default-features --target $(ASAN_HOST)
 TSAN_LIBRARY = $(TARGET)/tsan/$(ASAN_HOST)/debug
 .PHONY: c-tests-tsan tsan-library tsan-rust
