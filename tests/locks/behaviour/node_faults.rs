@@ -292,7 +292,10 @@ fn a_lock_released_during_an_outage_is_free_soon_after_it() {
     let (proxies, urls) = proxies(&cluster);
     let handle = connect_with(&urls, &options());
     for key in ["nowait", "wait"] {
+        // A refusal from the last outage may still be on its way, and would fail the only attempt.
+        assert!(wait_for(MOMENT, || up_count(&handle) == 3), "the nodes are back");
         let lease = lock(&handle, key);
+        assert!(wait_for(MOMENT, || cluster.holding(key) == 3), "every node gets the key");
         for proxy in &proxies {
             proxy.refuse_new(true);
             proxy.reset_all();
