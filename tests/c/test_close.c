@@ -139,6 +139,15 @@ static int refuses_scripts_without_replicas(const struct fixture *f)
     return refuses;
 }
 
+static int has_refused_a_command(const struct fixture *f)
+{
+    char *info = cluster_cli(f->cluster, 0, "INFO", "errorstats", NULL);
+    int has_refused = strstr(info, "errorstat_") != NULL;
+
+    free(info);
+    return has_refused;
+}
+
 /* A full disk and a script that takes long have the same effect. */
 static void close_repeats_what_the_nodes_refuse_until_the_locks_are_free(void **state)
 {
@@ -157,7 +166,11 @@ static void close_repeats_what_the_nodes_refuse_until_the_locks_are_free(void **
     assert_int_equal(redlock_close(brief, 1, 100, &error), REDLOCK_E_UNKNOWN);
     assert_non_null(strstr(redlock_error_message(error), "1 lock may stay taken"));
     redlock_error_free(error);
-    thread = fixture_start_waiter(close_and_release, patient);
+    /* The closing thread wakes for each repetition, so its sleep is nothing to wait for. */
+    free(cluster_cli(f->cluster, 0, "CONFIG", "RESETSTAT", NULL));
+    assert_int_equal(pthread_create(&thread, NULL, close_and_release, patient), 0);
+    for (int tries = 0; !has_refused_a_command(f); tries++, cluster_sleep_ms(10))
+        assert_true(tries < 1000);
     assert_int_equal(cluster_holding(f->cluster, resource), FIXTURE_NODES);
     set_on_all(f, "min-replicas-to-write", "0");
     assert_int_equal(pthread_join(thread, &status), 0);

@@ -310,6 +310,10 @@ static void a_program_that_is_stopped_while_it_logs_in_takes_no_node_for_silent(
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        /* These two fork. They come before the handle has a background thread, whose remains
+         * memory checkers would report in the child. */
+        cmocka_unit_test(a_killed_server_raises_no_sigpipe),
+        cmocka_unit_test(a_program_that_is_stopped_while_it_logs_in_takes_no_node_for_silent),
         cmocka_unit_test(a_signal_handler_ends_a_wait_and_no_key_is_left),
         cmocka_unit_test(a_signal_handler_ends_a_wait_also_where_system_calls_are_restarted),
         cmocka_unit_test(a_signal_handler_ends_the_wait_for_the_nodes),
@@ -317,8 +321,6 @@ int main(void)
         cmocka_unit_test(a_signal_ends_the_wait_of_the_thread_it_hits_and_of_no_other),
         cmocka_unit_test(a_thread_that_stays_in_a_signal_handler_stops_no_other),
         cmocka_unit_test(steps_that_do_not_wait_for_others_finish_under_a_rain_of_signals),
-        cmocka_unit_test(a_killed_server_raises_no_sigpipe),
-        cmocka_unit_test(a_program_that_is_stopped_while_it_logs_in_takes_no_node_for_silent),
     };
 
     return cmocka_run_group_tests_name("signals", tests, fixture_set_up, fixture_tear_down);

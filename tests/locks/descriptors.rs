@@ -58,7 +58,10 @@ fn descriptors_above_1024_work_and_missing_ones_are_errors() {
     lock(&handle, "few").unlock().expect("open connections go on");
 
     // One descriptor is enough for the handle, or a pair where there are no eventfds, but not for its connections.
-    limit(Some(next as u64 + if cfg!(posix_only) { 2 } else { 1 }));
+    limit(Some(before));
+    // The free numbers need not be consecutive.
+    let free = [open(), open()].map(|file| file.as_raw_fd() as u64);
+    limit(Some(free[usize::from(cfg!(posix_only))] + 1));
     let poor = Redlock::new(&cluster.urls(), &options()).expect("one descriptor");
     let error = at_the_speed_of_the_others(|| poor.lock(&request("none", 0))).expect_err("no connection");
     assert_eq!(error.status, Status::NoQuorum, "{error}");
