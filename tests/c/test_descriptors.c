@@ -1,5 +1,6 @@
 /* Descriptors: with numbers that select() does not support, with none left, and closed when another program is
- * executed. */
+ * executed.
+ * valgrind-options: --errors-for-leak-kinds=definite: children exit with open handles, which count as possibly lost */
 #define _GNU_SOURCE
 #include "support/fixture.h"
 

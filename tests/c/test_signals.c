@@ -1,4 +1,5 @@
-/* Signals: a handler that runs ends a wait or does not, depending on the options. No call raises SIGPIPE. */
+/* Signals: a handler that runs ends a wait or does not, depending on the options. No call raises SIGPIPE.
+ * valgrind-options: --errors-for-leak-kinds=definite: children exit with open handles, which count as possibly lost */
 #define _GNU_SOURCE
 #include "support/fixture.h"
 

@@ -170,6 +170,10 @@ pub fn niceness() -> i32 {
     0
 }
 
+pub fn is_this_thread(_: &std::thread::JoinHandle<()>) -> bool {
+    false
+}
+
 pub fn fork_generation() -> u32 {
     0
 }
