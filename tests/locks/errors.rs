@@ -12,11 +12,13 @@ const LONG: i64 = 30_000;
 /// Exactly these nodes are named with this text, and no node is reported as "held".
 #[track_caller]
 fn assert_blamed(error: &Error, nodes: &[usize], words: &str) {
-    assert!(!error.message.contains("held"), "{error}");
+    assert!(!error.message.contains("held") && error.message.contains(words), "{error}");
     for (node, detail) in error.nodes.iter().enumerate() {
         match &detail.outcome {
             Outcome::Failed(fault) => {
-                assert!(nodes.contains(&node) && fault.text.contains(words), "node {}: {error}", node + 1);
+                // A late refusal of an earlier request can end the connection before this request has its own.
+                let is_reason = fault.text.contains(words) || fault.text.contains("has become a replica");
+                assert!(nodes.contains(&node) && is_reason, "node {}: {error}", node + 1);
                 assert!(error.message.contains(&format!("node {}: {}", node + 1, fault.text)), "{error}");
             }
             outcome => assert!(!nodes.contains(&node), "node {} says {outcome:?}: {error}", node + 1),
