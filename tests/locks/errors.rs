@@ -17,7 +17,8 @@ fn assert_blamed(error: &Error, nodes: &[usize], words: &str) {
         match &detail.outcome {
             Outcome::Failed(fault) => {
                 // A late refusal of an earlier request can end the connection before this request has its own.
-                let is_reason = fault.text.contains(words) || fault.text.contains("has become a replica");
+                let is_reconnecting = words == "NOREPLICAS" && fault.text.contains("lost its replicas");
+                let is_reason = fault.text.contains(words) || is_reconnecting;
                 assert!(nodes.contains(&node) && is_reason, "node {}: {error}", node + 1);
                 assert!(error.message.contains(&format!("node {}: {}", node + 1, fault.text)), "{error}");
             }
