@@ -2,7 +2,7 @@ import java.util.ArrayList;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** Tests examples-ffi/Redlock.java on the server in REDIS_URL. */
+/** Tests examples/java/Redlock.java on the server in REDIS_URL. */
 class Checks {
     static final String URL = System.getenv("REDIS_URL");
 

@@ -1,6 +1,6 @@
 <?php
 
-// Tests examples-ffi/Redlock.php on the server in REDIS_URL.
+// Tests examples/php/Redlock.php on the server in REDIS_URL.
 
 declare(strict_types=1);
 
