@@ -2,7 +2,7 @@
 //!
 //! The simulator tries long schedules at random; this test tries short ones completely. `MODEL=full` explores all
 //! scenarios (`make model`). Without it, only those are explored that are fast even in an unoptimised build.
-//! docs/testing.md describes the scenarios and their limits.
+//! docs/internals/testing.md describes the scenarios and their limits.
 //!
 //! What the search leaves out, and why this is sound:
 //! - States are compared by 128 bits of everything that influences later behaviour.
