@@ -132,7 +132,7 @@ pub enum Command {
     Exec(Exec),
     /// Kill the job if the parent dies
     #[command(name = "__guard", hide = true)]
-    Guard(Guard),
+    Guard(GuardArgs),
 }
 
 /// `redlock run`.
@@ -315,7 +315,7 @@ pub struct Version {}
 
 /// `redlock __guard`.
 #[derive(Debug, Args)]
-pub struct Guard {
+pub struct GuardArgs {
     /// The process group of the job
     #[arg(long)]
     pub group: i32,

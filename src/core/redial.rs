@@ -45,11 +45,11 @@ impl Redial {
         let was_worth_it =
             self.up_mono_ns.is_some_and(|since| self.was_of_use || now.mono_ns.saturating_sub(since) >= STEADY_NS);
         self.failures = if was_worth_it { 0 } else { self.failures.saturating_add(1) };
-        let rest_ms = match self.failures {
+        let pause_ms = match self.failures {
             0 => 0,
             failures => REST_MIN_MS.saturating_mul(1 << (failures - 1).min(10)).min(REST_MAX_MS),
         };
-        self.not_before(now.mono_after_ms(rest_ms))
+        self.not_before(now.mono_after_ms(pause_ms))
     }
 
     /// Returns when to try again at the earliest, because a call waits for the connection.

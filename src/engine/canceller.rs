@@ -4,17 +4,17 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::net::sys::Bell;
+use crate::net::sys::Notifier;
 
 /// Wakes the threads that wait for a handle.
 #[derive(Debug, Default)]
-pub(crate) struct Bells {
+pub(crate) struct Notifiers {
     /// Wakes the leader of the blocking calls.
-    pub(crate) leader: Bell,
+    pub(crate) leader: Notifier,
     /// Wakes the program's event loop.
-    pub(crate) event_loop: Bell,
+    pub(crate) event_loop: Notifier,
     /// Wakes the thread that waits until credentials are wanted.
-    pub(crate) provider: Arc<Bell>,
+    pub(crate) provider: Arc<Notifier>,
 }
 
 /// Ends all current and future operations that carry it: once cancelled, it stays cancelled. A canceller can serve any
@@ -30,11 +30,11 @@ struct Shared {
     first: Next,
 }
 
-type Next = OnceLock<Box<Told>>;
+type Next = OnceLock<Box<Subscriber>>;
 
 #[derive(Debug)]
-struct Told {
-    bells: Arc<Bells>,
+struct Subscriber {
+    notifiers: Arc<Notifiers>,
     next: Next,
 }
 
@@ -50,11 +50,11 @@ impl Canceller {
     pub fn cancel(&self) {
         self.0.is_cancelled.store(true, Ordering::SeqCst);
         let mut next = &self.0.first;
-        while let Some(told) = next.get() {
-            told.bells.leader.ring();
-            told.bells.event_loop.ring();
-            told.bells.provider.ring();
-            next = &told.next;
+        while let Some(subscriber) = next.get() {
+            subscriber.notifiers.leader.notify();
+            subscriber.notifiers.event_loop.notify();
+            subscriber.notifiers.provider.notify();
+            next = &subscriber.next;
         }
     }
 
@@ -64,16 +64,17 @@ impl Canceller {
         self.0.is_cancelled.load(Ordering::SeqCst)
     }
 
-    /// Notifies the handle with these bells from now on. A caller that then checks [`Canceller::is_cancelled`] cannot
+    /// Notifies the handle with these notifiers from now on. A caller that then checks [`Canceller::is_cancelled`] cannot
     /// miss a cancellation.
-    pub(crate) fn tell(&self, bells: &Arc<Bells>) {
+    pub(crate) fn subscribe(&self, notifiers: &Arc<Notifiers>) {
         let mut next = &self.0.first;
         loop {
-            let told = next.get_or_init(|| Box::new(Told { bells: Arc::clone(bells), next: OnceLock::new() }));
-            if Arc::ptr_eq(&told.bells, bells) {
+            let subscriber =
+                next.get_or_init(|| Box::new(Subscriber { notifiers: Arc::clone(notifiers), next: OnceLock::new() }));
+            if Arc::ptr_eq(&subscriber.notifiers, notifiers) {
                 return;
             }
-            next = &told.next;
+            next = &subscriber.next;
         }
     }
 }
@@ -82,8 +83,8 @@ impl Drop for Shared {
     /// Drops the elements one after the other: recursion over a long list would overflow the stack.
     fn drop(&mut self) {
         let mut next = self.first.take();
-        while let Some(mut told) = next {
-            next = told.next.take();
+        while let Some(mut subscriber) = next {
+            next = subscriber.next.take();
         }
     }
 }
@@ -94,16 +95,16 @@ mod tests {
 
     #[test]
     fn every_handle_is_told_once_however_often_it_is_named() {
-        let (canceller, handles) = (Canceller::new(), [(); 3].map(|()| Arc::<Bells>::default()));
-        for bells in handles.iter().chain(&handles) {
-            canceller.tell(bells);
+        let (canceller, handles) = (Canceller::new(), [(); 3].map(|()| Arc::<Notifiers>::default()));
+        for notifiers in handles.iter().chain(&handles) {
+            canceller.subscribe(notifiers);
         }
         canceller.clone().cancel();
         assert!(canceller.is_cancelled());
-        assert!(handles.iter().all(|bells| bells.leader.take() && bells.event_loop.take()));
-        assert!(handles.iter().all(|bells| Arc::strong_count(bells) == 2));
+        assert!(handles.iter().all(|notifiers| notifiers.leader.take() && notifiers.event_loop.take()));
+        assert!(handles.iter().all(|notifiers| Arc::strong_count(notifiers) == 2));
         drop(canceller);
-        assert!(handles.iter().all(|bells| Arc::strong_count(bells) == 1));
+        assert!(handles.iter().all(|notifiers| Arc::strong_count(notifiers) == 1));
     }
 
     #[test]
@@ -111,7 +112,7 @@ mod tests {
         let canceller = Canceller::new();
         let mut next = &canceller.0.first;
         for _ in 0..200_000 {
-            next = &next.get_or_init(|| Box::new(Told { bells: Arc::default(), next: OnceLock::new() })).next;
+            next = &next.get_or_init(|| Box::new(Subscriber { notifiers: Arc::default(), next: OnceLock::new() })).next;
         }
         drop(canceller);
     }

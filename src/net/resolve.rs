@@ -37,12 +37,12 @@ pub(super) struct Resolution {
     host: String,
     /// The process that started the query: a forked child has no thread that could answer it.
     fork_generation: u32,
-    answer: Mutex<Option<Answer>>,
+    answer: Mutex<Option<LookupResult>>,
     answered: EventFd,
 }
 
 #[derive(Debug, Clone)]
-struct Answer {
+struct LookupResult {
     at_ns: u64,
     /// Without the port.
     addresses: Result<Vec<SocketAddr>, Unresolved>,
@@ -126,7 +126,7 @@ impl Resolution {
                     Err(Unresolved { fault, is_certain })
                 }
             };
-            *lock(&theirs.answer) = Some(Answer { at_ns: sys::boottime_ns(), addresses });
+            *lock(&theirs.answer) = Some(LookupResult { at_ns: sys::boottime_ns(), addresses });
             theirs.answered.signal();
         })?;
         if let Ok(mut all) = IN_PROGRESS.try_lock() {
@@ -202,7 +202,7 @@ mod tests {
         for port in 1..10 {
             assert!(Arc::ptr_eq(&hanging, &started(&Resolver::new("shared.example", port))));
         }
-        *lock(&hanging.answer) = Some(Answer { at_ns: 0, addresses: Ok(Vec::new()) });
+        *lock(&hanging.answer) = Some(LookupResult { at_ns: 0, addresses: Ok(Vec::new()) });
         assert!(Resolution::in_progress("shared.example").is_none());
     }
 

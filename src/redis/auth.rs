@@ -25,7 +25,7 @@ impl<'a> Auth<'a> {
     }
 
     /// Appends the command.
-    pub fn say(self, out: &mut Vec<u8>) {
+    pub fn encode(self, out: &mut Vec<u8>) {
         match self.username {
             Some(username) => pack(&[b"AUTH", username.as_bytes(), self.password.as_bytes()], out),
             // Servers before Redis 6 accept only one argument.

@@ -56,7 +56,7 @@ fn requests_are_written_without_allocating() {
         for dialect in dialects {
             for request in &requests {
                 out.clear();
-                encoder.phrase(request).say(dialect, None, &mut out);
+                encoder.prepare(request).encode(dialect, None, &mut out);
             }
         }
     };

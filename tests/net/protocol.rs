@@ -103,7 +103,7 @@ impl Connection {
 
     fn ask(&mut self, request: &Request) -> Reply {
         let mut out = Vec::new();
-        self.encoder.phrase(request).say(self.dialect, Some((&mut self.sent_scripts, Now::default())), &mut out);
+        self.encoder.prepare(request).encode(self.dialect, Some((&mut self.sent_scripts, Now::default())), &mut out);
         self.stream.write_all(&out).unwrap();
         loop {
             if let Some(reply) = self.next(Some(request.kind())) {
@@ -116,7 +116,7 @@ impl Connection {
         let frame = self.frame().unwrap();
         match classify(awaited, &frame).unwrap() {
             Incoming::Reply(reply) => Some(reply),
-            Incoming::Objection(_, fault) => Some(Reply::Refused(fault)),
+            Incoming::Retry(_, fault) => Some(Reply::Refused(fault)),
             Incoming::Push(pushes) => {
                 self.pushes.extend(pushes);
                 None

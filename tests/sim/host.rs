@@ -10,7 +10,7 @@ use crate::checks::MASTERS;
 use crate::client::Phase;
 use crate::net::{Conn, ConnId, Item, Message};
 use crate::rng::TokenId;
-use crate::trace::{say, short};
+use crate::trace::{describe, short};
 use crate::world::{Event, World, tell};
 
 impl World {
@@ -279,7 +279,7 @@ impl World {
     fn queue(&mut self, client: usize, node: usize, request: Request) {
         match self.clients[client].links[node].phase {
             Phase::Ready { conn, .. } => {
-                tell!(self, "c{client} -> n{node} {}", say(&request));
+                tell!(self, "c{client} -> n{node} {}", describe(&request));
                 self.check_ownership(client, node, &request);
                 self.note_question(client, &request);
                 self.clients[client].unsent.push((conn, Item::Request(request)));

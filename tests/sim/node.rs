@@ -234,7 +234,7 @@ impl Node {
     }
 
     /// For how long this lock key still rests.
-    pub fn rest_ms(&self, now_ns: u64, key: &[u8]) -> u64 {
+    pub fn min_life_ms(&self, now_ns: u64, key: &[u8]) -> u64 {
         let is_resting = |entry: &&Entry| matches!(&entry.value, Value::Text(text) if **text == *RESTING);
         let entry = self.data.get(key).filter(is_resting);
         entry.map_or(0, |entry| entry.expires_ms.saturating_sub(self.time_us(now_ns) / US_PER_MS))

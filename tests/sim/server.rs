@@ -12,7 +12,7 @@ use crate::rng::TokenId;
 /// Executes a request at this time by the server's clock.
 pub fn execute(data: &mut Keyspace, time_us: u64, request: &Request) -> Reply {
     let mut sent = Vec::new();
-    Encoder::new().phrase(request).say(Dialect::Lua, None, &mut sent);
+    Encoder::new().prepare(request).encode(Dialect::Lua, None, &mut sent);
     let kind = request.kind();
     let (mut rest, mut joiner, mut reply) = (&sent[..], Joiner::default(), None);
     while let Some((words, length)) = keyspace::command(rest) {
@@ -32,7 +32,7 @@ fn answer(data: &mut Keyspace, time_us: u64, words: &[&[u8]]) -> Answer {
 pub fn read(kind: RequestKind, answer: &[u8]) -> Reply {
     match classify(Some(kind), answer) {
         Ok(Incoming::Reply(reply)) => reply,
-        Ok(Incoming::Objection(_, fault)) => Reply::Refused(fault),
+        Ok(Incoming::Retry(_, fault)) => Reply::Refused(fault),
         other => panic!("{other:?} answers {kind:?}"),
     }
 }

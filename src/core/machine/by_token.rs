@@ -68,7 +68,7 @@ impl Machine {
             claim: claim.clone(),
             token: token.clone(),
             is_callers_token: true,
-            void_after_mono_ns: upper_bound(cx.now.mono_ns, ttl_ms, self.config.drift_ppm),
+            expiry_mono_ns: upper_bound(cx.now.mono_ns, ttl_ms, self.config.drift_ppm),
             is_open_ended: false,
             since_mono_ns: cx.now.mono_ns,
         };

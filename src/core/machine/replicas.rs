@@ -94,7 +94,7 @@ impl Machine {
     fn process(&mut self, cx: &mut Context<'_>, node: NodeId, heard: Heard) {
         match heard {
             Heard::Reply(reply) => self.answered(cx, node, |machine, cx| machine.node_replied(cx, node, &reply)),
-            Heard::Objection(fault) => self.answered(cx, node, |machine, cx| machine.send_again(cx, node, fault)),
+            Heard::Retry(fault) => self.answered(cx, node, |machine, cx| machine.send_again(cx, node, fault)),
             Heard::Push(push) => self.on_push(cx, node, push),
         }
     }

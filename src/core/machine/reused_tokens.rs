@@ -102,7 +102,7 @@ impl Machine {
         }
         let (LinkState::Up, Request::Grant { claim, token, .. }) = (node.link, request) else { return Ok(false) };
         let is_owed = |release: &PendingRelease| release.deletes(claim, token);
-        if node.releases.pending().iter().any(|release| is_owed(release) && !release.is_void(now)) {
+        if node.releases.pending().iter().any(|release| is_owed(release) && !release.is_obsolete(now)) {
             return Err(Fault::new(FaultKind::Refused, "has not confirmed an earlier release with this token"));
         }
         Ok(!node.in_flight.iter().filter_map(|sent| sent.reply_to.release()).any(is_owed))

@@ -10,7 +10,7 @@ pub enum Heard {
     /// The answer to a request.
     Reply(Reply),
     /// The node refused the command of a request, but would accept another one.
-    Objection(Fault),
+    Retry(Fault),
     /// A watched key has changed.
     Push(Push),
 }

@@ -8,7 +8,7 @@ use crate::core::time::{NS_PER_MS, Now};
 use crate::net::Fd;
 use crate::net::stream::{Endpoint, Progress, Stream};
 use crate::net::sys::Interest;
-use crate::redis::cluster::Place;
+use crate::redis::cluster::ServerAddress;
 use crate::redis::dialect::Dialect;
 use crate::redis::handshake::{Handshake, Identity, Login, Steps};
 
@@ -93,7 +93,7 @@ pub(super) struct Dialer {
     /// An abandoned connection that may still be open on the server.
     abandoned: Option<Identity>,
     /// The last one that was abandoned on a server to which a slot was moving. It is closed whenever that server is reached.
-    pub(super) left_aside: Option<Identity>,
+    pub(super) abandoned_importer: Option<Identity>,
     pub(super) redial: Redial,
     pub(super) capabilities: Capabilities,
 }
@@ -108,7 +108,7 @@ impl Dialer {
             connect_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
             phase: Phase::Resting { until_mono_ns: 0 },
             abandoned: None,
-            left_aside: None,
+            abandoned_importer: None,
             redial: Redial::default(),
             capabilities: Capabilities::default(),
         }
@@ -233,7 +233,11 @@ impl Dialer {
             None => {
                 self.renewal.is_unsent = false;
                 self.login.leave_out = self.capabilities.leave_out(now.mono_ns);
-                Handshake::new(&self.login, self.abandoned.iter().chain(&self.left_aside), &mut channel.outgoing)
+                Handshake::new(
+                    &self.login,
+                    self.abandoned.iter().chain(&self.abandoned_importer),
+                    &mut channel.outgoing,
+                )
             }
         };
         self.phase = Phase::Greeting { channel, handshake: Box::new(handshake), since_mono_ns };
@@ -358,17 +362,17 @@ impl Dialer {
     }
 
     /// The server of the connection that was made says that the node is elsewhere.
-    pub(super) fn send_on(&mut self, place: Place) {
+    pub(super) fn send_on(&mut self, place: ServerAddress) {
         // Only a handshake can be sent on too often.
         let _ = self.route.send_on(place, 0);
     }
 
     /// Returns a dialer for the server that gets our keys, with the same login.
-    pub(super) fn aside(&self, place: &Place) -> Dialer {
-        let login = Login { tracking: false, is_aside: true, ..self.login.clone() };
+    pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
+        let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
         let connect_timeout_ms = self.connect_timeout_ns / NS_PER_MS;
-        let dialer = Dialer::new(self.route.aside(place.clone()), login, connect_timeout_ms);
-        Dialer { renewal: self.renewal.aside(), left_aside: self.left_aside.clone(), ..dialer }
+        let dialer = Dialer::new(self.route.for_importer(place.clone()), login, connect_timeout_ms);
+        Dialer { renewal: self.renewal.for_importer(), abandoned_importer: self.abandoned_importer.clone(), ..dialer }
     }
 
     /// The connection that was made has ended. `identity`: it may still be open on the server.

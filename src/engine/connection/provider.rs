@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use crate::core::time::{NS_PER_MS, Now};
-use crate::net::sys::Bell;
+use crate::net::sys::Notifier;
 
 /// How long a connection attempt waits for the provider. Fetching a first token often takes several requests over HTTPS.
 pub(super) const PROVIDER_WAIT_MS: u64 = 5_000;
@@ -45,13 +45,13 @@ pub(super) struct Provider {
     /// Why the last answer was a failure.
     pub(super) failure: Option<Box<str>>,
     /// Wakes the thread that waits for requests.
-    bell: Arc<Bell>,
+    notifier: Arc<Notifier>,
 }
 
 impl Provider {
     /// The first request is open from the start.
-    pub(super) fn new(bell: Arc<Bell>) -> Provider {
-        Provider { due_ns: 0, is_announced: false, answered_ns: 0, failing_since_ns: None, failure: None, bell }
+    pub(super) fn new(notifier: Arc<Notifier>) -> Provider {
+        Provider { due_ns: 0, is_announced: false, answered_ns: 0, failing_since_ns: None, failure: None, notifier }
     }
 
     pub(super) fn due_mono_ns(&self) -> u64 {
@@ -95,13 +95,13 @@ impl Provider {
         let due_ns = self.answered_ns.saturating_add(pause_ns(now, since_ns));
         if due_ns < self.due_ns && self.failure.is_none() {
             self.due_ns = due_ns;
-            self.bell.ring();
+            self.notifier.notify();
         }
     }
 
     fn answered(&mut self, now: Now, next_ns: u64) {
         (self.answered_ns, self.due_ns, self.is_announced) = (now.mono_ns, now.mono_ns.saturating_add(next_ns), false);
-        self.bell.ring();
+        self.notifier.notify();
     }
 }
 

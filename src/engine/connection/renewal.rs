@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::core::request::{FAULT_TEXT_MAX, Fault, FaultKind};
 use crate::core::time::{NS_PER_MS, Now};
-use crate::net::sys::Bell;
+use crate::net::sys::Notifier;
 use crate::redis::handshake::Login;
 use crate::redis::secret::Secret;
 
@@ -42,18 +42,18 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// `bell` is given if the application has a credential provider.
-    pub(super) fn new(login: &Login, file: Option<PathBuf>, bell: Option<Arc<Bell>>) -> Renewal {
+    /// `notifier` is given if the application has a credential provider.
+    pub(super) fn new(login: &Login, file: Option<PathBuf>, notifier: Option<Arc<Notifier>>) -> Renewal {
         Renewal {
             configured: (login.username.clone(), login.password.clone()),
             file: file.map(PasswordFile),
-            provider: bell.map(Provider::new),
+            provider: notifier.map(Provider::new),
             ..Renewal::default()
         }
     }
 
     /// Returns the renewal for a second connection of the same node. The first connection talks to the provider.
-    pub(super) fn aside(&self) -> Renewal {
+    pub(super) fn for_importer(&self) -> Renewal {
         Renewal { file: self.file().cloned(), ..Renewal::default() }
     }
 

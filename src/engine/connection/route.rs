@@ -10,7 +10,7 @@ use crate::core::request::{FAULT_TEXT_MAX, Fault, FaultKind, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::stream::Endpoint;
 use crate::net::tls::TlsContext;
-use crate::redis::cluster::Place;
+use crate::redis::cluster::ServerAddress;
 use crate::redis::handshake::Login;
 use crate::redis::url::SEVERAL;
 
@@ -21,39 +21,39 @@ const HOPS_MAX: u32 = 4;
 /// list by mistake. As long may a renewed password reach its file later than the server.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
-/// A place where connections to a node may begin.
-pub(super) struct Door {
+/// An address where connections to a node may begin.
+pub(super) struct Seed {
     host: String,
     port: u16,
     endpoint: Arc<Endpoint>,
 }
 
-impl Door {
-    pub(super) fn tcp(host: &str, port: u16, tls: Option<Arc<TlsContext>>) -> Door {
-        Door { host: host.to_owned(), port, endpoint: Arc::new(Endpoint::tcp(host, port, tls)) }
+impl Seed {
+    pub(super) fn tcp(host: &str, port: u16, tls: Option<Arc<TlsContext>>) -> Seed {
+        Seed { host: host.to_owned(), port, endpoint: Arc::new(Endpoint::tcp(host, port, tls)) }
     }
 
-    pub(super) fn unix(endpoint: Endpoint) -> Door {
-        Door { host: "localhost".to_owned(), port: 0, endpoint: Arc::new(endpoint) }
+    pub(super) fn unix(endpoint: Endpoint) -> Seed {
+        Seed { host: "localhost".to_owned(), port: 0, endpoint: Arc::new(endpoint) }
     }
 }
 
 /// Where the next connection to a node goes.
 pub(super) struct Route {
     /// The hosts in the URL, which may be Sentinels, and then the other members of a cluster.
-    doors: Vec<Door>,
+    seeds: Vec<Seed>,
     /// The hosts in the URL.
     names: Arc<[String]>,
     /// For servers to which the connection is sent on.
     tls: Option<Arc<TlsContext>>,
-    /// The doors are Sentinels, which require this login.
+    /// The seeds are Sentinels, which require this login.
     sentinels: Option<Login>,
-    /// The door of the current connection.
+    /// The seed of the current connection.
     last: usize,
-    /// The door that is tried next. If it is a Sentinel, it is another one each time: one that is cut off from the others goes on
+    /// The seed that is tried next. If it is a Sentinel, it is another one each time: one that is cut off from the others goes on
     /// naming the old master.
     current: usize,
-    /// How many doors have failed since one has answered.
+    /// How many seeds have failed since one has answered.
     failed: usize,
     /// Where the current connection was sent on to, if it was.
     place: Option<(String, u16)>,
@@ -68,11 +68,11 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// The server is behind these doors. Others of its cluster are reached with these TLS settings.
-    pub(super) fn through(doors: Vec<Door>, tls: Option<Arc<TlsContext>>) -> Route {
+    /// Connections begin at these seeds. Others of its cluster are reached with these TLS settings.
+    pub(super) fn through(seeds: Vec<Seed>, tls: Option<Arc<TlsContext>>) -> Route {
         Route {
-            names: doors.iter().map(|door| door.host.clone()).collect(),
-            doors,
+            names: seeds.iter().map(|seed| seed.host.clone()).collect(),
+            seeds,
             tls,
             sentinels: None,
             last: 0,
@@ -87,7 +87,7 @@ impl Route {
         }
     }
 
-    /// The doors are Sentinels, which know the address.
+    /// The seeds are Sentinels, which know the address.
     pub(super) fn watched(self, login: Login) -> Route {
         Route { sentinels: Some(login), ..self }
     }
@@ -101,7 +101,7 @@ impl Route {
         self.place = None;
         self.master_for_s = 0;
         self.last = self.current;
-        Arc::clone(&self.doors[self.last].endpoint)
+        Arc::clone(&self.seeds[self.last].endpoint)
     }
 
     /// The login for the current connection if it leads to a Sentinel.
@@ -110,7 +110,7 @@ impl Route {
     }
 
     /// The peer has said that the node is elsewhere: the next connection goes there. `master_for_s`: as Sentinels say.
-    pub(super) fn send_on(&mut self, place: Place, master_for_s: u64) -> Result<(), Fault> {
+    pub(super) fn send_on(&mut self, place: ServerAddress, master_for_s: u64) -> Result<(), Fault> {
         self.hops += 1;
         if self.hops > HOPS_MAX {
             return Err(Fault::new(FaultKind::Refused, "the servers of the cluster redirect the client in a loop"));
@@ -118,7 +118,7 @@ impl Route {
         let (host, port) = self.address_of(place);
         if self.sentinel_login().is_some() {
             self.failed = 0;
-            self.current = (self.current + 1) % self.doors.len();
+            self.current = (self.current + 1) % self.seeds.len();
         }
         self.master_for_s = master_for_s;
         self.next = Some(Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names)));
@@ -127,16 +127,16 @@ impl Route {
     }
 
     /// Returns the way to another server, and to no other, with the same TLS settings.
-    pub(super) fn aside(&self, place: Place) -> Route {
+    pub(super) fn for_importer(&self, place: ServerAddress) -> Route {
         let (host, port) = self.address_of(place);
         let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
-        Route::through(vec![Door { host, port, endpoint }], None)
+        Route::through(vec![Seed { host, port, endpoint }], None)
     }
 
     /// A server that does not name a host means its own. Whoever uses names, perhaps because of certificates, can usually
     /// resolve those of all members.
-    fn address_of(&self, place: Place) -> (String, u16) {
-        let current = self.place.as_ref().map_or(&self.doors[self.last].host, |(host, _)| host);
+    fn address_of(&self, place: ServerAddress) -> (String, u16) {
+        let current = self.place.as_ref().map_or(&self.seeds[self.last].host, |(host, _)| host);
         let name = place.name.filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
         let host = name.unwrap_or(place.host);
         (if host.is_empty() { current.clone() } else { host }, place.port)
@@ -144,7 +144,12 @@ impl Route {
 
     /// The server of the current connection is the node, unless its role says otherwise. `members`: those
     /// of its cluster, if it is in one. A master learns from here for how long it has been one.
-    pub(super) fn arrive(&mut self, now: Now, info: &mut ServerInfo, members: Option<Vec<Place>>) -> Result<(), Fault> {
+    pub(super) fn arrive(
+        &mut self,
+        now: Now,
+        info: &mut ServerInfo,
+        members: Option<Vec<ServerAddress>>,
+    ) -> Result<(), Fault> {
         self.hops = 0;
         match members {
             _ if self.sentinels.is_some() => {}
@@ -159,14 +164,14 @@ impl Route {
     }
 
     /// Other members may know where the node is when nobody in the URL answers.
-    fn remember(&mut self, members: Vec<Place>) {
+    fn remember(&mut self, members: Vec<ServerAddress>) {
         let members: Vec<_> = members.into_iter().map(|member| self.address_of(member)).collect();
         (self.last, self.current, self.failed) = (0, 0, 0);
-        self.doors.truncate(self.names.len());
+        self.seeds.truncate(self.names.len());
         for (host, port) in members {
-            if !self.doors.iter().any(|door| door.host == host && door.port == port) {
+            if !self.seeds.iter().any(|seed| seed.host == host && seed.port == port) {
                 let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
-                self.doors.push(Door { host, port, endpoint });
+                self.seeds.push(Seed { host, port, endpoint });
             }
         }
     }
@@ -189,19 +194,19 @@ impl Route {
         Err(Fault::new(FaultKind::Refused, "is a replica; every node must be an independent master"))
     }
 
-    /// The current connection has failed. Returns whether another door is tried before this is reported: each one in the URL,
+    /// The current connection has failed. Returns whether another seed is tried before this is reported: each one in the URL,
     /// and then one member. If none can be reached from here, the URL must not wait for all of them.
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
         if self.sentinels.is_none() && self.last >= own {
             // It may also be cut off from the others, and name a dead master.
-            self.doors[own..].rotate_left(1);
+            self.seeds[own..].rotate_left(1);
         }
         if self.place.is_some() {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
             return false;
         }
-        let count = self.doors.len().min(own + 1);
+        let count = self.seeds.len().min(own + 1);
         self.current = (self.current + 1) % count;
         self.failed = (self.failed + 1) % count;
         self.failed != 0
@@ -210,11 +215,11 @@ impl Route {
     /// Adds to a fault which server it concerns, if this is not the only one in the URL. The reason of the last Sentinel
     /// stands for all.
     pub(super) fn explain(&self, fault: Fault) -> Fault {
-        let last = &self.doors[self.last];
+        let last = &self.seeds[self.last];
         let (intro, host, port) = match &self.place {
             Some((host, port)) => ("", host, *port),
             None if self.sentinels.is_some() => ("no Sentinel reports the master's address; ", &last.host, last.port),
-            None if self.doors.len() > 1 => ("", &last.host, last.port),
+            None if self.seeds.len() > 1 => ("", &last.host, last.port),
             None => return fault,
         };
         let place = format!("{host}:{port}");
@@ -232,12 +237,12 @@ impl Route {
 mod tests {
     use super::*;
 
-    fn place(port: u16) -> Place {
-        Place { host: "127.0.0.1".into(), name: None, port }
+    fn place(port: u16) -> ServerAddress {
+        ServerAddress { host: "127.0.0.1".into(), name: None, port }
     }
 
     fn through(ports: std::ops::Range<u16>) -> Route {
-        Route::through(ports.map(|port| Door::tcp("127.0.0.1", port, None)).collect(), None)
+        Route::through(ports.map(|port| Seed::tcp("127.0.0.1", port, None)).collect(), None)
     }
 
     /// The port to which the next connection goes.
@@ -265,7 +270,7 @@ mod tests {
         let mut route = through(1..2);
         for (host, expected) in [("", "127.0.0.1"), ("10.0.0.1", "10.0.0.1"), ("", "127.0.0.1")] {
             route.depart();
-            route.send_on(Place { host: host.into(), name: None, port: 2 }, 0).unwrap();
+            route.send_on(ServerAddress { host: host.into(), name: None, port: 2 }, 0).unwrap();
             let next = format!("{:?}", route.depart());
             assert!(next.contains(&format!("{expected:?}")), "{next}");
         }
@@ -353,8 +358,8 @@ mod tests {
     #[test]
     fn members_are_called_by_name_if_the_url_has_one() {
         for (host, expected) in [("10.0.0.9", "10.0.0.1"), ("cluster.example", "one.example")] {
-            let mut route = Route::through(vec![Door::tcp(host, 1, None)], None);
-            let member = Place { host: "10.0.0.1".into(), name: Some("one.example".into()), port: 1 };
+            let mut route = Route::through(vec![Seed::tcp(host, 1, None)], None);
+            let member = ServerAddress { host: "10.0.0.1".into(), name: Some("one.example".into()), port: 1 };
             assert_eq!(route.address_of(member.clone()).0, expected);
             route.send_on(member, 0).unwrap();
             assert!(format!("{:?}", route.depart()).contains(expected));

@@ -36,7 +36,7 @@ impl Waiter {
 
 /// The recipient of one result.
 #[derive(Debug)]
-struct Place {
+struct Recipient {
     waiter: Waiter,
     /// Its number in the order of all operations.
     number: u64,
@@ -45,7 +45,7 @@ struct Place {
 /// The recipients of one handle.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    of_ops: SecondaryMap<OpId, Place>,
+    of_ops: SecondaryMap<OpId, Recipient>,
     /// The number of operations so far.
     begun: u64,
     /// The operations by their tags and numbers. Most programs never ask for operations by tag, so this exists only
@@ -56,7 +56,7 @@ pub(super) struct Waiters {
 impl Waiters {
     pub(super) fn insert(&mut self, op: OpId, waiter: Waiter) {
         self.begun += 1;
-        let place = Place { waiter, number: self.begun };
+        let place = Recipient { waiter, number: self.begun };
         if let Some(by_tag) = &mut self.by_tag {
             by_tag.insert(place.position(), op);
         }
@@ -96,7 +96,7 @@ impl Waiters {
     }
 }
 
-impl Place {
+impl Recipient {
     /// Its position in [`Waiters::by_tag`].
     fn position(&self) -> (u64, u64) {
         (self.waiter.tag(), self.number)

@@ -54,9 +54,9 @@ impl Shared {
     ) -> Result<u32, Error> {
         drop(self.enter_quietly()?);
         if let Some(canceller) = canceller {
-            canceller.tell(&self.bells);
+            canceller.subscribe(&self.notifiers);
         }
-        let make = || EventFd::new().inspect(|kick| self.bells.provider.hang(kick));
+        let make = || EventFd::new().inspect(|kick| self.notifiers.provider.register(kick));
         let kick = self.provider_kick.get_or_try_init(make);
         let kick = kick
             .map_err(|error| Error::plain(Status::Internal, format!("cannot create an event descriptor: {error}")))?;

@@ -97,18 +97,18 @@ impl Epoll {
 }
 
 #[derive(Debug, Default)]
-pub struct Bell(AtomicBool);
+pub struct Notifier(AtomicBool);
 
-impl Bell {
-    pub fn hang(&self, _event: &EventFd) {}
+impl Notifier {
+    pub fn register(&self, _event: &EventFd) {}
 
-    pub fn take_down(&self) {}
+    pub fn unregister(&self) {}
 
-    pub fn ring(&self) {
+    pub fn notify(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    pub fn is_rung(&self) -> bool {
+    pub fn is_notified(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 

@@ -112,7 +112,7 @@ fn a_refused_command_is_replaced_where_there_is_another_one() {
         let is_objection = |refused: &[u8]| {
             matches!(
                 classify(Some(kind), refused),
-                Ok(Incoming::Objection(Objection::NeedsScript | Objection::Forgot, _))
+                Ok(Incoming::Retry(RetryReason::NeedsScript | RetryReason::ScriptForgotten, _))
             )
         };
         assert_eq!((is_objection(unknown), is_objection(forgotten)), (replaces_command, repeats_script), "{kind:?}");

@@ -7,7 +7,7 @@ use super::node::BEGIN_NS;
 use super::steps::Step;
 use super::world::{CLIENTS, Item, Message, NODES, World};
 use crate::node::key_of;
-use crate::trace::{named, say, short};
+use crate::trace::{describe, named, short};
 
 impl World {
     /// Describes the next step.
@@ -17,12 +17,12 @@ impl World {
                 self.clients[client].next_act().map_or_else(String::new, |act| format!("c{client} begins: {act:?}"))
             }
             Step::Execute(client, node) => match self.wires[client][node].to_node.front() {
-                Some(Item::Request(request)) => format!("n{node} executes c{client}'s {}", say(request)),
+                Some(Item::Request(request)) => format!("n{node} executes c{client}'s {}", describe(request)),
                 Some(Item::Hello) => format!("n{node} accepts a connection of c{client}"),
                 None => String::new(),
             },
             Step::ExecuteUnaccounted(client, node) => {
-                let request = self.wires[client][node].unaccounted.front().map(say).unwrap_or_default();
+                let request = self.wires[client][node].unaccounted.front().map(describe).unwrap_or_default();
                 format!("n{node} executes c{client}'s {request}, from the connection before")
             }
             Step::Deliver(client, node) => match self.wires[client][node].to_client.front() {

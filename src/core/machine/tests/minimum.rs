@@ -18,8 +18,8 @@ fn the_keys_of_a_lock_with_a_minimum_outlast_it_from_the_start_and_a_late_grant_
         let short = LockParams { claim: job(50_000), ..one_attempt(ttl_ms) };
         let op = script.submit(Operation::Lock(short));
         let Some(Request::Grant { ttl_ms, claim, how: How::Lock, .. }) = script.asked[0].front() else { panic!() };
-        let rest_ms = claim.min_hold_ms();
-        assert!((50_200..50_800).contains(&rest_ms) && *ttl_ms >= rest_ms, "{rest_ms}");
+        let min_life_ms = claim.min_hold_ms();
+        assert!((50_200..50_800).contains(&min_life_ms) && *ttl_ms >= min_life_ms, "{min_life_ms}");
         // The process is stopped before it reads the answer.
         script.now.mono_ns += took_ms * NS_PER_MS;
         script.now.lease_ns += took_ms * NS_PER_MS;

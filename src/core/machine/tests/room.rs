@@ -120,7 +120,7 @@ fn a_waiter_who_wants_a_shared_name_alone_keeps_new_holders_away_until_its_wait_
     }
 }
 
-/// Some servers fail in the script for queues, but not in that for doors.
+/// Some servers fail in the script for queues, but not in that for writer flags.
 #[test]
 fn a_node_that_fails_to_keep_a_queue_still_keeps_new_holders_away() {
     for (kind, is_asked) in [(FaultKind::Refused, true), (FaultKind::Permanent, false)] {
@@ -178,7 +178,7 @@ fn without_announcements_a_waiter_keeps_new_holders_away_too() {
     }
 }
 
-/// A door closes only while somebody shares the name. A node that has not refused the waiter has nobody to keep away.
+/// The writer flag is set only while somebody shares the name. A node that has not refused the waiter has nobody to keep away.
 #[test]
 fn without_announcements_a_waiter_that_found_the_name_free_closes_it_after_its_next_attempt() {
     for (absent_on, closes_again) in [(0, true), (2, false)] {

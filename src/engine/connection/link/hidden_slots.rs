@@ -7,11 +7,11 @@
 use super::Link;
 use crate::core::request::{Cause, Fault, FaultKind, Reply, RequestKind};
 use crate::redis::dialect::Dialect;
-use crate::redis::reply::{Incoming, Objection};
+use crate::redis::reply::{Incoming, RetryReason};
 
 impl Link {
-    /// Turns a refusal into an objection if hash tags may help. `awaited` is the kind of the refused request.
-    pub(super) fn object_to_slots(&self, awaited: Option<RequestKind>, incoming: Incoming) -> Incoming {
+    /// Turns a refusal into a reason to retry if hash tags may help. `awaited` is the kind of the refused request.
+    pub(super) fn retry_with_tags(&self, awaited: Option<RequestKind>, incoming: Incoming) -> Incoming {
         let (Incoming::Reply(Reply::Refused(fault)), Some(connection)) = (&incoming, &self.connection) else {
             return incoming;
         };
@@ -20,7 +20,7 @@ impl Link {
             && self.tagged_from.is_none_or(|first| connection.relogin.answered <= first);
         // The counter of a fenced lock always has a tag.
         if fault.cause == Cause::CrossSlot && was_untagged && !matches!(awaited, Some(RequestKind::Fenced(_))) {
-            Incoming::Objection(Objection::NeedsTags, Fault::new(FaultKind::Refused, fault.text.clone()))
+            Incoming::Retry(RetryReason::NeedsTags, Fault::new(FaultKind::Refused, fault.text.clone()))
         } else {
             incoming
         }

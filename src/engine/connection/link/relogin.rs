@@ -35,7 +35,7 @@ impl Relogin {
 
     /// Counts a frame if it completes a request.
     pub(super) fn count(&mut self, incoming: Incoming) -> Incoming {
-        self.answered += u64::from(matches!(incoming, Incoming::Reply(_) | Incoming::Objection(..)));
+        self.answered += u64::from(matches!(incoming, Incoming::Reply(_) | Incoming::Retry(..)));
         incoming
     }
 }
@@ -109,14 +109,14 @@ impl Link {
         let Some(connection) = &mut self.connection else { return };
         let login = &self.dialer.login;
         if let Some(auth) = Auth::new(login.username.as_deref(), from_file.as_ref().or(login.password.as_ref())) {
-            auth.say(&mut connection.channel.outgoing);
+            auth.encode(&mut connection.channel.outgoing);
             auth::say_marker(&mut connection.channel.outgoing);
             connection.channel.is_secret = true;
             connection.relogin.awaited_at = Some(connection.relogin.asked);
             connection.relogin.from_file = from_file;
         }
-        if let Some(detour) = &mut connection.detour {
-            detour.has_old_login = true;
+        if let Some(redirect) = &mut connection.redirect {
+            redirect.has_old_login = true;
         }
     }
 

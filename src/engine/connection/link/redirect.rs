@@ -5,7 +5,7 @@
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>, "ASK redirection"). Until it is answered, the
 //! old server's next replies wait: requests are answered in their order, and a release follows its SET on either server.
 //!
-//! `WAIT` covers only the writes of its own connection. If commands have taken the detour since the last one, it is repeated
+//! `WAIT` covers only the writes of its own connection. If commands were redirected since the last one, it is repeated
 //! at the new server too, and the smaller number of replicas counts.
 
 use super::super::channel::Channel;
@@ -15,7 +15,7 @@ use crate::core::request::{Fault, FaultKind, Reply, ServerInfo};
 use crate::core::time::Now;
 use crate::net::Fd;
 use crate::net::sys::Interest;
-use crate::redis::cluster::Place;
+use crate::redis::cluster::ServerAddress;
 use crate::redis::frame;
 use crate::redis::handshake::Identity;
 use crate::redis::pack::pack;
@@ -23,7 +23,7 @@ use crate::redis::reply::{Incoming, farewell};
 
 /// The commands of a connection to a server in a cluster, and the connection to the one that takes over the slot.
 #[derive(Default)]
-pub(super) struct Detour {
+pub(super) struct AskRedirect {
     /// The commands that the old server has not answered yet, as they were sent.
     sent: Vec<u8>,
     answered: usize,
@@ -56,7 +56,7 @@ enum Stage {
     Failed(Fault),
 }
 
-/// The commands that took the detour since the last `WAIT`.
+/// The commands that were redirected since the last `WAIT`.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Unconfirmed {
     #[default]
@@ -69,7 +69,7 @@ enum Unconfirmed {
 
 /// The new server.
 struct Other {
-    place: Place,
+    place: ServerAddress,
     dialer: Dialer,
     /// `None`: the dialer makes one.
     channel: Option<Channel>,
@@ -78,9 +78,9 @@ struct Other {
     fault: Option<Fault>,
 }
 
-impl Detour {
+impl AskRedirect {
     /// Whether a command is being repeated.
-    pub(super) fn is_taken(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.stage != Stage::Idle
     }
 
@@ -100,7 +100,7 @@ impl Detour {
     }
 
     /// The server that has executed commands since the last `WAIT`, if any.
-    pub(super) fn unconfirmed_place(&self) -> Option<Place> {
+    pub(super) fn unconfirmed_place(&self) -> Option<ServerAddress> {
         self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None).map(|other| other.place.clone())
     }
 
@@ -114,8 +114,8 @@ impl Detour {
         &mut self,
         now: Now,
         registration: &mut Registration,
-        place: Place,
-        dial: impl FnOnce(&Place) -> Dialer,
+        place: ServerAddress,
+        dial: impl FnOnce(&ServerAddress) -> Dialer,
     ) -> Result<(), Fault> {
         self.command = self.answered()?.to_vec();
         // The old server's descriptor is not watched meanwhile.

@@ -1,0 +1,92 @@
+//! Signals an eventfd from any thread and any signal handler, safely even after the descriptor was closed.
+
+use std::os::fd::RawFd;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
+use std::time::Duration;
+
+use super::EventFd;
+use super::eventfd::signal_from_handler;
+use super::fork_generation;
+
+const NONE: RawFd = -1;
+
+/// Wakes the thread that waits for an eventfd, and remembers that it did. The notifier outlives the descriptor and writes
+/// to it only between [`Notifier::register`] and [`Notifier::unregister`].
+#[derive(Debug)]
+pub struct Notifier {
+    fd: AtomicI32,
+    /// The process that owns the descriptor. In a forked child, the number may belong to another file.
+    process: AtomicU32,
+    /// Number of calls of [`Notifier::notify`] that may be about to use the descriptor.
+    notifying: AtomicU32,
+    was_notified: AtomicBool,
+}
+
+impl Default for Notifier {
+    fn default() -> Notifier {
+        Notifier {
+            fd: AtomicI32::new(NONE),
+            process: AtomicU32::new(0),
+            notifying: AtomicU32::new(0),
+            was_notified: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Notifier {
+    /// From now on, a notification makes this descriptor readable.
+    pub fn register(&self, event: &EventFd) {
+        self.process.store(fork_generation(), Ordering::SeqCst);
+        self.fd.store(event.signalling_fd(), Ordering::SeqCst);
+    }
+
+    /// Waits until no call of `notify` uses the descriptor. Call this before closing it.
+    pub fn unregister(&self) {
+        self.fd.store(NONE, Ordering::SeqCst);
+        while self.notifying.load(Ordering::SeqCst) > 0 {
+            // A yield lets no thread of a lower real-time priority run (sched_yield(2)).
+            std::thread::sleep(Duration::from_micros(50));
+        }
+    }
+
+    /// Async-signal-safe: uses only atomic operations and one write(2), and preserves errno.
+    pub fn notify(&self) {
+        self.was_notified.store(true, Ordering::SeqCst);
+        self.notifying.fetch_add(1, Ordering::SeqCst);
+        let fd = self.fd.load(Ordering::SeqCst);
+        if fd != NONE && fork_generation() == self.process.load(Ordering::SeqCst) {
+            // `unregister` waits for this call before the descriptor is closed.
+            signal_from_handler(fd);
+        }
+        self.notifying.fetch_sub(1, Ordering::SeqCst);
+    }
+
+    /// Returns whether a notification has arrived since the last call of [`Notifier::take`].
+    #[must_use]
+    pub fn is_notified(&self) -> bool {
+        self.was_notified.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether a notification has arrived since the last call.
+    pub fn take(&self) -> bool {
+        self.was_notified.load(Ordering::Relaxed) && self.was_notified.swap(false, Ordering::SeqCst)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_notification_is_seen_once_and_needs_no_descriptor() {
+        let (notifier, event) = (Notifier::default(), EventFd::new().unwrap());
+        notifier.notify();
+        assert!(notifier.take() && !notifier.take());
+        notifier.register(&event);
+        notifier.notify();
+        assert!(event.drain() && notifier.take());
+        notifier.unregister();
+        notifier.notify();
+        assert!(!event.drain() && notifier.take());
+    }
+}
