@@ -1,0 +1,76 @@
+"""Functions behind other decorators, whose body may run only after the call has returned."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import io
+from typing import Any, AsyncIterator, Callable, Iterator
+
+import pytest
+from conftest import ask
+
+from libredlock import AsyncClient, Client
+
+
+def wrapped(function: Callable[..., Any], consume: Callable[[Any], Any] = lambda result: result) -> Callable[..., Any]:
+    @functools.wraps(function)
+    def wrapper(*arguments: Any) -> Any:
+        return consume(function(*arguments))
+
+    return wrapper
+
+
+async def coroutine(*_: object) -> int:
+    return 1
+
+
+def generator(*_: object) -> Iterator[int]:
+    yield 1
+
+
+async def async_generator(*_: object) -> AsyncIterator[int]:
+    yield 1
+
+
+LATER = {
+    "coroutine": wrapped(coroutine),
+    "generator": wrapped(generator),
+    "async generator": wrapped(async_generator),
+    "generator in an expression": wrapped(generator, lambda items: (item for item in items)),
+    "context manager": contextlib.contextmanager(generator),
+    "async context manager": contextlib.asynccontextmanager(async_generator),
+    "lambda": lambda *_: coroutine(),
+}
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("kind", LATER)
+def test_a_body_that_would_run_without_the_lock_is_refused(client: Client, name: str, kind: str) -> None:
+    for call in (client.locked(name)(LATER[kind]), lambda: client.lead(name, LATER[kind])):
+        with pytest.raises(TypeError, match="the lock would not protect it"):
+            call()
+        assert not client.inspect(name).held
+
+
+def test_a_body_that_has_run_may_return_anything_else(client: Client, name: str) -> None:
+    locked, file = client.locked(name), io.StringIO()
+    assert locked(wrapped(coroutine, asyncio.run))() == 1 and locked(wrapped(generator, list))() == [1]
+    assert locked(lambda: file)() is file and list(locked(lambda: (one for one in [1]))()) == [1]
+
+
+def test_an_async_client_awaits_a_coroutine_behind_a_wrapper(urls: list[str], name: str) -> None:
+    async def exists(*_: object) -> str:
+        return ask(urls[0], "exists", name)
+
+    async def forgets_to_await() -> Any:
+        return coroutine()
+
+    async def work() -> None:
+        async with AsyncClient(urls[0]) as client:
+            assert await client.locked(name)(wrapped(exists))() == await client.lead(name, wrapped(exists)) == "1"
+            with pytest.raises(TypeError, match="the lock would not protect it"):
+                await client.locked(name)(forgets_to_await)()
+
+    asyncio.run(work())
