@@ -93,6 +93,15 @@ print(most, turns, ticks > 5)
     assert run(program) == "1 100 True\n"
 
 
+def test_the_main_thread_is_known_without_the_thread_ids_of_linux(run):
+    program = """
+from libredlock import _green
+threading.get_native_id = lambda: -1
+print(join([spawn(lambda: _green.current() is not None)]), in_thread(_green.current))
+"""
+    assert run(program) == "[True] None\n"
+
+
 def test_a_greenlet_that_is_killed_while_it_waits_leaves_no_key(run):
     program = """
 with client.lock(name, ttl=30):
