@@ -120,7 +120,8 @@ def test_a_setting_is_honoured_or_refused_by_name(values: Any, name: str, caplog
 
     wait = 60 if expect["result"] == "locks" else 1
     if expect["result"] == "fails":
-        with pytest.raises(RedlockError) as failed:
+        kind = TypeError if case["settings"].get("kind") == "double" else RedlockError
+        with pytest.raises(kind, match=expect.get("mentions")) as failed:
             hold()
         assert "not-the-secret" not in str(failed.value)
     else:
@@ -187,11 +188,13 @@ def test_a_setting_without_which_locks_work_is_named_in_a_warning(values: Any, c
 
 
 @pytest.mark.parametrize("double", [fakeredis.FakeRedis, mock.MagicMock])
-def test_a_double_works_in_the_test_mode(double: Any) -> None:
-    with pytest.raises(TypeError, match="test double.*testing.mode"):
-        Client(double())
-    with testing.mode("bypass"), Client(double()).lock("x") as lock:
-        assert lock.locked()
+def test_a_double_is_refused_only_by_a_call_outside_the_test_mode(double: Any) -> None:
+    client, several, lock = Client(double()), Client([double() for _ in range(3)]), Lock(double(), "x")
+    with testing.mode("bypass"), client.lock("x"), several.lock("x"), lock:
+        assert lock.owned() and client.stats()["attempts"] == 0
+    for call in (client.lock("x").acquire, several.wait_ready, lock.acquire, lambda: client.inspect("x")):
+        with pytest.raises(TypeError, match="test double.*testing.mode.*TCP server"):
+            call()
 
 
 def test_the_compatibility_lock_logs_nothing_about_its_own_release(urls: list[str], name: str, caplog: Any) -> None:

@@ -120,7 +120,8 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     when "refused" then expect { connect(server) }.to raise_error(ArgumentError, words)
     when "fails"
       client = connect(server)
-      expect { client.try_lock(name) }.to raise_error(Redlock::FFI::Error) { |error| expect(error.message).not_to include "not-the-secret" }
+      refusal = expected[:mentions] ? [ArgumentError, words] : [Redlock::FFI::Error]
+      expect { client.try_lock(name) }.to raise_error(*refusal) { |error| expect(error.message).not_to include "not-the-secret" }
     else
       expect_lock(server, expected, **options)
       expected[:warning] ? expect(log.string).to(match(words)) : expect(log.string).not_to(include("WARN"))
@@ -181,7 +182,7 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
   end
 
   it "warns if its settings name no host" do
-    expect(Redlock.const_get(:Servers).convert([{ url: nil, db: 2 }], {}, testing: false).first).to eq ["redis://localhost/2"]
+    expect(Redlock.const_get(:Servers).convert([{ url: nil, db: 2 }], {}).first).to eq ["redis://localhost/2"]
     expect(log.string).to include "no url, host or path"
   end
 
@@ -193,9 +194,14 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     expect(log.string).not_to include "WARN"
   end
 
-  it "may be a test double in the test mode" do
+  it "may be a test double, which only a call outside the test mode refuses" do
+    client, manager = connect({ driver: :memory }), Redlock::Client.new([{ driver: :memory }])
+    [-> { client.try_lock(name) }, -> { manager.lock(name, 1_000) }, -> { manager.locked?(name) }].each do |call|
+      expect(&call).to raise_error(ArgumentError, /test double.*testing_mode.*TCP/)
+    end
+    manager.testing_mode = :bypass
+    expect([manager.lock!(name, 1_000) { :mine }, manager.locked?(name)]).to eq [:mine, false]
     Redlock::FFI.testing_mode = :bypass
-    client = connect({ driver: :memory })
     expect([client.synchronize(name) { :mine }, client.nodes]).to eq [:mine, ["unix:///dev/null"]]
   end
 

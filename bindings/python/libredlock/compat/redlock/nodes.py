@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Dict, Iterable, List, Optional, Union
 
-from ... import testing
 from ..._client import Client
 from ..._servers import Node, combined, urls_of
 
@@ -18,7 +17,7 @@ class Nodes(List[Node]):
     """The nodes of a lock or a factory, and the connections to them, which are opened on first use."""
 
     def __init__(self, connection_details: Iterable[Any]) -> None:
-        super().__init__(Node(details, testing.is_on()) for details in connection_details)
+        super().__init__(Node(details) for details in connection_details)
         self._client: Optional[Client] = None
 
     @property
