@@ -146,7 +146,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long closing or dropping the client waits for the nodes to confirm pending releases. The default is 2 seconds.
+    /// Sets how long closing the client, dropping it or exiting the process waits for the nodes to confirm pending releases. The
+    /// default is 2 seconds.
     pub fn close_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.close_timeout = Some(timeout);
         self

@@ -19,8 +19,8 @@ use crate::time::{ms, wait_ms};
 /// wherever it is needed: clones are cheap and share the connections.
 ///
 /// Locks and guards keep working after the client is dropped. If none is left, dropping the last clone blocks until the nodes
-/// have confirmed all pending releases, for at most the [close timeout](ClientBuilder::close_timeout), so that the end of
-/// `main` does not cut them off. After [`Client::close`], there is nothing left to wait for.
+/// have confirmed all pending releases, for at most the [close timeout](ClientBuilder::close_timeout). The process waits
+/// in the same way when it exits, so the releases are not cut off if a task or a `static` has outlived `main`.
 #[derive(Clone)]
 pub struct Client(Arc<Clones>);
 

@@ -2,9 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use crate::blocking::in_thread;
 use crate::engine::{self, Redlock};
+use crate::exit;
 use crate::log::log;
 
 /// Closes a handle once no guard is left.
@@ -19,7 +21,15 @@ pub(crate) struct Closer {
 
 impl Closer {
     pub(crate) fn new(handle: Redlock, timeout_ms: i64) -> Arc<Closer> {
-        Arc::new(Closer { handle, timeout_ms, turn: Mutex::new(()), has_closed: AtomicBool::new(false) })
+        let closer = Arc::new(Closer { handle, timeout_ms, turn: Mutex::new(()), has_closed: AtomicBool::new(false) });
+        exit::register(&closer);
+        closer
+    }
+
+    /// Whether a process that has been exiting for this long should go on waiting for releases.
+    pub(crate) fn delays_exit(&self, waited: Duration) -> bool {
+        let has_time = u64::try_from(self.timeout_ms).map_or(true, |limit_ms| waited < Duration::from_millis(limit_ms));
+        has_time && !self.has_closed.load(Ordering::SeqCst) && self.handle.unconfirmed_releases() > 0
     }
 
     /// Blocks until the nodes have confirmed the releases, or until the timeout.
@@ -27,8 +37,9 @@ impl Closer {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         // With no guard left, the only held leases are those that were granted to a future a moment ago.
         let closed = self.handle.close(true, self.timeout_ms);
+        let closed = closed.inspect_err(|error| log!(warn, "closing the client: {error}"));
         self.has_closed.store(true, Ordering::SeqCst);
-        closed.inspect_err(|error| log!(warn, "closing the client: {error}"))
+        closed
     }
 
     /// Starts to close without blocking. The future may be dropped.

@@ -98,6 +98,14 @@ impl Shared {
             self.wake_driver();
         }
     }
+
+    /// Counts the locks whose release too few nodes have confirmed.
+    pub(crate) fn unconfirmed_releases(&self) -> usize {
+        let Ok(state) = self.enter() else { return 0 };
+        let count = state.machine.locks_left(self.clock.now());
+        self.leave(state);
+        count
+    }
 }
 
 /// Belongs to the driver. If that ends after a panic in any thread, this fails the futures. Nothing else would wake them, and

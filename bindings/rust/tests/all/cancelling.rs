@@ -109,6 +109,63 @@ fn a_program_ends_after_its_connection_was_killed() {
 }
 
 #[test]
+fn the_process_waits_for_the_releases_of_a_client_that_outlives_main() {
+    let cluster = Cluster::start(1);
+    for owner in ["task", "static"] {
+        let proxy = Proxy::to(cluster[0].port());
+        // The new connection takes longer than an exit that waits for nothing.
+        proxy.delay_to_client(100);
+        let variables = [("REDIS_URL", &*proxy.url()), ("SERVER", &cluster[0].url()), ("OWNER", owner)];
+        in_child("cancelling::a_client_outlives_main", &variables);
+        assert_eq!((cluster.holding(owner), cluster.holding("held")), (0, usize::from(owner == "static")), "{owner}");
+    }
+}
+
+#[test]
+#[ignore = "needs variables"]
+fn a_client_outlives_main() {
+    let [server, owner] = ["SERVER", "OWNER"].map(|name| std::env::var(name).expect("a value"));
+    let locks = patient().servers_from_env().close_timeout(PATIENCE).build().expect("a client");
+    let guard = locks.lock(&owner).ttl(LONG).blocking().expect("a lock");
+    if owner == "static" {
+        std::mem::forget(locks.lock("held").ttl(LONG).blocking().expect("a lock"));
+    }
+    drop(locks);
+    assert_eq!(support::Node::given(&server).cli(&["CLIENT", "KILL", "TYPE", "normal"]), "1");
+    drop(guard);
+}
+
+#[test]
+fn a_silent_server_delays_the_exit_only_until_the_close_timeout() {
+    let cluster = Cluster::start(1);
+    in_child("cancelling::a_program_ends_while_its_server_is_silent", &[("REDIS_URL", &cluster[0].url())]);
+    assert_eq!(cluster.holding("a"), 1, "the program has ended before the key");
+}
+
+#[test]
+#[ignore = "needs variables"]
+fn a_program_ends_while_its_server_is_silent() {
+    let proxy = Proxy::to(support::Node::given(&std::env::var("REDIS_URL").expect("a server")).port());
+    let locks = patient().server(proxy.url()).close_timeout(Duration::from_millis(100)).build().expect("a client");
+    let guard = locks.lock("a").ttl(LONG).blocking().expect("a lock");
+    proxy.hold_to_server();
+    drop(guard);
+    std::mem::forget((locks, proxy));
+}
+
+#[test]
+fn a_release_is_sent_although_its_future_is_dropped() {
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let [unpolled, polled, detached] = ["a", "b", "c"].map(|name| locks.lock(name).ttl(LONG).blocking().unwrap());
+    let mut context = Context::from_waker(Waker::noop());
+    drop(unpolled.unlock());
+    drop(pin!(polled.unlock()).poll(&mut context));
+    drop(pin!(locks.unlock_token("c", detached.detach())).poll(&mut context));
+    assert!(wait_for(PATIENCE, || cluster[0].cli(&["EXISTS", "a", "b", "c"]) == "0"));
+}
+
+#[test]
 fn a_forked_child_leaves_the_locks_of_its_parent_alone() {
     in_child("cancelling::a_program_forks", &[]);
 }

@@ -1,0 +1,55 @@
+//! Delays the end of the process until the nodes have confirmed the releases.
+//!
+//! Destructors cannot do this alone. The last owner of a client may be a task, whose worker thread must not block, and a
+//! client in a `static` is never dropped.
+
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError, Weak};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use crate::closing::Closer;
+
+/// How often the exiting thread checks a condition.
+const PERIOD: Duration = Duration::from_millis(1);
+
+/// How often a thread tries to lock [`CLIENTS`]. In a forked child, a thread of the parent may hold it forever.
+const TRIES_MAX: usize = 1_000;
+
+/// It is empty only until the exit handler is registered.
+static CLIENTS: Mutex<Vec<Weak<Closer>>> = Mutex::new(Vec::new());
+
+/// Makes the process wait for the releases of this client when it exits.
+pub(crate) fn register(closer: &Arc<Closer>) {
+    let Some(mut clients) = clients() else { return };
+    if clients.is_empty() {
+        #[allow(unsafe_code, reason = "the standard library has no exit handlers")]
+        // SAFETY: the handler does not unwind. If its shared library is unloaded, the C library runs it before that.
+        unsafe {
+            libc::atexit(await_releases)
+        };
+    }
+    clients.retain(|client| client.strong_count() > 0);
+    clients.push(Arc::downgrade(closer));
+}
+
+/// It neither closes a client nor releases a lock, because other threads work until the process ends. It does not log either,
+/// because the thread-local variables of a subscriber are already destroyed.
+extern "C" fn await_releases() {
+    let begun = Instant::now();
+    for client in clients().map(|clients| clients.clone()).unwrap_or_default() {
+        while client.upgrade().is_some_and(|closer| closer.delays_exit(begun.elapsed())) {
+            sleep(PERIOD);
+        }
+    }
+}
+
+fn clients() -> Option<MutexGuard<'static, Vec<Weak<Closer>>>> {
+    for _ in 0..TRIES_MAX {
+        match CLIENTS.try_lock() {
+            Ok(clients) => return Some(clients),
+            Err(TryLockError::Poisoned(clients)) => return Some(clients.into_inner()),
+            Err(TryLockError::WouldBlock) => sleep(PERIOD),
+        }
+    }
+    None
+}
