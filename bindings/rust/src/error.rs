@@ -101,13 +101,29 @@ impl Error {
             Status::Internal | Status::Interrupted => ErrorKind::Internal,
         };
         let nodes = error.nodes.drain(..).map(|node| NodeReport { url: node.url, outcome: node.outcome }).collect();
-        Error(Box::new(Details { kind, message: std::mem::take(&mut error.message), nodes, source: None }))
+        let message = match kind {
+            ErrorKind::Invalid => with_rust_names(&error.message),
+            _ => std::mem::take(&mut error.message),
+        };
+        Error(Box::new(Details { kind, message, nodes, source: None }))
     }
 
     pub(crate) fn with_source(mut self, source: Option<Source>) -> Error {
         self.0.source = source;
         self
     }
+}
+
+/// Replaces the C API's names for arguments, such as `ttl_ms`, by those of this crate. A message that quotes the user's text
+/// stays as it is.
+fn with_rust_names(message: &str) -> String {
+    if message.contains('"') {
+        return message.to_owned();
+    }
+    let has_times = message.contains("_ms is ") && message.contains(|c: char| c.is_ascii_digit());
+    let names = [("_ms", ""), ("the resource", "the lock name"), ("this handle", "this client")];
+    let message = names.iter().fold(message.to_owned(), |message, (of_c, of_rust)| message.replace(of_c, of_rust));
+    if has_times { message + " (times are in milliseconds)" } else { message }
 }
 
 impl fmt::Display for Error {

@@ -38,7 +38,7 @@ impl Guard {
         let counted = session.count_guard().inspect_err(release)?;
         let held = Arc::new(Held::new(lease, counted, reserve_ms));
         let guard = Guard { lease: Lease::new(&held), held, has_let_go: false };
-        log!(debug, "acquired the lock {} after {waited:?}", Quoted(guard.name()));
+        log!(debug, lock = guard.name(), "acquired the lock {} after {waited:?}", Quoted(guard.name()));
         session.observers.tell(guard.name(), |observer, name| observer.acquired(name, waited));
         Ok(guard)
     }
@@ -49,10 +49,38 @@ impl Guard {
         self.held.lease.resource()
     }
 
+    /// The name as text, or `None` if it is not UTF-8.
+    #[must_use]
+    pub fn name_str(&self) -> Option<&str> {
+        str::from_utf8(self.name()).ok()
+    }
+
     /// The owner token, which is the value of the keys.
     #[must_use]
     pub fn token(&self) -> &[u8] {
         self.held.lease.token()
+    }
+
+    /// The owner token as text, for JSON or a queue. It is `None` only if [your own token](crate::Lock::token) is not UTF-8.
+    #[must_use]
+    pub fn token_str(&self) -> Option<&str> {
+        str::from_utf8(self.token()).ok()
+    }
+
+    /// The lease, which tells whether the lock is still held. Clone it for other tasks or threads. To let them keep the lock,
+    /// move the guard there, or share it in an [`Arc`].
+    #[must_use]
+    pub fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
+    /// Clones the lease. Without this method, `guard.clone()` would do the same without a warning.
+    #[deprecated(note = "the clone does not hold the lock: write `guard.lease().clone()`, or share the guard in an `Arc`")]
+    #[doc(hidden)]
+    #[must_use]
+    #[allow(clippy::should_implement_trait, reason = "a guard cannot be cloned")]
+    pub fn clone(&self) -> Lease {
+        self.lease.clone()
     }
 
     /// Releases the lock and waits until a quorum of nodes has confirmed it.

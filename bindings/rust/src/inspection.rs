@@ -1,9 +1,11 @@
 //! Who holds a lock.
 
+use std::fmt;
 use std::time::Duration;
 
 use crate::core::claim::RESTING;
 use crate::core::label::label_of;
+use crate::core::report::Quoted;
 use crate::engine;
 use crate::error::NodeReport;
 
@@ -17,7 +19,7 @@ pub struct Inspection {
 }
 
 /// An owner that nodes know.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Holder(engine::Holder);
 
 impl Inspection {
@@ -62,6 +64,12 @@ impl Holder {
         &self.0.token
     }
 
+    /// The owner token as text, or `None` if it is not UTF-8.
+    #[must_use]
+    pub fn token_str(&self) -> Option<&str> {
+        str::from_utf8(self.token()).ok()
+    }
+
     /// The [label](crate::ClientBuilder::label) of its client, if that has one.
     #[must_use]
     pub fn label(&self) -> Option<&str> {
@@ -90,5 +98,16 @@ impl Holder {
     #[must_use]
     pub fn is_min_hold(&self) -> bool {
         *self.0.token == *RESTING
+    }
+}
+
+impl fmt::Debug for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Holder")
+            .field("token", &format_args!("{}", Quoted(self.token())))
+            .field("remaining", &self.remaining())
+            .field("node_count", &self.node_count())
+            .field("is_own", &self.is_own())
+            .finish()
     }
 }

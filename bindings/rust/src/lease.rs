@@ -12,7 +12,7 @@ use crate::log::log;
 use crate::session::{Counted, WAIT_TAG};
 use crate::time::NO_LIMIT;
 
-/// Tells whether a lock is still held. A [`Guard`](crate::Guard) dereferences to its lease.
+/// Tells whether a lock is still held. [`Guard::lease`](crate::Guard::lease) returns it, and a guard has its methods too.
 ///
 /// Clone it to pass it to other tasks or threads. A clone does not keep the lock: once the guard is gone, it reports the
 /// lock as lost.
@@ -159,7 +159,7 @@ impl Held {
     pub(crate) fn lose(&self, why: Error) -> Error {
         let why = self.loss.get_or_init(|| why);
         if !self.is_reported.swap(true, Ordering::SeqCst) {
-            log!(warn, "{why}");
+            log!(warn, lock = self.lease.resource(), "{why}");
             self.session.observers.tell(self.lease.resource(), |observer, name| observer.lost(name, why));
         }
         why.clone()
@@ -179,7 +179,7 @@ impl Held {
     pub(crate) fn report_release(&self) {
         if !self.is_reported.swap(true, Ordering::SeqCst) {
             let (name, held) = (self.lease.resource(), self.since.elapsed());
-            log!(debug, "released the lock {} after {held:?}", Quoted(name));
+            log!(debug, lock = name, "released the lock {} after {held:?}", Quoted(name));
             self.session.observers.tell(name, |observer, name| observer.released(name, held));
         }
     }

@@ -17,8 +17,8 @@ const DEFAULT_TTL_MS: u64 = 10_000;
 
 /// A lock that is not acquired yet: see [`Client::lock`](crate::Client::lock).
 ///
-/// Set its options, and then await it for a [`Guard`], or call [`run`](Lock::run), [`if_free`](Lock::if_free),
-/// [`lead`](Lock::lead) or one of their blocking forms. Clone it to take the same lock again.
+/// Set its options, and then await it for a [`Guard`], or call [`run_with`](Lock::run_with), [`run`](Lock::run),
+/// [`if_free`](Lock::if_free), [`lead`](Lock::lead) or one of their blocking forms. Clone it to take the same lock again.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -70,8 +70,9 @@ impl Lock {
 
     /// Limits the wait, which has no limit by default. [`Duration::ZERO`] makes one attempt. Unlike a timeout around the
     /// future, this ends with an error that names the holder or the nodes that failed.
-    pub fn wait(mut self, limit: Duration) -> Lock {
-        self.request.wait_ms = wait_ms(limit);
+    #[doc(alias = "timeout")]
+    pub fn wait(mut self, timeout: Duration) -> Lock {
+        self.request.wait_ms = wait_ms(timeout);
         self
     }
 
@@ -94,6 +95,7 @@ impl Lock {
     }
 
     /// Makes it a semaphore with 1 to 64 permits. All clients must use the same number.
+    #[doc(alias = "permits", alias = "semaphore")]
     pub fn limit(mut self, permits: u64) -> Lock {
         self.request.limit = permits;
         self
@@ -138,6 +140,7 @@ impl Lock {
     ///
     /// # Cancel safety
     /// As for awaiting the lock.
+    #[doc(alias = "try_lock")]
     pub async fn if_free(mut self) -> Result<Option<Guard>, Error> {
         (self.request.wait_ms, self.request.report_remaining) = (0, false);
         match self.acquire(0).await {

@@ -1,7 +1,7 @@
 //! Runs work under a lock: once, or for as many terms as a leader needs.
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::task::Poll;
 
 use crate::blocking::block_on;
@@ -19,6 +19,11 @@ impl Lock {
     /// Acquires the lock, runs `work`, releases the lock and returns the work's output. If the lock is lost or the client is
     /// closed, `work` is dropped at the `await` where it stands. [`Lock::run_with`] lets the work stop by itself instead.
     ///
+    /// # Work that starts by itself
+    /// `work` must do nothing until it is awaited, like an `async` block or a call of an `async fn`. Tokio's `spawn` and
+    /// `spawn_blocking` start their job as soon as they are called, so **`run(spawn_blocking(job))` runs the job without the
+    /// lock**. [`Lock::run_with`] takes a closure, which it calls only when it has the lock.
+    ///
     /// # Errors
     /// Those of awaiting the lock. [`ErrorKind::Lost`] if the lock did not last until the end of the work, even if the work
     /// has completed, and [`ErrorKind::Closed`] if the client was closed before that. A release that too few nodes confirm
@@ -27,11 +32,14 @@ impl Lock {
     /// # Cancel safety
     /// Dropping the future drops `work` first, and then releases the lock.
     pub async fn run<F: IntoFuture>(self, work: F) -> Result<F::Output, Error> {
-        self.run_with(|lease| unless_lost(lease, work)).await?
+        let guard = self.acquire(0).await?;
+        // Pinned here and passed by reference, because every `async fn` that takes the work would store another copy.
+        let output = unless_lost(guard.lease(), pin!(work.into_future())).await;
+        finish(guard).await.and(output)
     }
 
-    /// Like [`Lock::run`], but the work gets the [`Lease`], and is never dropped because of a loss. It should stop soon after
-    /// [`Lease::check`] fails or [`Lease::lost`] completes.
+    /// Acquires the lock, calls `work` with the [`Lease`], awaits its future, releases the lock and returns the output. The work
+    /// is never dropped because of a loss. It should stop soon after [`Lease::check`] fails or [`Lease::lost`] completes.
     ///
     /// ```
     /// # async fn write(_: u32, _: Option<u64>) {}
@@ -51,20 +59,33 @@ impl Lock {
     /// Those of [`Lock::run`].
     ///
     /// # Cancel safety
-    /// As for [`Lock::run`].
+    /// As for [`Lock::run`]. A job that the work has spawned goes on without the lock then. Let such a job take the lock itself,
+    /// as in the example of [`Lock::blocking_run`].
     pub async fn run_with<F: IntoFuture>(self, work: impl FnOnce(Lease) -> F) -> Result<F::Output, Error> {
         let guard = self.acquire(0).await?;
-        let output = work(Lease::clone(&guard)).await;
+        let output = work(guard.lease().clone()).await;
         finish(guard).await.map(|()| output)
     }
 
-    /// Like [`Lock::run_with`], for work that blocks the calling thread.
+    /// Like [`Lock::run_with`], for work that blocks the calling thread. In async code, call it inside `spawn_blocking`. The
+    /// job then keeps its lock even if the task that awaits it is cancelled.
+    ///
+    /// ```
+    /// # fn compress() {}
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let locks = libredlock::Client::from_env()?;
+    /// let lock = locks.lock("archive");
+    /// tokio::task::spawn_blocking(|| lock.blocking_run(|_lease| compress())).await??;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// Those of [`Lock::run`].
     pub fn blocking_run<T>(self, work: impl FnOnce(&Lease) -> T) -> Result<T, Error> {
         let guard = self.blocking()?;
-        let output = work(&guard);
+        let output = work(guard.lease());
         block_on(finish(guard)).map(|()| output)
     }
 
@@ -102,8 +123,8 @@ impl Lock {
     /// Dropping the future drops the work first, and then releases the lock, so that a standby takes over at once.
     pub async fn lead<F: IntoFuture>(self, mut work: impl FnMut(Option<u64>) -> F) -> Result<F::Output, Error> {
         self.lead_with(|lease| {
-            let work = work(lease.fence());
-            unless_lost(lease, work)
+            let mut work = Box::pin(work(lease.fence()).into_future());
+            async move { unless_lost(&lease, work.as_mut()).await }
         })
         .await?
     }
@@ -118,12 +139,11 @@ impl Lock {
     /// As for [`Lock::lead`].
     pub async fn lead_with<F: IntoFuture>(mut self, mut work: impl FnMut(Lease) -> F) -> Result<F::Output, Error> {
         self.prepare_to_lead()?;
-        let name = Quoted(&self.request.resource);
         loop {
             let guard = self.acquire(self.request.ttl_ms / 3).await?;
-            log!(info, "leading {name}");
-            let output = work(Lease::clone(&guard)).await;
-            log!(info, "no longer leading {name}");
+            let term = Term::begin(guard.name());
+            let output = work(guard.lease().clone()).await;
+            drop(term);
             if !guard.check().is_err_and(|why| why.kind() == ErrorKind::Lost) {
                 return finish(guard).await.map(|()| output);
             }
@@ -157,6 +177,22 @@ impl Lock {
     }
 }
 
+/// Logs the beginning and the end of a leader's term, also if the leader's future is dropped.
+struct Term<'a>(&'a [u8]);
+
+impl Term<'_> {
+    fn begin(name: &[u8]) -> Term<'_> {
+        log!(info, lock = name, "leading {}", Quoted(name));
+        Term(name)
+    }
+}
+
+impl Drop for Term<'_> {
+    fn drop(&mut self) {
+        log!(info, lock = self.0, "no longer leading {}", Quoted(self.0));
+    }
+}
+
 /// Releases the lock after its work. It fails only if the work was told to stop, or was not protected until its end.
 async fn finish(guard: Guard) -> Result<(), Error> {
     let verdict = guard.check();
@@ -171,8 +207,8 @@ async fn finish(guard: Guard) -> Result<(), Error> {
 }
 
 /// The output of `work`, unless the lease ends first. The work is not polled again after that.
-async fn unless_lost<F: IntoFuture>(lease: Lease, work: F) -> Result<F::Output, Error> {
-    let (mut lost, mut work) = (pin!(lease.lost()), pin!(work.into_future()));
+async fn unless_lost<F: Future>(lease: &Lease, mut work: Pin<&mut F>) -> Result<F::Output, Error> {
+    let mut lost = pin!(lease.lost());
     poll_fn(|context| {
         // The clock decides, because after a pause of the process the task may run before the background thread.
         lease.check()?;

@@ -1,11 +1,12 @@
 //! The counters of a client.
 
+use std::fmt;
 use std::time::Duration;
 
 use crate::core::stats;
 use crate::engine::{self, Redlock};
 
-/// Defines a method for each counter of the library.
+/// Defines a method for each counter of the library, and one that lists them all for `Debug`.
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
         $($(#[$doc])*
@@ -13,18 +14,22 @@ macro_rules! counters {
         pub fn $name(&self) -> u64 {
             self.counters.$name
         })*
+
+        fn debug_counters(&self, fields: &mut fmt::DebugStruct<'_, '_>) {
+            $(fields.field(stringify!($name), &self.$name());)*
+        }
     };
 }
 
 /// The counters of a client since its creation: see [`Client::stats`](crate::Client::stats).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Stats {
     counters: Box<stats::Stats>,
     nodes: Vec<NodeStats>,
 }
 
 /// The counters and the health of one node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct NodeStats {
     counters: stats::NodeStats,
     url: String,
@@ -111,5 +116,22 @@ impl NodeStats {
     #[must_use]
     pub fn latency(&self) -> Duration {
         Duration::from_nanos(self.counters.latency_ns_sum)
+    }
+}
+
+impl fmt::Debug for Stats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Stats");
+        self.debug_counters(&mut fields);
+        fields.field("acquire_time", &self.acquire_time()).field("nodes", &self.nodes).finish()
+    }
+}
+
+impl fmt::Debug for NodeStats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("NodeStats");
+        fields.field("url", &self.url).field("is_up", &self.is_up()).field("note", &self.note());
+        self.debug_counters(&mut fields);
+        fields.field("latency", &self.latency()).finish()
     }
 }

@@ -55,6 +55,14 @@ fn mistakes_are_named_and_passwords_never_shown() {
 }
 
 #[test]
+fn a_program_without_a_server_is_told_why_it_is_not_ready() {
+    let nobody = support::Peer::refusing();
+    let error = block_on(Client::new([nobody.url()]).expect("a client").ready(Duration::from_millis(500)));
+    let error = error.expect_err("no server");
+    assert!(error.kind() == ErrorKind::NoQuorum && format!("{error:?}").contains("refused"), "{error:?}");
+}
+
+#[test]
 fn a_lock_is_held_through_three_rotations_of_its_password() {
     let node = Node::start(&[]);
     let current = Arc::new(Mutex::new(String::new()));

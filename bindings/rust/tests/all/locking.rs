@@ -97,7 +97,7 @@ async fn another_client_extends_and_releases_a_detached_lock() {
     let guard = first.lock("a").auto_extend(false).await.expect("a lock");
     guard.extend(LONG / 2).await.expect("an extension");
     assert!(guard.remaining() > LONG / 4);
-    let (lease, token) = (Lease::clone(&guard), guard.detach());
+    let (lease, token) = (guard.lease().clone(), guard.detach());
     assert_eq!(lease.lost().await.kind(), ErrorKind::Lost);
     drop(first);
 
@@ -126,6 +126,62 @@ async fn extreme_durations_mean_what_they_say() {
     let lock = locks.lock("a");
     for lock in [lock.clone().wait(LONG), lock.clone().shared(), lock.clone().limit(2), lock.auto_extend(false)] {
         assert_eq!(lock.lead(async |_| ()).await.expect_err("not for a leader").kind(), ErrorKind::Invalid);
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_is_spawned_by_a_closure_starts_under_the_lock() {
+    let cluster = Cluster::start(1);
+    let (locks, has_started) = (connect(&cluster), Arc::new(AtomicBool::new(false)));
+    let guard = locks.lock("a").ttl(LONG).await.expect("a lock");
+    let flag = Arc::clone(&has_started);
+    let job = |lease: Lease| tokio::task::spawn_blocking(move || (flag.store(true, Ordering::SeqCst), lease.check()).1);
+    let mut run = std::pin::pin!(locks.lock("a").run_with(job));
+    assert!(tokio::time::timeout(Duration::from_millis(50), &mut run).await.is_err());
+    assert!(!has_started.load(Ordering::SeqCst));
+    drop(guard);
+    soon(run).await.expect("the lock").expect("no panic").expect("the job has the lock");
+}
+
+#[test]
+fn futures_keep_few_copies_of_large_work() {
+    const BYTES: usize = 10_000;
+    async fn work(buffer: [u8; BYTES]) -> u8 {
+        buffer[0]
+    }
+    let cluster = Cluster::start(1);
+    let lock = connect(&cluster).lock("a");
+    let sizes = [
+        size_of_val(&lock.clone().run(work([0; BYTES]))),
+        size_of_val(&lock.clone().run_with(|_| work([0; BYTES]))),
+        size_of_val(&lock.lead(|_| work([0; BYTES]))),
+    ];
+    assert_eq!(sizes.map(|size| size / BYTES), [2, 1, 0], "{sizes:?}");
+}
+
+#[tokio::test]
+async fn tokens_counters_and_mistakes_are_shown_in_the_words_of_the_crate() {
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let guard = locks.lock("a").await.expect("a lock");
+    let token = cluster[0].cli(&["GET", "a"]);
+    assert_eq!((guard.name_str(), guard.token_str()), (Some("a"), Some(&*token)));
+    let found = locks.inspect("a").await.expect("answers");
+    assert_eq!(found.holders()[0].token_str(), Some(&*token));
+    assert!(format!("{found:?}").contains(&format!("Holder {{ token: {token:?}")), "{found:?}");
+    let binary = locks.lock(b"\xff").token(b"\xff").await.expect("a lock");
+    assert_eq!((binary.name_str(), binary.token_str()), (None, None));
+
+    let stats = format!("{:?}", locks.stats().expect("counters"));
+    assert!(stats.contains("acquired: 2,") && stats.contains("is_up: true"), "{stats}");
+    assert_eq!(stats.matches("NodeStats").count(), 1, "{stats}");
+
+    for (lock, begin, end) in [
+        (locks.lock("b").ttl(Duration::ZERO), "ttl is 0; it must be", "(times are in milliseconds)"),
+        (locks.lock(""), "the lock name", "is empty"),
+    ] {
+        let message = lock.await.expect_err("invalid").to_string();
+        assert!(message.contains(begin) && message.ends_with(end), "{message}");
     }
 }
 

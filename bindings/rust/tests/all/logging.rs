@@ -19,9 +19,12 @@ impl Subscriber for Lines {
 
     fn event(&self, event: &Event<'_>) {
         let level = event.metadata().level();
-        event.record(&mut |_: &Field, value: &dyn std::fmt::Debug| {
-            self.0.lock().unwrap().push(format!("{level} {value:?}"))
+        let mut line = level.to_string();
+        event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| match field.name() {
+            "message" => line += &format!(" {value:?}"),
+            name => line += &format!(" {name}={value:?}"),
         });
+        self.0.lock().unwrap().push(line);
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
@@ -53,4 +56,9 @@ async fn a_subscriber_listens() {
     soon(guard.lost()).await;
     soon(waiting).await.expect("no panic").expect("the lock");
     assert!(has("WARN lock lost: \"a\"") && has("DEBUG released the lock \"a\""), "{:?}", lines.0);
+
+    let leader = tokio::spawn(holder.lock("b").lead(|_| std::future::pending::<()>()));
+    until("the term is logged", || has("INFO leading \"b\" lock=\"b\"")).await;
+    leader.abort();
+    until("its end is logged", || has("INFO no longer leading \"b\" lock=\"b\"")).await;
 }
