@@ -11,9 +11,13 @@ use crate::engine::{self, ExtraOptions, Options, Redlock, Secret, split_servers}
 use crate::error::{Error, ErrorKind};
 use crate::observer::{Observer, Observers};
 use crate::session::Session;
+use crate::testing::{FakeServer, TestMode};
 use crate::time::{ms, wait_ms};
 
 const DEFAULT_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The address of a handle that only checks arguments.
+const NOWHERE: &str = "unix:///dev/null";
 
 /// Creates a [`Client`] with options. Its methods never fail: [`ClientBuilder::build`] checks all values. `Debug` shows no
 /// password.
@@ -43,6 +47,7 @@ pub struct ClientBuilder {
     close_timeout: Option<Duration>,
     provider: Option<Provider>,
     observers: Observers,
+    test_mode: Option<TestMode>,
 }
 
 /// Which restarted nodes are kept out of the quorum until every lock that they may have forgotten has expired.
@@ -80,6 +85,9 @@ impl ClientBuilder {
     /// [`ErrorKind::Invalid`] if there is no server or an option is out of range. [`ErrorKind::Config`] for a malformed URL, a
     /// server that is listed twice, a file that cannot be used, or an environment without servers.
     pub fn build(self) -> Result<Client, Error> {
+        if let Some(mode) = self.test_mode {
+            return self.build_without_servers(mode);
+        }
         self.error.map_or(Ok(()), Err)?;
         let (mut options, mut extra) = (Options { interruptible: false, ..self.options }, self.extra);
         extra.provide_credentials = self.provider.is_some();
@@ -90,11 +98,42 @@ impl ClientBuilder {
         let urls: Vec<&str> = self.urls.iter().map(Secret::expose).collect();
         let handle = Redlock::with_extra(&urls, &options, &extra).map_err(Error::of_engine)?;
         let session =
-            Session::new(handle, wait_ms(self.close_timeout.unwrap_or(DEFAULT_CLOSE_TIMEOUT)), self.observers);
+            Session::new(handle, wait_ms(self.close_timeout.unwrap_or(DEFAULT_CLOSE_TIMEOUT)), self.observers, None);
         if let Some(provider) = self.provider {
             provider.serve(session.handle.clone(), session.provider_error.clone())?;
         }
         Ok(Client::of(session))
+    }
+
+    /// Keeps only the options that decide which requests are valid and how they look.
+    fn build_without_servers(self, mode: TestMode) -> Result<Client, Error> {
+        let Options { key_prefix, label, max_ttl_ms, drift_ppm, .. } = self.options;
+        let fake = FakeServer::new(mode, label.clone());
+        let options = Options { key_prefix, label, max_ttl_ms, drift_ppm, ..Options::default() };
+        // A handle does not connect while it waits for credentials.
+        let extra = ExtraOptions { provide_credentials: true, ..ExtraOptions::default() };
+        let handle = Redlock::with_extra(&[NOWHERE], &options, &extra).map_err(Error::of_engine)?;
+        Ok(Client::of(Session::new(handle, 0, self.observers, Some(fake))))
+    }
+
+    /// Makes it a client for the tests of an application, which needs no server. It ignores servers and logins, still refuses
+    /// invalid arguments, and calls its observers. Its counters stay at zero. Its locks do not exclude each other, so test that
+    /// on a real server.
+    ///
+    /// ```
+    /// use libredlock::{Client, ErrorKind, TestMode};
+    ///
+    /// # fn main() -> Result<(), libredlock::Error> {
+    /// let locks = Client::builder().test_mode(TestMode::Bypass).build()?;
+    /// let guard = locks.lock("orders/42").blocking()?;
+    /// locks.lose_lock("orders/42")?;
+    /// assert_eq!(guard.check().unwrap_err().kind(), ErrorKind::Lost);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn test_mode(mut self, mode: TestMode) -> ClientBuilder {
+        self.test_mode = Some(mode);
+        self
     }
 
     /// Adds a server, such as `redis://10.0.0.1:6379`, `rediss://…` for TLS, or `redis+sentinel://a,b,c/master`. Several

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use crate::builder::ClientBuilder;
 use crate::credentials::Credentials;
-use crate::error::Error;
-#[cfg(doc)]
-use crate::error::ErrorKind;
+use crate::error::{Error, ErrorKind};
 use crate::inspection::Inspection;
 use crate::lock::Lock;
 use crate::session::{Session, WAIT_TAG};
@@ -72,6 +70,9 @@ impl Client {
     /// Dropping the future only ends the wait.
     pub async fn ready(&self, timeout: Duration) -> Result<(), Error> {
         let session = self.session();
+        if session.fake.is_some() {
+            return session.check_open();
+        }
         session.call(|| session.handle.start_wait_ready(wait_ms(timeout), WAIT_TAG)).await
     }
 
@@ -83,8 +84,12 @@ impl Client {
     /// # Cancel safety
     /// It changes nothing.
     pub async fn inspect(&self, name: impl AsRef<[u8]>) -> Result<Inspection, Error> {
-        let session = self.session();
-        session.call(|| session.handle.start_inspect(name.as_ref())).await.map(Inspection::new)
+        let (session, name) = (self.session(), name.as_ref());
+        let found = match &session.fake {
+            None => session.call(|| session.handle.start_inspect(name)).await,
+            Some(fake) => session.start(|| session.check_for_fake(name, None, None).map(|()| fake.inspect(name))),
+        };
+        found.map(Inspection::new)
     }
 
     /// Releases a lock by its owner token. Any process may have acquired it: see [`Guard::detach`](crate::Guard::detach).
@@ -96,8 +101,11 @@ impl Client {
     /// # Cancel safety
     /// Once the future has been polled, the release goes on without it.
     pub async fn unlock_token(&self, name: impl AsRef<[u8]>, token: impl AsRef<[u8]>) -> Result<(), Error> {
-        let session = self.session();
-        session.call(|| session.handle.start_unlock_token(name.as_ref(), token.as_ref())).await
+        let (session, name, token) = (self.session(), name.as_ref(), token.as_ref());
+        let Some(fake) = &session.fake else {
+            return session.call(|| session.handle.start_unlock_token(name, token)).await;
+        };
+        session.start(|| session.check_for_fake(name, Some(token), None).and_then(|()| fake.unlock_token(name, token)))
     }
 
     /// Makes a lock last for `ttl` from now, by its owner token. It never shortens the lock.
@@ -113,8 +121,26 @@ impl Client {
         token: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<(), Error> {
-        let session = self.session();
-        session.call(|| session.handle.start_extend_token(name.as_ref(), token.as_ref(), ms(ttl))).await
+        let (session, name, token, ttl_ms) = (self.session(), name.as_ref(), token.as_ref(), ms(ttl));
+        let Some(fake) = &session.fake else {
+            return session.call(|| session.handle.start_extend_token(name, token, ttl_ms)).await;
+        };
+        session.start(|| {
+            session.check_for_fake(name, Some(token), Some(ttl_ms))?;
+            fake.extend_token(name, token, ttl_ms)
+        })
+    }
+
+    /// In the [test mode](ClientBuilder::test_mode), makes the guards of this client lose a lock, as if somebody had deleted
+    /// its key.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Invalid`] if the client is not in the test mode, or does not hold the lock.
+    pub fn lose_lock(&self, name: impl AsRef<[u8]>) -> Result<(), Error> {
+        match &self.session().fake {
+            Some(fake) => fake.lose(name.as_ref()).map_err(Error::of_engine),
+            None => Err(Error::new(ErrorKind::Invalid, "lose_lock needs a client that was built with test_mode")),
+        }
     }
 
     /// Replaces the login for all nodes. Open connections log in again without affecting locks. Use this if new passwords are
@@ -123,6 +149,10 @@ impl Client {
     /// # Errors
     /// [`ErrorKind::Invalid`] if a value is longer than 64 KiB, and [`ErrorKind::Closed`].
     pub fn set_credentials(&self, credentials: &Credentials) -> Result<(), Error> {
+        // In the test mode, the handle stays unconnected only while it has no credentials.
+        if self.session().fake.is_some() {
+            return self.session().check_open();
+        }
         self.session().handle.set_credentials(None, &credentials.0).map_err(Error::of_engine)
     }
 
@@ -132,7 +162,8 @@ impl Client {
     /// # Errors
     /// [`ErrorKind::Forked`] and [`ErrorKind::Internal`].
     pub fn stats(&self) -> Result<Stats, Error> {
-        Stats::of(&self.session().handle).map_err(Error::of_engine)
+        let session = self.session();
+        Stats::of(&session.handle, self.node_count()).map_err(Error::of_engine)
     }
 
     /// Closes the client and all its clones. Waiting and later calls fail with [`ErrorKind::Closed`].
@@ -148,6 +179,10 @@ impl Client {
     /// Once the future has been polled, the client closes without it.
     pub async fn close(&self) -> Result<(), Error> {
         self.session().close().await
+    }
+
+    fn node_count(&self) -> usize {
+        if self.session().fake.is_some() { 0 } else { self.session().handle.node_count() }
     }
 
     fn session(&self) -> &Arc<Session> {
@@ -167,7 +202,7 @@ impl Drop for Clones {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let handle = &self.session().handle;
-        let servers: Vec<_> = (0..handle.node_count()).filter_map(|node| handle.node_url(node)).collect();
+        let servers: Vec<_> = (0..self.node_count()).filter_map(|node| handle.node_url(node)).collect();
         f.debug_struct("Client").field("servers", &servers).finish_non_exhaustive()
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::blocking::block_on;
 use crate::core::report::Quoted;
-use crate::engine;
 use crate::error::{Error, ErrorKind};
+use crate::grant::Grant;
 use crate::lease::{Held, Lease};
 use crate::log::log;
 use crate::session::Session;
@@ -28,12 +28,7 @@ pub struct Guard {
 
 impl Guard {
     /// Takes over a lease. If the client was closed in the meantime, the lease is released unused.
-    pub(crate) fn new(
-        lease: engine::Lease,
-        session: &Arc<Session>,
-        reserve_ms: u64,
-        waited: Duration,
-    ) -> Result<Guard, Error> {
+    pub(crate) fn new(lease: Grant, session: &Arc<Session>, reserve_ms: u64, waited: Duration) -> Result<Guard, Error> {
         let release = |_: &Error| drop(lease.drop_min_hold().and_then(|()| lease.start_unlock()));
         let counted = session.count_guard().inspect_err(release)?;
         let held = Arc::new(Held::new(lease, counted, reserve_ms));
@@ -75,7 +70,9 @@ impl Guard {
     }
 
     /// Clones the lease. Without this method, `guard.clone()` would do the same without a warning.
-    #[deprecated(note = "the clone does not hold the lock: write `guard.lease().clone()`, or share the guard in an `Arc`")]
+    #[deprecated(
+        note = "the clone does not hold the lock: write `guard.lease().clone()`, or share the guard in an `Arc`"
+    )]
     #[doc(hidden)]
     #[must_use]
     #[allow(clippy::should_implement_trait, reason = "a guard cannot be cloned")]
@@ -123,7 +120,10 @@ impl Guard {
     /// # Cancel safety
     /// An extension that has started goes on if the future is dropped.
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
-        let extended = self.held.session.call(|| self.held.lease.start_extend(ms(ttl))).await;
+        let Held { lease, session, .. } = &*self.held;
+        let start =
+            || session.check_for_fake(self.name(), None, Some(ms(ttl))).and_then(|()| lease.start_extend(ms(ttl)));
+        let extended = session.call(start).await;
         self.check().and(extended)
     }
 
@@ -134,6 +134,7 @@ impl Guard {
     pub fn detach(mut self) -> Vec<u8> {
         self.held.notice_loss();
         self.has_let_go = true;
+        self.held.lease.detach();
         self.token().to_vec()
     }
 }

@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use crate::core::report::Quoted;
-use crate::engine::{self, LeaseState};
+use crate::engine::LeaseState;
 use crate::error::{Error, ErrorKind};
+use crate::grant::{Grant, Started};
 use crate::log::log;
 use crate::session::{Counted, WAIT_TAG};
 use crate::time::NO_LIMIT;
@@ -69,9 +70,7 @@ impl Lease {
     /// How long the lock is certain to be held, even if it is never extended again. It is zero once the lock is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.held
-            .upgrade()
-            .map_or(Duration::ZERO, |held| Duration::from_millis(held.lease.remaining_ms().unsigned_abs()))
+        self.held.upgrade().map_or(Duration::ZERO, |held| Duration::from_millis(held.lease.remaining_ms()))
     }
 
     /// The fencing token, if the lock was requested with [`Lock::fenced`](crate::Lock::fenced). It is larger than that of
@@ -110,7 +109,7 @@ impl fmt::Debug for Lease {
 
 /// What a guard owns.
 pub(crate) struct Held {
-    pub(crate) lease: engine::Lease,
+    pub(crate) lease: Grant,
     /// It is dropped after the lease, because a close would release a detached lease that the handle still knows.
     pub(crate) session: Counted,
     /// The work must stop when only this many milliseconds are left. Only a leader has such a reserve.
@@ -123,7 +122,7 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    pub(crate) fn new(lease: engine::Lease, session: Counted, reserve_ms: u64) -> Held {
+    pub(crate) fn new(lease: Grant, session: Counted, reserve_ms: u64) -> Held {
         let (since, loss, is_reported) = (Instant::now(), OnceLock::new(), AtomicBool::new(false));
         Held { lease, session, reserve_ms, since, loss, is_reported }
     }
@@ -145,7 +144,7 @@ impl Held {
     }
 
     /// Starts a call that ends when [`Held::check`] may fail.
-    fn watch(&self) -> Result<engine::Call<()>, Error> {
+    fn watch(&self) -> Result<Started, Error> {
         self.check()?;
         let wait_ms = if self.reserve_ms > 0 { self.spare_ms().cast_signed() } else { NO_LIMIT };
         self.session.start(|| self.lease.start_watch(wait_ms, WAIT_TAG))

@@ -9,6 +9,7 @@ use crate::blocking::block_on;
 use crate::core::report::Quoted;
 use crate::engine::LockRequest;
 use crate::error::{Error, ErrorKind};
+use crate::grant::Grant;
 use crate::guard::Guard;
 use crate::session::{Session, WAIT_TAG};
 use crate::time::{NO_LIMIT, ms, wait_ms};
@@ -177,11 +178,15 @@ impl Lock {
     /// `reserve_ms`: the guard reports a loss when only this much time is left.
     pub(crate) async fn acquire(&self, reserve_ms: u64) -> Result<Guard, Error> {
         let Lock { session, request, .. } = self;
+        if let Some(fake) = &session.fake {
+            let lease = session.start(|| session.handle.check(request).and_then(|()| fake.lock(request)))?;
+            return Guard::new(Grant::Fake(lease), session, reserve_ms, Duration::ZERO);
+        }
         #[cfg(feature = "tracing")]
         let _waiting = session.wait_reporter.begin(&session.handle);
         let begun = Instant::now();
         let lease = session.call(|| session.handle.start_lock(request)).await?;
-        Guard::new(lease, session, reserve_ms, begun.elapsed())
+        Guard::new(Grant::Real(lease), session, reserve_ms, begun.elapsed())
     }
 }
 

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::closing::Closer;
 use crate::core::report::Status;
 use crate::credentials::ProviderError;
-use crate::engine::{self, Call, Redlock};
+use crate::engine::{self, LockRequest, Redlock};
 use crate::error::Error;
 use crate::observer::Observers;
+use crate::testing::FakeServer;
 
 /// The tag of every wait, by which [`Session::close`] ends them all.
 pub(crate) const WAIT_TAG: u64 = 1;
@@ -24,6 +25,8 @@ pub(crate) struct Session {
     pub(crate) closer: Arc<Closer>,
     pub(crate) observers: Observers,
     pub(crate) provider_error: ProviderError,
+    /// In the test mode, it answers the calls, and the handle only checks their arguments.
+    pub(crate) fake: Option<FakeServer>,
     /// The number of guards, and [`CLOSED`]. One word decides who closes the handle: `close`, or the last guard.
     guards: AtomicUsize,
     #[cfg(all(feature = "tokio", target_os = "linux"))]
@@ -33,12 +36,18 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(handle: Redlock, close_timeout_ms: i64, observers: Observers) -> Session {
+    pub(crate) fn new(
+        handle: Redlock,
+        close_timeout_ms: i64,
+        observers: Observers,
+        fake: Option<FakeServer>,
+    ) -> Session {
         Session {
             closer: Closer::new(handle.clone(), close_timeout_ms),
             handle,
             observers,
             provider_error: ProviderError::default(),
+            fake,
             guards: AtomicUsize::new(0),
             #[cfg(all(feature = "tokio", target_os = "linux"))]
             reactor: Default::default(),
@@ -48,10 +57,12 @@ impl Session {
     }
 
     /// Starts a call, unless the client is closed.
-    pub(crate) fn start<T>(&self, start: impl FnOnce() -> Result<Call<T>, engine::Error>) -> Result<Call<T>, Error> {
+    pub(crate) fn start<C>(&self, start: impl FnOnce() -> Result<C, engine::Error>) -> Result<C, Error> {
         self.check_open()?;
         #[cfg(all(feature = "tokio", target_os = "linux"))]
-        self.reactor.attach(&self.handle);
+        if self.fake.is_none() {
+            self.reactor.attach(&self.handle);
+        }
         let call = start().map_err(|error| self.error(error))?;
         // A close in the meantime may have missed the call.
         self.check_open()?;
@@ -59,8 +70,26 @@ impl Session {
     }
 
     /// Starts a call and waits for its result.
-    pub(crate) async fn call<T>(&self, start: impl FnOnce() -> Result<Call<T>, engine::Error>) -> Result<T, Error> {
+    pub(crate) async fn call<T, C: Future<Output = Result<T, engine::Error>>>(
+        &self,
+        start: impl FnOnce() -> Result<C, engine::Error>,
+    ) -> Result<T, Error> {
         self.start(start)?.await.map_err(|error| self.error(error))
+    }
+
+    /// In the test mode, checks the arguments of a call as the library would if it made that call.
+    pub(crate) fn check_for_fake(
+        &self,
+        name: &[u8],
+        token: Option<&[u8]>,
+        ttl_ms: Option<u64>,
+    ) -> Result<(), engine::Error> {
+        if self.fake.is_none() {
+            return Ok(());
+        }
+        let (resource, token) = (name.to_vec(), token.map(<[u8]>::to_vec));
+        let ttl_ms = ttl_ms.unwrap_or(*engine::TTL_MS_RANGE.start());
+        self.handle.check(&LockRequest { resource, token, ttl_ms, ..LockRequest::default() })
     }
 
     /// Converts an error of the library. If the nodes failed while the credential provider did, that is its source.
@@ -92,6 +121,7 @@ impl Session {
     pub(crate) async fn close(&self) -> Result<(), Error> {
         let guards = self.guards.fetch_or(CLOSED, Ordering::SeqCst) & !CLOSED;
         self.handle.cancel(WAIT_TAG).and_then(|_| self.handle.stop_extending()).map_err(Error::of_engine)?;
+        self.fake.iter().for_each(FakeServer::close);
         match guards {
             0 => self.closer.start().await.map_err(Error::of_engine),
             _ => Ok(()),

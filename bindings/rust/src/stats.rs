@@ -37,13 +37,13 @@ pub struct NodeStats {
 }
 
 impl Stats {
-    pub(crate) fn of(handle: &Redlock) -> Result<Stats, engine::Error> {
+    pub(crate) fn of(handle: &Redlock, node_count: usize) -> Result<Stats, engine::Error> {
         let counters = Box::new(handle.stats()?);
         let node = |(at, note)| {
             let url = handle.node_url(at).unwrap_or_default().to_owned();
             NodeStats { counters: counters.nodes[at], url, note }
         };
-        let nodes = handle.node_notes()?.into_iter().enumerate().map(node).collect();
+        let nodes = handle.node_notes()?.into_iter().take(node_count).enumerate().map(node).collect();
         Ok(Stats { counters, nodes })
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use libredlock::{Client, Error, ErrorKind, Guard, Lease, Lock, Observer};
+use libredlock::{Client, ClientBuilder, Error, ErrorKind, Guard, Lease, Lock, Observer, TestMode};
 use serde_json::Value;
 use support::Node;
 use tokio::sync::mpsc;
@@ -99,7 +99,7 @@ impl Call {
             "lead" => tokio::spawn(lock.lead_with(block)),
             "skip" => tokio::spawn(async move {
                 let Some(guard) = lock.if_free().await? else { return Ok("skipped") };
-                let output = block(Lease::clone(&guard)).await;
+                let output = block(guard.lease().clone()).await;
                 guard.unlock().await.map(|()| output)
             }),
             other => panic!("unknown form {other}"),
@@ -142,6 +142,11 @@ impl Call {
     }
 }
 
+/// The clients `main` and `other`.
+fn clients(builder: ClientBuilder, recorder: &Recorder) -> [Client; 2] {
+    [builder.clone().observer(recorder.clone()), builder.label("web-3:812")].map(|one| one.build().expect("a client"))
+}
+
 /// The state of one scenario.
 struct Stage<'a> {
     name: &'a str,
@@ -156,9 +161,8 @@ struct Stage<'a> {
 
 impl<'a> Stage<'a> {
     fn new(name: &'a str, node: &'a Node, language: &'a Value) -> Stage<'a> {
-        let (builder, recorder) = (patient().server(node.url()), Recorder::default());
-        let main = builder.clone().observer(recorder.clone()).build().expect("a client");
-        let other = builder.label("web-3:812").build().expect("a client");
+        let recorder = Recorder::default();
+        let [main, other] = clients(patient().server(node.url()), &recorder);
         Stage { name, node, language, main, other, recorder, calls: HashMap::new(), guard: None }
     }
 
@@ -200,6 +204,11 @@ impl<'a> Stage<'a> {
             }
             "delete_key" => assert_eq!(self.node.cli(&["DEL", self.name]), "1"),
             "sleep" => tokio::time::sleep(duration(&step["ms"])).await,
+            "test_mode" => {
+                let mode = if step["mode"] == "bypass" { TestMode::Bypass } else { TestMode::Fail };
+                [self.main, self.other] = clients(patient().server(self.node.url()).test_mode(mode), &self.recorder);
+            }
+            "lose" => self.main.lose_lock(self.name).expect("a holder"),
             "break_observer" => self.recorder.is_broken.store(true, Ordering::SeqCst),
             "observed" => {
                 let events = step["events"].as_array().expect("a list");

@@ -9,6 +9,7 @@ mod guide;
 mod locking;
 mod logging;
 mod stopping;
+mod testing;
 
 use std::process::Command;
 use std::time::{Duration, Instant};

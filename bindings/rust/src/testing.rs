@@ -1,0 +1,205 @@
+//! The test mode: locks that no server knows.
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, Waker};
+
+use crate::core::report::{Quoted, Status};
+use crate::engine::{Error, Holder, Inspection, LeaseState, LockRequest};
+
+/// The number of the latest lease of this process. It makes the owner token and the fencing token.
+static LATEST: AtomicU64 = AtomicU64::new(0);
+
+/// How a client without servers behaves in the tests of an application: see
+/// [`ClientBuilder::test_mode`](crate::ClientBuilder::test_mode).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum TestMode {
+    /// Everybody gets every lock at once, even one that is held. A lock lasts until its guard is gone, or until
+    /// [`Client::lose_lock`](crate::Client::lose_lock).
+    Bypass,
+    /// Nobody gets a lock. Calls fail at once with [`ErrorKind::NotAcquired`](crate::ErrorKind::NotAcquired), even those that
+    /// would wait without limit.
+    Fail,
+}
+
+/// Stands in for the servers of one client. Its callers have checked the arguments.
+#[derive(Debug)]
+pub(crate) struct FakeServer {
+    mode: TestMode,
+    label: Option<String>,
+    /// The newest one is last.
+    leases: Mutex<Vec<Weak<FakeLease>>>,
+}
+
+impl FakeServer {
+    pub(crate) fn new(mode: TestMode, label: Option<String>) -> FakeServer {
+        FakeServer { mode, label, leases: Mutex::default() }
+    }
+
+    pub(crate) fn lock(&self, request: &LockRequest) -> Result<Arc<FakeLease>, Error> {
+        self.refuse_if_failing(Status::NotAcquired, &request.resource)?;
+        let number = LATEST.fetch_add(1, Ordering::Relaxed) + 1;
+        let label = self.label.as_ref().map(|label| format!("@{label}")).unwrap_or_default();
+        let lease = Arc::new(FakeLease {
+            token: request.token.clone().unwrap_or_else(|| format!("{number:032x}{label}").into_bytes()),
+            fence: request.fence.then_some(number),
+            request: request.clone(),
+            progress: Mutex::new(Progress { ttl_ms: request.ttl_ms, end: None, is_closed: false, wakers: Vec::new() }),
+        });
+        let mut leases = locked(&self.leases);
+        leases.retain(|lease| lease.strong_count() > 0);
+        leases.push(Arc::downgrade(&lease));
+        Ok(lease)
+    }
+
+    /// Accepts every token, because another process may have detached the lock.
+    pub(crate) fn unlock_token(&self, name: &[u8], token: &[u8]) -> Result<(), Error> {
+        self.refuse_if_failing(Status::Lost, name)?;
+        self.holders(name, Some(token)).iter().for_each(|lease| lease.end(LeaseState::Lost, "released by its token"));
+        Ok(())
+    }
+
+    pub(crate) fn extend_token(&self, name: &[u8], token: &[u8], ttl_ms: u64) -> Result<(), Error> {
+        self.refuse_if_failing(Status::Lost, name)?;
+        self.holders(name, Some(token)).iter().try_for_each(|lease| lease.extend(ttl_ms))
+    }
+
+    pub(crate) fn inspect(&self, name: &[u8]) -> Inspection {
+        let holder = |token: &[u8], remaining_ms, is_own| Holder {
+            token: token.into(),
+            node_count: 0,
+            is_quorum: true,
+            remaining_ms,
+            is_own,
+        };
+        let holders = match self.mode {
+            TestMode::Fail => vec![holder(b"another client", None, false)],
+            TestMode::Bypass => {
+                self.holders(name, None).iter().map(|own| holder(&own.token, own.left_ms(), true)).collect()
+            }
+        };
+        Inspection { holder: holders.last().cloned(), holders, nodes: Vec::new() }
+    }
+
+    pub(crate) fn lose(&self, name: &[u8]) -> Result<(), Error> {
+        let holders = self.holders(name, None);
+        if holders.is_empty() {
+            return Err(Error::plain(Status::Invalid, format!("this client does not hold the lock {}", Quoted(name))));
+        }
+        holders.iter().for_each(|lease| lease.end(LeaseState::Lost, "lose_lock was called"));
+        Ok(())
+    }
+
+    /// Ends the watches of all leases.
+    pub(crate) fn close(&self) {
+        self.all().iter().for_each(|lease| lease.change(|progress| progress.is_closed = true));
+    }
+
+    fn refuse_if_failing(&self, status: Status, name: &[u8]) -> Result<(), Error> {
+        match self.mode {
+            TestMode::Bypass => Ok(()),
+            TestMode::Fail => Err(Error::plain(status, format!("{}: the client has TestMode::Fail", Quoted(name)))),
+        }
+    }
+
+    /// The leases that hold this name, with this token if one is given.
+    fn holders(&self, name: &[u8], token: Option<&[u8]>) -> Vec<Arc<FakeLease>> {
+        let mut leases = self.all();
+        leases.retain(|lease| lease.holds(name) && token.is_none_or(|token| token == lease.token));
+        leases
+    }
+
+    fn all(&self) -> Vec<Arc<FakeLease>> {
+        locked(&self.leases).iter().filter_map(Weak::upgrade).collect()
+    }
+}
+
+/// A lease whose time does not pass.
+#[derive(Debug)]
+pub(crate) struct FakeLease {
+    pub(crate) request: LockRequest,
+    pub(crate) token: Vec<u8>,
+    pub(crate) fence: Option<u64>,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Debug)]
+struct Progress {
+    ttl_ms: u64,
+    /// How the lease has ended, and why.
+    end: Option<(LeaseState, &'static str)>,
+    is_closed: bool,
+    /// The tasks that watch the lease.
+    wakers: Vec<Waker>,
+}
+
+impl FakeLease {
+    pub(crate) fn state(&self) -> LeaseState {
+        locked(&self.progress).end.map_or(LeaseState::Held, |(state, _)| state)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let Some((_, why)) = locked(&self.progress).end else { return Ok(()) };
+        Err(Error::plain(Status::Lost, format!("{}: {why}", Quoted(&self.request.resource))))
+    }
+
+    pub(crate) fn left_ms(&self) -> Option<u64> {
+        let progress = locked(&self.progress);
+        progress.end.is_none().then_some(progress.ttl_ms)
+    }
+
+    pub(crate) fn extend(&self, ttl_ms: u64) -> Result<(), Error> {
+        let mut progress = locked(&self.progress);
+        progress.ttl_ms = progress.ttl_ms.max(ttl_ms);
+        drop(progress);
+        self.check()
+    }
+
+    pub(crate) fn unlock(&self) -> Result<(), Error> {
+        self.check().map(|()| self.end(LeaseState::Released, "already released"))
+    }
+
+    fn holds(&self, name: &[u8]) -> bool {
+        let LockRequest { resource, more_resources, .. } = &self.request;
+        self.state() == LeaseState::Held && std::iter::once(resource).chain(more_resources).any(|own| own == name)
+    }
+
+    fn end(&self, state: LeaseState, why: &'static str) {
+        self.change(|progress| _ = progress.end.get_or_insert((state, why)));
+    }
+
+    /// Wakes the watching tasks after the change, when the mutex is free.
+    fn change(&self, change: impl FnOnce(&mut Progress)) {
+        let mut progress = locked(&self.progress);
+        change(&mut progress);
+        let wakers = std::mem::take(&mut progress.wakers);
+        drop(progress);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// Fails when its lease ends or the client is closed.
+#[derive(Debug)]
+pub(crate) struct FakeWatch(pub(crate) Arc<FakeLease>);
+
+impl Future for FakeWatch {
+    type Output = Result<(), Error>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let mut progress = locked(&self.0.progress);
+        if progress.end.is_some() || progress.is_closed {
+            drop(progress);
+            return Poll::Ready(self.0.check().and(Err(Error::plain(Status::Closed, "in the test mode"))));
+        }
+        if !progress.wakers.iter().any(|known| known.will_wake(context.waker())) {
+            progress.wakers.push(context.waker().clone());
+        }
+        Poll::Pending
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
