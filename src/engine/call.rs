@@ -172,6 +172,9 @@ impl Lease {
     /// Starts to watch the lease for `timeout_ms` milliseconds (−1: no limit). The future fails with [`Status::Lost`]
     /// and the reason as soon as the lease ends, and succeeds if it is still held at the timeout.
     ///
+    /// The nodes are asked to watch a lease with auto-extension only when it has been held for up to 75 ms, so that short work
+    /// costs no further request. A deletion of its key before that is noticed then.
+    ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_watch(&self, timeout_ms: i64, tag: u64) -> Result<Call<()>, Error> {

@@ -28,7 +28,8 @@ impl Lease {
         Lease { held: Arc::downgrade(held), fence: held.lease.fence() }
     }
 
-    /// Completes when the work must stop, with the error that [`Lease::check`] returns from then on.
+    /// Completes when the work must stop, with the error that [`Lease::check`] returns from then on. The nodes announce the
+    /// deletion of the key at once, except in the first 75 ms of the lock.
     ///
     /// ```
     /// # async fn work() {}

@@ -6,7 +6,7 @@
 //! Tasks that were woken together send together: the first one queues its request and yields once, the others only queue
 //! theirs, and the first one sends them all when it comes back. A task that fills the batch sends it before that.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};
 
 use crate::core::operation::{Input, OpId, Operation};
@@ -14,6 +14,7 @@ use crate::core::report::{Failure, Status};
 
 use super::shared::{AFTER_PANIC, Shared, closed, forked};
 use crate::engine::error::Error;
+use crate::engine::state::State;
 use crate::engine::state::outcome::Finished;
 use crate::engine::state::tasks::{Promise, Sender};
 
@@ -24,6 +25,8 @@ pub(crate) struct Started {
     promise: Arc<Promise>,
     /// Abandoning it cancels it. Other operations go on, because they end within the node timeout anyway.
     is_wait: bool,
+    /// It waits for the end of a lease. That seldom needs a request, so it neither joins a batch nor ends one.
+    is_watch: bool,
     sender: Sender,
     has_yielded: bool,
 }
@@ -38,14 +41,14 @@ impl Shared {
             return Err(closed());
         }
         let now = self.refresh(&mut state);
-        let (op, promise) = state.submit_promised(now, operation, tag);
+        let is_watch = matches!(operation, Operation::WaitLost { .. });
+        let ((op, promise), sender) = match operation {
+            Operation::WaitLost { lease, wait_ms } => (state.submit_watch(now, lease, wait_ms, tag), Sender::Now),
+            _ => (state.submit_promised(now, operation, tag), state.tasks.choose_sender()),
+        };
         let is_attended = state.tasks.is_attended();
-        let sender = state.tasks.choose_sender();
-        match sender {
-            Sender::Now => self.leave(state),
-            Sender::AfterYield | Sender::Another => self.leave_unsent(state),
-        }
-        let started = Started { op, promise, is_wait, sender, has_yielded: false };
+        self.leave_unless_gathering(state);
+        let started = Started { op, promise, is_wait, is_watch, sender, has_yielded: false };
         if !is_attended && let Err(error) = self.want_driver() {
             self.abandon(&started);
             return Err(error);
@@ -81,7 +84,9 @@ impl Shared {
             return;
         }
         let Ok(mut state) = self.enter() else { return };
-        state.tasks.end_gathering();
+        if !started.is_watch {
+            state.tasks.end_gathering();
+        }
         let now = self.clock.now();
         if started.is_wait {
             state.handle(now, Input::Cancel { op: started.op, status: Status::Cancelled });
@@ -93,10 +98,15 @@ impl Shared {
             state.forget(lease, || now);
         }
         let needs_driver = unseen.is_some() && !state.tasks.is_attended();
-        self.leave(state);
+        self.leave_unless_gathering(state);
         if needs_driver {
             self.wake_driver();
         }
+    }
+
+    /// Releases the state mutex. Queued requests are sent, unless a task is about to send them with its batch.
+    fn leave_unless_gathering(&self, state: MutexGuard<'_, State>) {
+        if state.tasks.is_gathering() { self.leave_unsent(state) } else { self.leave(state) }
     }
 
     /// Counts the locks whose release too few nodes have confirmed.

@@ -130,6 +130,22 @@ async fn extreme_durations_mean_what_they_say() {
 }
 
 #[tokio::test]
+async fn a_short_block_costs_one_request_to_lock_and_one_to_release() {
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let requests = || locks.stats().expect("counters").nodes()[0].requests();
+    let mut costs = Vec::new();
+    for order in 0..50 {
+        let before = requests();
+        locks.lock(format!("orders/{order}")).run(tokio::task::yield_now()).await.expect("a lock");
+        costs.push(requests() - before);
+    }
+    // Now and then, the client also asks for waiters, or a busy machine makes a block last so long that its key is watched.
+    costs.sort_unstable();
+    assert_eq!(costs[costs.len() / 2], 2, "{costs:?}");
+}
+
+#[tokio::test]
 async fn a_job_that_is_spawned_by_a_closure_starts_under_the_lock() {
     let cluster = Cluster::start(1);
     let (locks, has_started) = (connect(&cluster), Arc::new(AtomicBool::new(false)));
