@@ -2,6 +2,8 @@
 
 pub mod copy;
 pub mod faults;
+#[path = "../../src/redis/scripts/fold.rs"]
+mod fold;
 pub mod seeding;
 
 use std::path::Path;

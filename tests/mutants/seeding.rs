@@ -7,6 +7,8 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
+use crate::fold::{Folded, fold};
+
 /// A mistake that a programmer might make.
 pub struct Fault {
     pub name: &'static str,
@@ -25,8 +27,7 @@ impl Fault {
     }
 }
 
-/// A change to one place in the sources. Line breaks and indentation are ignored, but not in a script, where the place is a part of
-/// one line.
+/// A change to one place in the sources. Line breaks and indentation are ignored.
 pub struct Edit {
     pub file: &'static str,
     after: &'static str,
@@ -49,8 +50,10 @@ impl Edit {
 /// The environment variable that selects the change of a program. Without it, the program is unchanged.
 pub const CHOICE: &str = "MUTANT";
 
-/// The library's scripts. Their faults are applied where the simulated servers execute them.
-const SCRIPTS: &str = "src/redis/scripts.rs";
+/// No folded script is longer.
+const SCRIPT_BYTES_MAX: usize = 4_096;
+
+/// Faults in the library's scripts are applied here, where the simulated servers execute them.
 const EXECUTION: Edit = edit("tests/sim/server.rs", "data.execute(time_us, words)", "");
 
 /// Code that is added to the root of each changed crate.
@@ -92,25 +95,23 @@ pub fn seed(root: &Path, faults: &[Fault]) -> Result<BTreeMap<&'static str, Stri
     let mut places: BTreeMap<&str, Vec<Place<'_>>> = BTreeMap::new();
     let mut errors = Vec::new();
     for fault in faults {
-        let (in_scripts, others): (Vec<&Edit>, Vec<&Edit>) = fault.edits.iter().partition(|edit| edit.file == SCRIPTS);
         let mut find = |edit: &Edit| {
             let text = fs::read_to_string(root.join(edit.file)).unwrap_or_default();
             match places_of(edit, &text).as_slice() {
                 [place] => Some(place.clone()),
-                // Several scripts have this step.
-                [place, ..] if edit.file == SCRIPTS => Some(place.clone()),
                 found => {
                     errors.push(complaint(fault.name, edit.file, edit.from, &format!("occurs {} times", found.len())));
                     None
                 }
             }
         };
-        for edit in others {
-            let place = find(edit);
-            places.entry(edit.file).or_default().extend(place.map(|place| (place, fault.name, edit.to.into())));
+        let mut in_scripts: BTreeMap<&str, Vec<Place<'_>>> = BTreeMap::new();
+        for edit in fault.edits {
+            let files = if edit.file.ends_with(".lua") { &mut in_scripts } else { &mut places };
+            files.entry(edit.file).or_default().extend(find(edit).map(|place| (place, fault.name, edit.to.into())));
         }
-        if !in_scripts.is_empty() && in_scripts.iter().all(|edit| find(edit).is_some()) {
-            let place = find(&EXECUTION).map(|place| (place, fault.name, execution_with(&in_scripts).into()));
+        if !in_scripts.is_empty() {
+            let place = find(&EXECUTION).map(|place| (place, fault.name, execution_with(root, in_scripts).into()));
             places.entry(EXECUTION.file).or_default().extend(place);
         }
     }
@@ -134,15 +135,27 @@ fn overlap(one: &Range<usize>, other: &Range<usize>) -> bool {
 }
 
 /// How the simulated servers execute a command if its script has been changed.
-fn execution_with(edits: &[&Edit]) -> String {
-    let change = |edit: &&Edit| format!(".replace({:?}, {:?})", edit.from, edit.to);
-    let changes: String = edits.iter().map(change).collect();
+fn execution_with(root: &Path, scripts: BTreeMap<&str, Vec<Place<'_>>>) -> String {
+    let change = |(file, mut places): (&str, Vec<Place<'_>>)| {
+        let source = fs::read_to_string(root.join(file)).unwrap_or_default();
+        let mut changed = source.clone();
+        places.sort_by_key(|(place, ..)| place.start);
+        places.into_iter().rev().for_each(|(place, _, to)| changed.replace_range(place, &to));
+        format!(".replace({:?}, {:?})", as_sent(&source), as_sent(&changed))
+    };
+    let changes: String = scripts.into_iter().map(change).collect();
     format!(
         "let script = String::from_utf8_lossy(words.get(1).copied().unwrap_or_default()){changes};
         let mut words = words.to_vec();
         if words[0] == b\"EVAL\" {{ words[1] = script.as_bytes(); }}
         data.execute(time_us, &words)"
     )
+}
+
+/// The text that the library sends for this Lua source.
+fn as_sent(source: &str) -> String {
+    let Folded { bytes, len } = fold::<SCRIPT_BYTES_MAX>(source.as_bytes());
+    String::from_utf8_lossy(&bytes[..len]).into_owned()
 }
 
 fn complaint(fault: &str, file: &str, replaced: &str, what: &str) -> String {

@@ -1,0 +1,40 @@
+-- Takes the next fencing number for a lock with one or more names that has just been set, as count.lua does for a
+-- plain lock. All counters get the same number, which is greater than each of them was, and the same lifetime.
+--
+-- KEYS     the lock's keys, followed by their counters in the same order
+-- ARGV[1]  the token and its mark, with which the values of the caller's keys begin
+-- ARGV[2]  the number that the client proposes
+-- ARGV[3]  the counters' lifetime in ms
+-- ARGV[4]  the limit above which no counter or time is credible; 2^53 if the client does not know the clocks yet
+--
+-- Returns the string "<counter> <server time in microseconds>", or nil if one of the lock's keys is not the caller's.
+
+local r, t, n, c, life = redis.call, ARGV[1], #KEYS / 2, tonumber(ARGV[2]), tonumber(ARGV[3])
+for i = 1, n do
+  if string.sub(r('GET', KEYS[i]) or '', 1, #t) ~= t then
+    return false
+  end
+end
+local now = r('TIME')
+now = now[1] * 1000000 + now[2]
+local m = tonumber(ARGV[4])
+if m >= 2^53 then
+  m = now + 86400000000 -- a day after the server's own time
+end
+
+for i = n + 1, 2 * n do
+  local k = KEYS[i]
+  local v = tonumber(string.match(r('GET', k) or '', '^%d+$') or '')
+  -- If one counter is not credible, the new number is not either, and expires when that counter would have.
+  local left = v and v > m and r('PTTL', k) or -1
+  if left >= 0 then
+    life = math.min(life, math.max(left, 1))
+  end
+  c = math.max(c, v and v + 1 or now, now <= m and now or 0)
+end
+
+c = string.format('%.0f', c)
+for i = n + 1, 2 * n do
+  r('SET', KEYS[i], c, 'PX', life)
+end
+return c .. ' ' .. string.format('%.0f', now)

@@ -1,0 +1,44 @@
+-- Locks, extends or restores all names of an exclusive lock together, or none of them.
+--
+-- KEYS     the lock's keys
+-- ARGV[1]  the token and its mark, with which the values of the caller's keys begin
+-- ARGV[2]  the TTL in ms
+-- ARGV[3]  'lock': no key may exist, not even one of the caller's, because callers may use a token twice
+--          'extend': all keys must be the caller's
+--          'renew': the keys that exist must be the caller's, and the others are set again
+-- ARGV[4]  optional: the minimum hold time in ms, for which a key that is set now stays taken even if it is released
+--
+-- Returns 1, or -i if the i-th key prevents the grant.
+
+local r, t, ttl, how, till = redis.call, ARGV[1], ARGV[2], ARGV[3], 0
+for i, k in ipairs(KEYS) do
+  local v = redis.pcall('GET', k)
+  -- A key of another type belongs to another program, and counts as taken. Other errors are passed on.
+  if type(v) == 'table' then
+    return string.find(v.err, 'WRONGTYPE') and -i or v
+  end
+  if v and (how == 'lock' or string.sub(v, 1, #t) ~= t) or not v and how == 'extend' then
+    return -i
+  end
+end
+
+-- The value records the minimum hold time as "<end by the node's clock>/<length>", for a release by a client that
+-- knows only the token.
+if ARGV[4] then
+  local now = r('TIME')
+  till = now[1] * 1000 + math.floor(now[2] / 1000) + ARGV[4] .. '/' .. ARGV[4]
+end
+
+-- Only missing keys are set: a server whose memory is full refuses SET, even with NX for a key that exists, but not
+-- PEXPIRE. It refuses only the first write of a script, so nothing is done by halves.
+for i, k in ipairs(KEYS) do
+  local left = how == 'lock' and -2 or r('PTTL', k)
+  if left == -2 then
+    -- Each value ends with the next key, and the last with the first, so that any key leads to all others.
+    r('SET', k, t .. till .. ':' .. KEYS[i % #KEYS + 1], 'PX', math.max(ttl, ARGV[4] or 0))
+  elseif left >= 0 then
+    -- The expiry is always written and never shortened, for the reasons in extend.lua.
+    r('PEXPIRE', k, left > tonumber(ttl) and left or ttl)
+  end
+end
+return 1

@@ -1,0 +1,30 @@
+-- Raises the fencing counter of a plain lock that has just been extended to at least the holder's fencing token.
+--
+-- KEYS[1]  the lock's key
+-- KEYS[2]  the counter
+-- ARGV[1]  the token
+-- ARGV[2]  the fencing token
+-- ARGV[3]  the counter's lifetime in ms
+-- ARGV[4]  the limit above which no counter is credible; 2^53 if the client does not know the clocks yet
+--
+-- Returns 1, or 0 if the lock's key does not have the token.
+
+local r, k = redis.call, KEYS[2]
+if r('GET', KEYS[1]) ~= ARGV[1] then
+  return 0
+end
+local life, c = r('PTTL', k), r('GET', k)
+c = c and string.match(c, '^%d+$') and tonumber(c) or 0
+local m = tonumber(ARGV[4])
+if m >= 2^53 then
+  m = (r('TIME')[1] + 86400) * 1000000 -- a day after the server's own time
+end
+
+-- A counter that is high enough is not set: a server whose memory is full refuses SET, but not PEXPIRE.
+if c < tonumber(ARGV[2]) then
+  r('SET', k, ARGV[2], 'PX', ARGV[3])
+elseif c <= m and life >= 0 and life < ARGV[3] - 3600000 then
+  -- The lifetime is extended once it is an hour too short. A counter that no client will believe is left to expire.
+  r('PEXPIRE', k, ARGV[3])
+end
+return 1

@@ -1,0 +1,17 @@
+-- Tells a waiter when the first slot of a semaphore expires.
+--
+-- KEYS     all slots of the semaphore
+--
+-- Returns that time in ms like PTTL: -2 if a slot is free, and -1 if none has an expiry.
+
+local least
+for _, k in ipairs(KEYS) do
+  local left = redis.call('PTTL', k)
+  if left == -2 then
+    return -2
+  end
+  if left >= 0 then
+    least = math.min(least or left, left)
+  end
+end
+return least or -1
