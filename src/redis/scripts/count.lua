@@ -15,35 +15,35 @@
 -- to two keys when they load the append-only file, if the default user may not write them. The writes depend on the
 -- time and are replicated by their effects (the only kind since Redis 7, and the default since 5).
 
-local r, k, p = redis.call, KEYS[2], tonumber(ARGV[2])
-if r('GET', KEYS[1]) ~= ARGV[1] then
+local call, counter, proposal = redis.call, KEYS[2], tonumber(ARGV[2])
+if call('GET', KEYS[1]) ~= ARGV[1] then
   return false
 end
-local c, l, a, t = r('GET', k), ARGV[3], 1, r('TIME')
-t = t[1] * 1000000 + t[2]
+local value, life, reply, now = call('GET', counter), ARGV[3], 1, call('TIME')
+now = now[1] * 1000000 + now[2]
 
-if not ARGV[5] and t <= p and c and (tonumber(c) or p) < p then
+if not ARGV[5] and now <= proposal and value and (tonumber(value) or proposal) < proposal then
   -- The usual case takes the fewest steps: the proposal is above the counter, and not behind the time.
-  c = ARGV[2]
+  value = ARGV[2]
 else
-  local n, m = string.match(c or '', '^%d+$') and tonumber(c), tonumber(ARGV[4])
-  if m >= 2^53 then
-    m = t + 86400000000 -- a day after the server's own time
+  local old, limit = string.match(value or '', '^%d+$') and tonumber(value), tonumber(ARGV[4])
+  if limit >= 2^53 then
+    limit = now + 86400000000 -- a day after the server's own time
   end
   -- No client will believe a counter above the limit, so it keeps its remaining lifetime and expires.
-  if n and n > m then
-    l = r('PTTL', k)
-    if l < 0 then
-      l = ARGV[3]
-    elseif l < 1 then
-      l = 1
+  if old and old > limit then
+    life = call('PTTL', counter)
+    if life < 0 then
+      life = ARGV[3]
+    elseif life < 1 then
+      life = 1
     end
   end
   -- The counter grows by one, but at least to the proposal and to the time: after a failover or a crash it may be out
   -- of date, and only the time is above the tokens that the server has forgotten. A time above the limit is used only
   -- if there is no counter. Lua's own format for numbers has only 14 digits.
-  c = string.format('%.0f', math.max(n and n + 1 or t, t <= m and t or 0, p))
-  a = c .. ' ' .. string.format('%.0f', t)
+  value = string.format('%.0f', math.max(old and old + 1 or now, now <= limit and now or 0, proposal))
+  reply = value .. ' ' .. string.format('%.0f', now)
 end
-r('SET', k, c, 'PX', l)
-return a
+call('SET', counter, value, 'PX', life)
+return reply

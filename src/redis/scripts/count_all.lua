@@ -9,32 +9,32 @@
 --
 -- Returns the string "<counter> <server time in microseconds>", or nil if one of the lock's keys is not the caller's.
 
-local r, t, n, c, life = redis.call, ARGV[1], #KEYS / 2, tonumber(ARGV[2]), tonumber(ARGV[3])
-for i = 1, n do
-  if string.sub(r('GET', KEYS[i]) or '', 1, #t) ~= t then
+local call, own, names, count, life = redis.call, ARGV[1], #KEYS / 2, tonumber(ARGV[2]), tonumber(ARGV[3])
+for i = 1, names do
+  if string.sub(call('GET', KEYS[i]) or '', 1, #own) ~= own then
     return false
   end
 end
-local now = r('TIME')
+local now = call('TIME')
 now = now[1] * 1000000 + now[2]
-local m = tonumber(ARGV[4])
-if m >= 2^53 then
-  m = now + 86400000000 -- a day after the server's own time
+local limit = tonumber(ARGV[4])
+if limit >= 2^53 then
+  limit = now + 86400000000 -- a day after the server's own time
 end
 
-for i = n + 1, 2 * n do
-  local k = KEYS[i]
-  local v = tonumber(string.match(r('GET', k) or '', '^%d+$') or '')
+for i = names + 1, 2 * names do
+  local counter = KEYS[i]
+  local old = tonumber(string.match(call('GET', counter) or '', '^%d+$') or '')
   -- If one counter is not credible, the new number is not either, and expires when that counter would have.
-  local left = v and v > m and r('PTTL', k) or -1
+  local left = old and old > limit and call('PTTL', counter) or -1
   if left >= 0 then
     life = math.min(life, math.max(left, 1))
   end
-  c = math.max(c, v and v + 1 or now, now <= m and now or 0)
+  count = math.max(count, old and old + 1 or now, now <= limit and now or 0)
 end
 
-c = string.format('%.0f', c)
-for i = n + 1, 2 * n do
-  r('SET', KEYS[i], c, 'PX', life)
+count = string.format('%.0f', count)
+for i = names + 1, 2 * names do
+  call('SET', KEYS[i], count, 'PX', life)
 end
-return c .. ' ' .. string.format('%.0f', now)
+return count .. ' ' .. string.format('%.0f', now)

@@ -7,13 +7,13 @@
 --
 -- Returns 1 if the key now lasts for at least the TTL, and 0 if it does not exist or has another value.
 
-local r, k = redis.call, KEYS[1]
-local v = r('GET', k)
-if not v and ARGV[3] then
-  r('SET', k, ARGV[1], 'PX', ARGV[2])
+local call, key = redis.call, KEYS[1]
+local value = call('GET', key)
+if not value and ARGV[3] then
+  call('SET', key, ARGV[1], 'PX', ARGV[2])
   return 1
 end
-if v ~= ARGV[1] then
+if value ~= ARGV[1] then
   return 0
 end
 
@@ -22,8 +22,8 @@ end
 --
 -- The expiry is written even if it stays the same. Otherwise WAIT would have nothing to wait for, and servers since
 -- Redis 7.2 would count replicas that have never seen the key.
-local left = r('PTTL', k)
+local left = call('PTTL', key)
 if left >= 0 then
-  r('PEXPIRE', k, left > tonumber(ARGV[2]) and left or ARGV[2])
+  call('PEXPIRE', key, left > tonumber(ARGV[2]) and left or ARGV[2])
 end
 return 1

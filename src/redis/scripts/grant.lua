@@ -10,14 +10,14 @@
 --
 -- Returns 1, or -i if the i-th key prevents the grant.
 
-local r, t, ttl, how, till = redis.call, ARGV[1], ARGV[2], ARGV[3], 0
-for i, k in ipairs(KEYS) do
-  local v = redis.pcall('GET', k)
+local call, own, ttl, how, min_hold = redis.call, ARGV[1], ARGV[2], ARGV[3], 0
+for i, key in ipairs(KEYS) do
+  local value = redis.pcall('GET', key)
   -- A key of another type belongs to another program, and counts as taken. Other errors are passed on.
-  if type(v) == 'table' then
-    return string.find(v.err, 'WRONGTYPE') and -i or v
+  if type(value) == 'table' then
+    return string.find(value.err, 'WRONGTYPE') and -i or value
   end
-  if v and (how == 'lock' or string.sub(v, 1, #t) ~= t) or not v and how == 'extend' then
+  if value and (how == 'lock' or string.sub(value, 1, #own) ~= own) or not value and how == 'extend' then
     return -i
   end
 end
@@ -25,20 +25,20 @@ end
 -- The value records the minimum hold time as "<end by the node's clock>/<length>", for a release by a client that
 -- knows only the token.
 if ARGV[4] then
-  local now = r('TIME')
-  till = now[1] * 1000 + math.floor(now[2] / 1000) + ARGV[4] .. '/' .. ARGV[4]
+  local now = call('TIME')
+  min_hold = now[1] * 1000 + math.floor(now[2] / 1000) + ARGV[4] .. '/' .. ARGV[4]
 end
 
 -- Only missing keys are set: a server whose memory is full refuses SET, even with NX for a key that exists, but not
 -- PEXPIRE. It refuses only the first write of a script, so nothing is done by halves.
-for i, k in ipairs(KEYS) do
-  local left = how == 'lock' and -2 or r('PTTL', k)
+for i, key in ipairs(KEYS) do
+  local left = how == 'lock' and -2 or call('PTTL', key)
   if left == -2 then
     -- Each value ends with the next key, and the last with the first, so that any key leads to all others.
-    r('SET', k, t .. till .. ':' .. KEYS[i % #KEYS + 1], 'PX', math.max(ttl, ARGV[4] or 0))
+    call('SET', key, own .. min_hold .. ':' .. KEYS[i % #KEYS + 1], 'PX', math.max(ttl, ARGV[4] or 0))
   elseif left >= 0 then
     -- The expiry is always written and never shortened, for the reasons in extend.lua.
-    r('PEXPIRE', k, left > tonumber(ttl) and left or ttl)
+    call('PEXPIRE', key, left > tonumber(ttl) and left or ttl)
   end
 end
 return 1

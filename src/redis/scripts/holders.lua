@@ -7,32 +7,32 @@
 --
 -- Returns a flat list with two elements for each holder: the beginning of its value, and its remaining time like PTTL.
 
-local r, all, now = redis.call, {}, redis.call('TIME')
+local call, holders, now = redis.call, {}, redis.call('TIME')
 now = now[1] * 1000 + math.floor(now[2] / 1000)
 
-local function add(v, left)
-  all[#all + 1] = string.sub(v, 1, ARGV[1])
-  all[#all + 1] = left
+local function add(value, left)
+  holders[#holders + 1] = string.sub(value, 1, ARGV[1])
+  holders[#holders + 1] = left
 end
 
-for i, k in ipairs(KEYS) do
-  local v = i ~= 2 and redis.pcall('GETRANGE', k, 0, ARGV[1] - 1) or ''
+for i, key in ipairs(KEYS) do
+  local value = i ~= 2 and redis.pcall('GETRANGE', key, 0, ARGV[1] - 1) or ''
   -- A key of another type is no lock.
-  if type(v) == 'table' then
-    v = ''
+  if type(value) == 'table' then
+    value = ''
   end
-  if i == 1 and (v == 'redlock-shared' or v == 'redlock-shared:redlock-claim:') then
+  if i == 1 and (value == 'redlock-shared' or value == 'redlock-shared:redlock-claim:') then
     -- Only the 500 readers that expire last are listed, because they fit into one reply.
-    local s = r('ZREVRANGE', KEYS[2], 0, 499, 'WITHSCORES')
-    for j = 1, #s, 2 do
-      if s[j + 1] - now >= 0 then
-        add(s[j], s[j + 1] - now)
+    local readers = call('ZREVRANGE', KEYS[2], 0, 499, 'WITHSCORES')
+    for j = 1, #readers, 2 do
+      if readers[j + 1] - now >= 0 then
+        add(readers[j], readers[j + 1] - now)
       end
     end
   end
   -- The lock's key is listed only if no reader was.
-  if v ~= '' and (i > 1 or #all == 0) then
-    add(v, r('PTTL', k))
+  if value ~= '' and (i > 1 or #holders == 0) then
+    add(value, call('PTTL', key))
   end
 end
-return all
+return holders

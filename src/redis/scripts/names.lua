@@ -9,62 +9,62 @@
 -- Returns a list. Its first element is -1 for a read lock, and otherwise the slot, which is 0 except in a semaphore.
 -- The names follow.
 
-local r, t, names, k = redis.call, ARGV[1], {0}, KEYS[1]
+local call, own, names, name = redis.call, ARGV[1], {0}, KEYS[1]
 
-local function has_tag(k)
-  return string.find(k, '^[^{]*{[^}]+}')
+local function has_tag(key)
+  return string.find(key, '^[^{]*{[^}]+}')
 end
 
 -- Returns the prefix of the additional keys of a lock.
-local function beside(k)
-  return (ARGV[3] == '0' and k or has_tag(k) and k or '{' .. k .. '}') .. ':redlock-queue:'
+local function prefix(key)
+  return (ARGV[3] == '0' and key or has_tag(key) and key or '{' .. key .. '}') .. ':redlock-queue:'
 end
 
 -- Like GET, but a key of another type counts as missing. After any other error, the second GET ends the script.
-local function get(k)
-  local v = redis.pcall('GET', k)
-  if type(v) == 'table' then
-    return not string.find(v.err, 'WRONGTYPE') and r('GET', k)
+local function get(key)
+  local value = redis.pcall('GET', key)
+  if type(value) == 'table' then
+    return not string.find(value.err, 'WRONGTYPE') and call('GET', key)
   end
-  return v
+  return value
 end
 
-local function is_ours(v)
-  return string.sub(v or '', 1, #t) == t
+local function is_ours(value)
+  return string.sub(value or '', 1, #own) == own
 end
 
 repeat
-  local v = get(k)
+  local value = get(name)
   -- In cluster mode, a name such as {x} has a value and a set of its own: see shared_value.lua.
-  local inner = ARGV[3] ~= '0' and string.match(k, '^{(.+)}$')
+  local inner = ARGV[3] ~= '0' and string.match(name, '^{(.+)}$')
   local is_braced = inner and not has_tag(inner)
-  if v == (is_braced and 'redlock-shared:redlock-claim:' or 'redlock-shared') then
+  if value == (is_braced and 'redlock-shared:redlock-claim:' or 'redlock-shared') then
     -- In a read lock, the caller's entry in the set of readers leads to the next name.
     names[1] = -1
-    local holders = beside(k) .. (is_braced and 'redlock-queue:' or '') .. 'readers-and-ends'
-    for _, one in ipairs(r('ZRANGE', holders, 0, -1)) do
-      if is_ours(one) then
-        v = one
+    local readers = prefix(name) .. (is_braced and 'redlock-queue:' or '') .. 'readers-and-ends'
+    for _, reader in ipairs(call('ZRANGE', readers, 0, -1)) do
+      if is_ours(reader) then
+        value = reader
       end
     end
   end
 
-  if not is_ours(v) then
+  if not is_ours(value) then
     -- A caller that knows only the token also gets the first name that was lost. A release then frees the names before
     -- it, and an extension fails because of it.
     if ARGV[2] == '1' and #names > 1 then
-      names[#names + 1] = k
+      names[#names + 1] = name
     end
     break
   end
-  names[#names + 1] = k
-  k = string.match(v, '^[%d/]+:(.*)$', #t + 1)
-until not k or k == KEYS[1] or #names == 99 -- the limit ends a ring that does not lead back to its beginning
+  names[#names + 1] = name
+  name = string.match(value, '^[%d/]+:(.*)$', #own + 1)
+until not name or name == KEYS[1] or #names == 99 -- the limit ends a ring that does not lead back to its beginning
 
 if #names == 1 and ARGV[2] == '1' then
-  for i = 1, 63 do
-    if is_ours(get(beside(KEYS[1]) .. string.format('slot-%011d', i))) then
-      return {i, KEYS[1]}
+  for slot = 1, 63 do
+    if is_ours(get(prefix(KEYS[1]) .. string.format('slot-%011d', slot))) then
+      return {slot, KEYS[1]}
     end
   end
 end

@@ -9,22 +9,22 @@
 --
 -- Returns 1, or 0 if the lock's key does not have the token.
 
-local r, k = redis.call, KEYS[2]
-if r('GET', KEYS[1]) ~= ARGV[1] then
+local call, counter = redis.call, KEYS[2]
+if call('GET', KEYS[1]) ~= ARGV[1] then
   return 0
 end
-local life, c = r('PTTL', k), r('GET', k)
-c = c and string.match(c, '^%d+$') and tonumber(c) or 0
-local m = tonumber(ARGV[4])
-if m >= 2^53 then
-  m = (r('TIME')[1] + 86400) * 1000000 -- a day after the server's own time
+local left, count = call('PTTL', counter), call('GET', counter)
+count = count and string.match(count, '^%d+$') and tonumber(count) or 0
+local limit = tonumber(ARGV[4])
+if limit >= 2^53 then
+  limit = (call('TIME')[1] + 86400) * 1000000 -- a day after the server's own time
 end
 
 -- A counter that is high enough is not set: a server whose memory is full refuses SET, but not PEXPIRE.
-if c < tonumber(ARGV[2]) then
-  r('SET', k, ARGV[2], 'PX', ARGV[3])
-elseif c <= m and life >= 0 and life < ARGV[3] - 3600000 then
+if count < tonumber(ARGV[2]) then
+  call('SET', counter, ARGV[2], 'PX', ARGV[3])
+elseif count <= limit and left >= 0 and left < ARGV[3] - 3600000 then
   -- The lifetime is extended once it is an hour too short. A counter that no client will believe is left to expire.
-  r('PEXPIRE', k, ARGV[3])
+  call('PEXPIRE', counter, ARGV[3])
 end
 return 1

@@ -9,24 +9,24 @@
 --
 -- Returns 1, or 0 if one of the lock's keys is not the caller's.
 
-local r, t, n = redis.call, ARGV[1], #KEYS / 2
-for i = 1, n do
-  if string.sub(r('GET', KEYS[i]) or '', 1, #t) ~= t then
+local call, own, names = redis.call, ARGV[1], #KEYS / 2
+for i = 1, names do
+  if string.sub(call('GET', KEYS[i]) or '', 1, #own) ~= own then
     return 0
   end
 end
-local m = tonumber(ARGV[4])
-if m >= 2^53 then
-  m = (r('TIME')[1] + 86400) * 1000000 -- a day after the server's own time
+local limit = tonumber(ARGV[4])
+if limit >= 2^53 then
+  limit = (call('TIME')[1] + 86400) * 1000000 -- a day after the server's own time
 end
 
-for i = n + 1, 2 * n do
-  local k = KEYS[i]
-  local life, c = r('PTTL', k), tonumber(string.match(r('GET', k) or '', '^%d+$') or 0)
-  if c < tonumber(ARGV[2]) then
-    r('SET', k, ARGV[2], 'PX', ARGV[3])
-  elseif c <= m and life >= 0 and life < ARGV[3] - 3600000 then
-    r('PEXPIRE', k, ARGV[3])
+for i = names + 1, 2 * names do
+  local counter = KEYS[i]
+  local left, count = call('PTTL', counter), tonumber(string.match(call('GET', counter) or '', '^%d+$') or 0)
+  if count < tonumber(ARGV[2]) then
+    call('SET', counter, ARGV[2], 'PX', ARGV[3])
+  elseif count <= limit and left >= 0 and left < ARGV[3] - 3600000 then
+    call('PEXPIRE', counter, ARGV[3])
   end
 end
 return 1

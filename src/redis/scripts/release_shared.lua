@@ -5,28 +5,28 @@
 --
 -- Returns 1 if the caller was a reader of all names, and otherwise 0.
 
-local r, t, n, c, e = redis.call, ARGV[1], #KEYS, 0
-for i = 1, n, 3 do
-  local k, s, me = KEYS[i], KEYS[i + 1], t .. '0:' .. KEYS[(i + 2) % n + 1]
-  local v = redis.pcall('GET', k)
+local call, own, count, released, failure = redis.call, ARGV[1], #KEYS, 0
+for i = 1, count, 3 do
+  local key, readers, reader = KEYS[i], KEYS[i + 1], own .. '0:' .. KEYS[(i + 2) % count + 1]
+  local value = redis.pcall('GET', key)
   -- A key of another type belongs to another program by now. Other errors are returned at the end, so that the
   -- remaining names are still released.
-  if type(v) == 'table' and not string.find(v.err, 'WRONGTYPE') then
-    e = v
+  if type(value) == 'table' and not string.find(value.err, 'WRONGTYPE') then
+    failure = value
   end
 
   -- The lock's key is touched only if readers hold it and the caller is one of them. Otherwise it may be a writer's.
-  local longest = v == shared(s) and r('ZREVRANGE', s, 0, 0)[1]
-  if longest and r('ZREM', s, me) == 1 then
-    c = c + 1
+  local last_reader = value == shared_value(readers) and call('ZREVRANGE', readers, 0, 0)[1]
+  if last_reader and call('ZREM', readers, reader) == 1 then
+    released = released + 1
     -- The key lasts exactly as long as the last of the remaining readers.
-    local last = r('ZREVRANGE', s, 0, 0, 'WITHSCORES')[2]
-    if not last then
-      r('DEL', k)
-    elseif longest == me then
-      r('PEXPIREAT', s, last)
-      r('PEXPIREAT', k, last)
+    local latest = call('ZREVRANGE', readers, 0, 0, 'WITHSCORES')[2]
+    if not latest then
+      call('DEL', key)
+    elseif last_reader == reader then
+      call('PEXPIREAT', readers, latest)
+      call('PEXPIREAT', key, latest)
     end
   end
 end
-return e or c == n / 3 and 1 or 0
+return failure or released == count / 3 and 1 or 0

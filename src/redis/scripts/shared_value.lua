@@ -5,7 +5,7 @@
 --
 -- In cluster mode, the name {x} has a value of its own, because versions before 0.3 have one set for its readers and
 -- those of x. Such a version and this one therefore do not share {x}, but exclude each other.
-local function shared(k)
-  return string.sub(k, -45, -17) == ':redlock-queue:redlock-queue:' and 'redlock-shared:redlock-claim:'
+local function shared_value(key)
+  return string.sub(key, -45, -17) == ':redlock-queue:redlock-queue:' and 'redlock-shared:redlock-claim:'
     or 'redlock-shared'
 end

@@ -9,18 +9,18 @@
 -- Without the unused key, the two slots of a limit of two could share a hash slot by chance. A client would then not
 -- learn from its first request that the server needs hash tags, while other clients know.
 
-local r, till, free = redis.call, 0, {}
+local call, min_hold, free = redis.call, 0, {}
 -- The value has the same form as in grant.lua, which extends it.
 if ARGV[4] then
-  local now = r('TIME')
-  till = now[1] * 1000 + math.floor(now[2] / 1000) + ARGV[4] .. '/' .. ARGV[4]
+  local now = call('TIME')
+  min_hold = now[1] * 1000 + math.floor(now[2] / 1000) + ARGV[4] .. '/' .. ARGV[4]
 end
-if r('SET', KEYS[1], ARGV[1] .. till .. ':' .. KEYS[1], 'NX', 'PX', ARGV[2]) then
+if call('SET', KEYS[1], ARGV[1] .. min_hold .. ':' .. KEYS[1], 'NX', 'PX', ARGV[2]) then
   return 1
 end
 
 for i = 2, #KEYS - 1 do
-  if r('EXISTS', KEYS[i]) == 0 then
+  if call('EXISTS', KEYS[i]) == 0 then
     free[#free + 1] = i - 1
   end
 end

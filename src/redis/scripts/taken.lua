@@ -4,9 +4,9 @@
 --
 -- Returns the position of that slot in KEYS and its key, or {0} if all are free.
 
-for i, k in ipairs(KEYS) do
-  if redis.call('EXISTS', k) == 1 then
-    return {i, k}
+for i, slot in ipairs(KEYS) do
+  if redis.call('EXISTS', slot) == 1 then
+    return {i, slot}
   end
 end
 return {0}

@@ -6,32 +6,32 @@
 -- Returns the longest remaining time in ms like PTTL: -2 if all names are free, and -1 if a key has no expiry. If the
 -- caller has set a flag, or must wait because of one, the result is -10 minus that time.
 
-local r, most, doors, is_taken, is_closed = redis.call, -2, {}
+local call, longest, flags, is_taken, is_flagged = redis.call, -2, {}
 for i = 1, #KEYS, 2 do
-  local k, door = KEYS[i], KEYS[i + 1]
-  local v = redis.pcall('GET', k)
-  local is_shared = v == shared(door)
+  local key, flag = KEYS[i], KEYS[i + 1]
+  local value = redis.pcall('GET', key)
+  local is_shared = value == shared_value(flag)
   if ARGV[1] == '0' then
     -- Only the flag keeps a reader away from a name that is free or shared. A flag stays set while the name is free,
     -- because new readers would otherwise be faster than the writer.
-    k = (not v or is_shared) and door or k
+    key = (not value or is_shared) and flag or key
   elseif is_shared then
-    doors[#doors + 1] = door
+    flags[#flags + 1] = flag
   else
-    is_taken = is_taken or v
+    is_taken = is_taken or value
   end
 
-  local left = r('PTTL', k)
+  local left = call('PTTL', key)
   if left == -1 then
     return -1
   end
-  most = math.max(most, left)
-  is_closed = is_closed or k == door and left >= 0
+  longest = math.max(longest, left)
+  is_flagged = is_flagged or key == flag and left >= 0
 end
 
 -- While another writer holds one of the names, no flag is set, because that writer may take longer than the
 -- readers of the other names. If a server whose memory is full refuses SET, the caller still learns how long to wait.
-for _, door in ipairs(is_taken and {} or doors) do
-  is_closed = not redis.pcall('SET', door, '', 'PX', ARGV[1]).err or is_closed
+for _, flag in ipairs(is_taken and {} or flags) do
+  is_flagged = not redis.pcall('SET', flag, '', 'PX', ARGV[1]).err or is_flagged
 end
-return is_closed and -10 - math.max(most, 0) or most
+return is_flagged and -10 - math.max(longest, 0) or longest

@@ -4,14 +4,14 @@
 --
 -- Returns that time in ms like PTTL: -2 if a slot is free, and -1 if none has an expiry.
 
-local least
-for _, k in ipairs(KEYS) do
-  local left = redis.call('PTTL', k)
+local shortest
+for _, slot in ipairs(KEYS) do
+  local left = redis.call('PTTL', slot)
   if left == -2 then
     return -2
   end
   if left >= 0 then
-    least = math.min(least or left, left)
+    shortest = math.min(shortest or left, left)
   end
 end
-return least or -1
+return shortest or -1
