@@ -13,8 +13,9 @@
 
 local queue = redis.call('GET', KEYS[1]) or ''
 local before, ticket, width = queue, ARGV[1], #ARGV[1]
-local at, wake_first = string.find(queue, ticket, 1, true)
+local at = string.find(queue, ticket, 1, true)
 
+local wake_first
 if ARGV[3] == '1' then
   -- If the first waiter's place has expired, that waiter has died without waking the next.
   wake_first = at and at > 1 and not redis.call('GET', KEYS[1] .. ':' .. string.sub(queue, 1, width))

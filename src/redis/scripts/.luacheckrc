@@ -1,0 +1,9 @@
+-- Servers run Lua 5.1, and refuse scripts that create or change global variables.
+std = 'lua51'
+read_globals = {'redis', 'KEYS', 'ARGV'}
+
+-- The library puts shared_value.lua before these scripts.
+for _, script in ipairs({'share.lua', 'release_shared.lua', 'wait.lua'}) do
+  files[script].read_globals = {'shared_value'}
+end
+files['shared_value.lua'].ignore = {'211/shared_value'}
