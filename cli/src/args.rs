@@ -159,6 +159,9 @@ pub struct Run {
     /// this long before it expires [default: 5s, or a third of the TTL if that is shorter]
     #[arg(long, value_name = "TIME")]
     pub grace: Option<Milliseconds>,
+    /// Which of the job's processes get a signal. SIGKILL always reaches all of them
+    #[arg(long, value_name = "MODE", default_value = "group")]
+    pub kill_mode: KillMode,
     /// Stop the job after it has held the lock for this long
     #[arg(long, value_name = "TIME")]
     pub max_hold: Option<Milliseconds>,
@@ -217,6 +220,15 @@ pub enum OnLost {
     Kill,
     /// Print a message and let the job continue without the lock
     Ignore,
+}
+
+/// See `--kill-mode`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum KillMode {
+    /// All at the same time, which suits shell scripts
+    Group,
+    /// The first process, and the others only after it has ended, which suits daemons that stop their own workers
+    Mixed,
 }
 
 /// `redlock lock`.

@@ -1,0 +1,156 @@
+//! The processes of a job, and which of them get a signal.
+//!
+//! The job starts in a process group of its own, but programs such as `timeout` create further groups. So the job
+//! consists of the groups of all its descendants, except those that have left the session with `setsid`. This process
+//! adopts the job's orphans, so they remain its descendants.
+
+mod table;
+
+use nix::errno::Errno;
+use nix::sys::signal::{SigSet, Signal, kill, killpg};
+use nix::unistd::{Pid, getpgrp};
+
+use crate::args::KillMode;
+use table::Process;
+
+/// How often to search for further groups after SIGKILL or SIGSTOP. A group may be created during each search.
+const SEARCHES_MAX: usize = 16;
+
+/// The process groups that must not be taken for those of a job.
+pub struct Bystanders(Vec<Pid>);
+
+impl Bystanders {
+    /// Call this before the job starts. A shell that executes `redlock` passes its own children on to it, such as the
+    /// logger in `> >(logger)`.
+    pub fn present() -> Bystanders {
+        let inherited = table::descendants(|_| true).into_iter().map(|process| process.group);
+        Bystanders(inherited.chain([getpgrp()]).collect())
+    }
+
+    pub fn add(&mut self, group: Pid) {
+        self.0.push(group);
+    }
+}
+
+/// The processes of a running job.
+pub struct Processes {
+    /// The first process, and the ID of its group.
+    first: Pid,
+    has_first_ended: bool,
+    mode: KillMode,
+    bystanders: Bystanders,
+    /// The signals that were passed to the job.
+    sent: SigSet,
+    /// The signals among them that went to all of its groups.
+    sent_to_all: SigSet,
+    /// The last signal that asked the job to end.
+    terminating: Option<Signal>,
+}
+
+impl Processes {
+    pub fn new(first: Pid, mode: KillMode, bystanders: Bystanders) -> Processes {
+        let (sent, sent_to_all) = (SigSet::empty(), SigSet::empty());
+        Processes { first, has_first_ended: false, mode, bystanders, sent, sent_to_all, terminating: None }
+    }
+
+    /// Passes on a signal that announces something, such as SIGUSR1 or SIGWINCH.
+    pub fn notify(&mut self, signal: Signal) {
+        self.sent.add(signal);
+        let _ = if self.is_first_in_charge() { kill(self.first, signal) } else { killpg(self.first, signal) };
+    }
+
+    /// Passes on a signal that asks the job to end.
+    pub fn terminate(&mut self, signal: Signal) {
+        self.terminating = Some(signal);
+        if self.is_first_in_charge() {
+            self.notify(signal);
+        } else {
+            self.sent.add(signal);
+            self.send_to_all(signal, None);
+        }
+    }
+
+    /// Whether this process has passed the signal to the job.
+    pub fn has_sent(&self, signal: Signal) -> bool {
+        self.sent.contains(signal)
+    }
+
+    /// Notes that the first process has been reaped, after which its ID may belong to another process.
+    pub fn first_has_ended(&mut self) {
+        self.has_first_ended = true;
+    }
+
+    /// After the end of the first process, signals the processes that have not been asked to end yet. `killed_by` is the
+    /// terminating signal that killed it, and `is_from_terminal` says that its whole group has received that signal.
+    pub fn terminate_rest(&mut self, killed_by: Option<Signal>, is_from_terminal: bool) {
+        if let Some(signal) = killed_by.or(self.terminating).filter(|&signal| !self.sent_to_all.contains(signal)) {
+            let group_has_it = self.mode == KillMode::Group || is_from_terminal;
+            self.send_to_all(signal, group_has_it.then_some(self.first));
+        }
+    }
+
+    /// Sends SIGKILL or SIGSTOP to every process, whatever the mode.
+    pub fn force(&self, signal: Signal) {
+        // The first group does not wait for a search.
+        let (mut reached, mut found) = (Vec::new(), vec![self.first]);
+        for _ in 0..SEARCHES_MAX {
+            for group in found {
+                let _ = killpg(group, signal);
+                reached.push(group);
+            }
+            found = self.groups(|_| true);
+            found.retain(|group| !reached.contains(group));
+            if found.is_empty() {
+                break;
+            }
+        }
+    }
+
+    /// Continues every process. Children come first, because a shell would react to a child that is stopped.
+    pub fn resume(&self) {
+        for group in self.groups(|_| true).into_iter().rev() {
+            let _ = killpg(group, Signal::SIGCONT);
+        }
+    }
+
+    /// Whether any process of the job exists.
+    pub fn exist(&self) -> bool {
+        killpg(self.first, None) != Err(Errno::ESRCH) || self.groups(|_| true).len() > 1
+    }
+
+    /// Whether only processes exist that have changed their user, so that this one may not signal them.
+    pub fn are_beyond_reach(&self) -> bool {
+        let answers: Vec<_> = self.groups(|_| true).into_iter().map(|group| killpg(group, None)).collect();
+        // macOS says the same of a group whose processes have ended and are not reaped yet.
+        answers.contains(&Err(Errno::EPERM))
+            && !answers.contains(&Ok(()))
+            && (cfg!(target_os = "linux") || kill(self.first, None) == Err(Errno::EPERM))
+    }
+
+    fn is_first_in_charge(&self) -> bool {
+        self.mode == KillMode::Mixed && !self.has_first_ended
+    }
+
+    fn send_to_all(&mut self, signal: Signal, except: Option<Pid>) {
+        self.sent_to_all.add(signal);
+        // The search comes before the first signal, so that it does not find the steps of the job's own clean-up. A
+        // nested `redlock run` forwards the signal to its job, which would otherwise get it twice.
+        for group in self.groups(|process| process.name != b"redlock") {
+            if Some(group) != except {
+                let _ = killpg(group, signal);
+            }
+        }
+    }
+
+    /// Returns the first group, whether or not it still exists, and then the others, parents before their children.
+    fn groups(&self, descends: impl Fn(&Process) -> bool) -> Vec<Pid> {
+        let is_of_job = |process: &Process| !self.bystanders.0.contains(&process.group);
+        let mut groups = vec![self.first];
+        for process in table::descendants(|process| is_of_job(process) && descends(process)) {
+            if is_of_job(&process) && !groups.contains(&process.group) {
+                groups.push(process.group);
+            }
+        }
+        groups
+    }
+}

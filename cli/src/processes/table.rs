@@ -1,0 +1,67 @@
+//! Reads the descendants of this process from `/proc`.
+
+use std::fs;
+
+use nix::unistd::{Pid, getpid, getsid};
+
+/// One entry of the process table.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Process {
+    id: Pid,
+    parent: Pid,
+    pub group: Pid,
+    /// The name of its program, as `ps` shows it.
+    pub name: Vec<u8>,
+}
+
+/// Returns the descendants that are still in this session, parents before their children. `descends` says whether to
+/// include the children of a process. The list is empty on macOS, and in a sandbox without its own `/proc`.
+pub fn descendants(descends: impl Fn(&Process) -> bool) -> Vec<Process> {
+    let mut others = session();
+    let mut found: Vec<Process> = Vec::new();
+    let mut parents = vec![getpid()];
+    while let Some(parent) = parents.pop() {
+        for child in others.extract_if(.., |process| process.parent == parent) {
+            parents.extend(descends(&child).then_some(child.id));
+            found.push(child);
+        }
+    }
+    found
+}
+
+/// Returns the other processes of this session.
+fn session() -> Vec<Process> {
+    let own = getpid();
+    // The `/proc` of another PID namespace has other processes under the same numbers.
+    if !fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.to_string().as_str()) {
+        return Vec::new();
+    }
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(Pid::from_raw));
+    let session = getsid(None);
+    // `getsid` costs much less than reading a file, and a machine may have thousands of processes.
+    let members = ids.filter(|&id| id != own && getsid(Some(id)) == session);
+    members.filter_map(|id| parse(id, &fs::read(format!("/proc/{id}/stat")).ok()?)).collect()
+}
+
+/// Parses `ID (NAME) STATE PARENT GROUP ...`, as proc_pid_stat(5) describes it. The name may contain any byte.
+fn parse(id: Pid, stat: &[u8]) -> Option<Process> {
+    let open = stat.iter().position(|&byte| byte == b'(')?;
+    let close = stat.iter().rposition(|&byte| byte == b')')?;
+    let fields = str::from_utf8(&stat[close + 1..]).ok()?.split_whitespace();
+    let mut ids = fields.skip(1).map(|field| field.parse().ok().map(Pid::from_raw));
+    Some(Process { id, parent: ids.next()??, group: ids.next()??, name: stat.get(open + 1..close)?.to_vec() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_process_may_look_like_its_other_fields() {
+        let [id, parent, group] = [7, 5, 6].map(Pid::from_raw);
+        let name = b"a) S 1 1 (\xff".to_vec();
+        assert_eq!(parse(id, b"7 (a) S 1 1 (\xff) R 5 6 4 0 -1\n"), Some(Process { id, parent, group, name }));
+        assert_eq!(parse(id, b""), None);
+    }
+}
