@@ -1,5 +1,6 @@
 //! The command line. These comments become the help, the manual page and the completions.
 
+use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -178,15 +179,27 @@ pub struct Run {
     /// 127.0.0.1:9187
     #[arg(long, value_name = "FILE|ADDRESS")]
     pub metrics: Option<String>,
+    /// Run this command line with $SHELL or /bin/sh as the job, as flock does
+    #[arg(short = 'c', long = "command", value_name = "LINE", conflicts_with = "job")]
+    #[arg(value_hint = ValueHint::CommandString)]
+    pub line: Option<OsString>,
     /// Name of the lock
     pub name: String,
     /// The job: a program and its arguments
-    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
+    #[arg(required_unless_present = "line", trailing_var_arg = true, allow_hyphen_values = true)]
+    #[arg(value_name = "COMMAND")]
     #[arg(value_hint = ValueHint::CommandWithArguments)]
     pub job: Vec<OsString>,
 }
 
 impl Run {
+    /// The program of the job, and its arguments.
+    pub fn words(&self) -> Vec<OsString> {
+        let Some(line) = &self.line else { return self.job.clone() };
+        let shell = env::var_os("SHELL").filter(|shell| !shell.is_empty());
+        vec![shell.unwrap_or_else(|| "/bin/sh".into()), "-c".into(), line.clone()]
+    }
+
     /// All names that are locked.
     pub fn names(&self) -> Vec<&str> {
         std::iter::once(&self.name).chain(&self.kind.and).map(String::as_str).collect()
@@ -200,8 +213,11 @@ pub struct Kind {
     #[arg(short = 'a', long = "and", value_name = "NAME")]
     pub and: Vec<String>,
     /// Read lock: share the lock with other readers, and exclude only clients that do not use this option
-    #[arg(long)]
+    #[arg(short, long)]
     pub shared: bool,
+    /// Cancel an earlier --shared. This is the default, and is accepted because flock has it
+    #[arg(short = 'x', long, short_alias = 'e', overrides_with = "shared")]
+    pub exclusive: bool,
     /// Semaphore: allow this many holders at the same time. All clients must use the same number [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub limit: Option<u64>,

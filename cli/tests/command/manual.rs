@@ -32,6 +32,7 @@ fn every_job_in_the_manual_gets_its_lock() {
     let lines = code_blocks().flat_map(str::lines).map(|line| line.replace([',', '"', '[', ']'], ""));
     let mut count = 0;
     for line in lines.filter_map(|line| Some(line.split_once("redlock run ")?.1.to_owned())) {
+        let line = line.split_once(" -c ").map_or(line.clone(), |(before, _)| format!("{before} job"));
         // Files go into the temporary directory.
         let mut words: Vec<&str> = line.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
         let parsed = Arguments::try_parse_from([&["redlock", "run"], &words[..]].concat()).expect(&line);

@@ -34,6 +34,26 @@ fn a_job_runs_under_the_lock_and_its_status_passes_through() {
 }
 
 #[test]
+fn a_line_for_flock_works_with_the_same_options() {
+    let cluster = Cluster::start(1);
+    let run = |shell: &str, arguments: &[&str]| {
+        let output = redlock(&cluster, &["run"]).args(arguments).env("SHELL", shell).output().unwrap();
+        (code(&output), stdout(&output))
+    };
+    let line = "echo $0 $REDLOCK_NAME | cat; exit 3";
+    assert_eq!(run("", &["-xn", "/run/a.lock", "-c", line]), (3, "/bin/sh /run/a.lock\n".to_owned()));
+    assert_eq!(run("bash", &["-c", line, "a"]), (3, "bash a\n".to_owned()));
+    assert_eq!(run("", &["a", "echo", "-c", "-s", "-x"]), (0, "-c -s -x\n".to_owned()), "the job's own options");
+    for wrong in [&["a"][..], &["a", "-c"], &["a", "-c", "echo", "more"]] {
+        assert_eq!(run("", wrong).0, 64, "{wrong:?}");
+    }
+    assert_eq!(code(&redlock(&cluster, &["lock", "-s", "read"]).output().unwrap()), 0);
+    for (options, expected) in [("-ns", 0), ("-nx", 1), ("-nsx", 1), ("-nxs", 0)] {
+        assert_eq!(run("", &[options, "read", "true"]).0, expected, "{options}");
+    }
+}
+
+#[test]
 fn a_job_that_cannot_be_started_is_told_as_shells_do() {
     let cluster = Cluster::start(1);
     let name = resource("job");
