@@ -41,7 +41,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     let begun = Instant::now();
     let until = begun + options.duration.duration();
     let workers: Vec<Result<Vec<Duration>, Failure>> = thread::scope(|scope| {
-        let redlock = &redlock;
+        let redlock: &Redlock = &redlock;
         let start = |worker| thread::Builder::new().spawn_scoped(scope, move || pairs(redlock, worker, until));
         let others: Vec<_> = (1..options.threads).map(start).collect();
         let own = pairs(redlock, 0, until).map_err(Failure::from);
@@ -53,7 +53,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     });
     let took = begun.elapsed();
     let samples = Samples::new(workers.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
-    redlock.end();
+    let _ = redlock.close();
     let nodes: Vec<(String, Result<Samples, String>)> = settings
         .servers
         .iter()
