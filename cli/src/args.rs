@@ -105,7 +105,13 @@ pub enum Command {
     Unlock(Unlock),
     /// Extend a lock by its owner token
     Extend(Extend),
-    /// Show who holds a lock, on which nodes and for how long. The exit status is 1 if the lock is free
+    /// Show who holds a lock and for how long, or list all held locks
+    ///
+    /// With a name, the exit status is 1 if the lock is free.
+    ///
+    /// Without a name, the nodes are searched with SCAN for keys that expire and contain an owner token of this library,
+    /// which is a version 4 UUID without dashes. Plain locks whose caller chose the token are not listed. If your
+    /// application stores such UUIDs too, give the locks a --prefix of their own.
     Status(Status),
     /// Wait until nobody holds a lock, without acquiring it
     Wait(Wait),
@@ -293,8 +299,12 @@ pub struct Extend {
 /// `redlock status`.
 #[derive(Debug, Args)]
 pub struct Status {
-    /// Name of the lock
-    pub name: String,
+    /// Stop the search for locks after about this many keys on each node
+    #[arg(long, value_name = "NUMBER", default_value_t = 100_000, conflicts_with = "name")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    pub max_keys: u64,
+    /// Name of the lock [default: list all locks]
+    pub name: Option<String>,
 }
 
 /// `redlock wait`.
@@ -382,7 +392,8 @@ pub const STATUS: &str =
 const EXAMPLES: &str = "Examples:
   redlock run report ./report.sh        wait for the lock, then run the job
   redlock run -n report ./report.sh     fail at once if the job is already running
-  redlock status report                 show who holds the lock";
+  redlock status report                 show who holds the lock
+  redlock status                        list all held locks";
 const TIMES: &str = "TIME is a number of seconds, or a number with a unit: 500ms, 2.5s, 5m, 1h30m, 1d.";
 
 fn notes() -> String {

@@ -90,6 +90,18 @@ pub fn describe_one(holder: &Holder) -> String {
     format!("{taken}, {}: {}{nodes}", left(holder), shown_token(holder))
 }
 
+/// The time left and the state, for a table with one row for each holder.
+pub fn rows(seen: &Inspection) -> Vec<(String, String)> {
+    let row = |holder: &Holder| {
+        let taken = taken(&holder.token, label_of(&holder.token).map(str::to_owned));
+        let left = holder.remaining_ms.map_or("-".to_owned(), |left_ms| Milliseconds(left_ms).to_string());
+        (left, if holder.is_quorum { taken } else { format!("unknown: {}; perhaps {taken}", silence(seen)) })
+    };
+    let may_hold = |holder: &&Holder| holder.node_count + silent(seen).count() > seen.nodes.len() / 2;
+    let rows: Vec<_> = several(seen).iter().filter(may_hold).map(row).collect();
+    if rows.is_empty() { seen.holder.iter().map(row).collect() } else { rows }
+}
+
 fn shown_token(holder: &Holder) -> String {
     token_text(&holder.token).map_or(String::new(), |token| format!("token {}, ", token.escape_debug()))
 }

@@ -3,6 +3,7 @@
 mod descendants;
 mod doctor;
 mod kinds;
+mod list;
 mod losses;
 mod manual;
 mod run;

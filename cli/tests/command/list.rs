@@ -1,0 +1,119 @@
+//! `redlock status` without a name.
+
+use crate::{bare, code, json, redlock, stderr, stdout};
+use support::{Cluster, cluster_mode};
+
+/// An owner token of a client without a label.
+const TOKEN: &str = "0123456789ab4def8123456789abcdef";
+
+/// Runs a command that must succeed, and returns its output.
+#[track_caller]
+fn succeed(cluster: &Cluster, line: &str) -> String {
+    let output = redlock(cluster, &line.split(' ').collect::<Vec<_>>()).output().unwrap();
+    assert_eq!(code(&output), 0, "{line}: {output:?}");
+    stdout(&output).trim_end().to_owned()
+}
+
+#[track_caller]
+fn names(cluster: &Cluster, options: &str) -> Vec<String> {
+    let listed: serde_json::Value = serde_json::from_str(&succeed(cluster, &format!("status {options}"))).unwrap();
+    assert_eq!(listed["complete"], true);
+    listed["locks"].as_array().unwrap().iter().map(|lock| lock["name"].as_str().unwrap().to_owned()).collect()
+}
+
+/// Leaves only the second permit of a semaphore held, which is not stored under the lock's own key.
+fn take_second_permit(cluster: &Cluster, name: &str) {
+    let tokens = [(); 2].map(|()| succeed(cluster, &format!("lock --limit 2 {name}")));
+    let holds_first = |token: &&String| cluster.iter().any(|node| node.cli(&["GET", name]).starts_with(*token));
+    succeed(cluster, &format!("unlock {name} {}", tokens.iter().find(holds_first).unwrap()));
+}
+
+#[test]
+fn every_kind_of_lock_is_listed_with_its_holders_and_its_time() {
+    let cluster = Cluster::start(3);
+    assert_eq!(succeed(&cluster, "status"), "no locks are held");
+    for line in ["lock --fence plain", "lock -s read", "lock -s read", "lock a -a b", "run --min-hold 1m rest true"] {
+        succeed(&cluster, line);
+    }
+    take_second_permit(&cluster, "permit");
+    for node in cluster.iter() {
+        node.cli(&["SET", "unlabelled\x1b", TOKEN, "PX", "60000"]);
+    }
+    cluster[0].cli(&["SET", "minority", TOKEN, "PX", "60000"]);
+    assert_eq!(names(&cluster, "--json"), ["a", "b", "permit", "plain", "read", "rest", "unlabelled\x1b"]);
+
+    cluster[0].kill();
+    let table = succeed(&cluster, "status");
+    let rows = |name: &str| table.lines().filter(|row| row.starts_with(name)).collect::<Vec<_>>();
+    let holder = format!(":{}", std::process::id());
+    assert!(rows("plain ")[0].contains(" s  held by ") && rows("plain ")[0].ends_with(&holder), "{table}");
+    assert_eq!((rows("read ").len(), rows("permit ").len(), rows("unlabelled\\u{1b} ").len()), (2, 1, 1), "{table}");
+    assert!(rows("rest ")[0].ends_with("kept for its minimum hold time"), "{table}");
+
+    cluster[1].kill();
+    let output = redlock(&cluster, &["status", "--connect-timeout", "200ms"]).output().unwrap();
+    assert_eq!((code(&output), stdout(&output).as_str()), (69, ""), "{output:?}");
+}
+
+#[test]
+fn the_keys_of_the_application_are_not_listed() {
+    let cluster = Cluster::start(1);
+    for (key, value) in [
+        ("page", "<html>"),
+        ("empty", ""),
+        ("digest", "d41d8cd98f00b204e9800998ecf8427e"),
+        ("uuid", "01234567-89ab-4def-8123-456789abcdef"),
+        ("longer", &format!("{TOKEN}0")),
+        ("mail", "somebody@example.org"),
+    ] {
+        cluster[0].cli(&["SET", key, value, "PX", "60000"]);
+    }
+    cluster[0].cli(&["SET", "permanent", TOKEN]);
+    cluster[0].cli(&["HSET", "hash", "field", TOKEN]);
+    succeed(&cluster, "lock -k [l]*: job");
+    succeed(&cluster, "lock other:[l]*:job");
+    assert_eq!(names(&cluster, "--json"), ["[l]*:job", "other:[l]*:job"]);
+    assert_eq!(names(&cluster, "--json -k [l]*:"), ["job"]);
+}
+
+#[test]
+fn a_search_that_stops_at_its_limit_says_so() {
+    let cluster = Cluster::start(1);
+    let fill = "for i = 1, 3000 do redis.call('SET', i, i % 10 == 0 and ARGV[1] or 'data', 'PX', 600000) end";
+    cluster[0].cli(&["EVAL", fill, "0", TOKEN]);
+    assert_eq!(names(&cluster, "--json").len(), 300);
+    let output = redlock(&cluster, &["status", "--json", "--max-keys", "1000"]).output().unwrap();
+    assert_eq!((code(&output), &json(&output)["complete"]), (0, &false.into()));
+    assert!(stderr(&output).contains("incomplete") && stderr(&output).contains("--max-keys"), "{output:?}");
+}
+
+#[test]
+fn a_user_sees_its_own_locks_or_learns_which_permission_is_missing() {
+    let cluster = Cluster::start(1);
+    for line in ["lock mine", "lock theirs"] {
+        succeed(&cluster, line);
+    }
+    cluster[0].cli(&["ACL", "SETUSER", "locker", "on", "nopass", "~mine*", "+@all"]);
+    assert_eq!(names(&cluster, "--json --user locker"), ["mine"]);
+    for refused in ["-getrange", "-scan"] {
+        cluster[0].cli(&["ACL", "SETUSER", "locker", "+@all", refused]);
+        let output = redlock(&cluster, &["status", "--user", "locker"]).output().unwrap();
+        assert!(code(&output) == 78 && stderr(&output).contains("needs +scan and +getrange"), "{output:?}");
+    }
+}
+
+#[test]
+fn the_locks_of_a_cluster_are_found_through_any_member() {
+    let Some(cluster) = cluster_mode::members_with(2, 0) else { return };
+    let run = |arguments: &[&str]| bare(&["-S", &cluster[1].url(), "-k", "{locks}:"]).args(arguments).output().unwrap();
+    assert_eq!(code(&run(&["lock", "job"])), 0);
+    assert_eq!(json(&run(&["status", "--json"]))["locks"][0]["name"], "job");
+    assert_eq!(json(&run(&["top", "--json", "-c", "1"]))["nodes"][0]["keys"], 1);
+}
+
+#[test]
+fn a_semaphore_in_a_cluster_is_listed_once() {
+    let Some(cluster) = cluster_mode::members_with(1, 0) else { return };
+    take_second_permit(&cluster, "permit");
+    assert_eq!(names(&cluster, "--json"), ["permit"]);
+}
