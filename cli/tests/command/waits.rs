@@ -52,6 +52,17 @@ fn a_signal_ends_a_wait_and_leaves_no_key() {
     cluster.iter().for_each(|node| assert_eq!(node.get(&name).as_deref(), Some(&b"another's"[..])));
 }
 
+/// The master sets the key, but no replica confirms it. The next run must not find that key.
+#[test]
+fn a_failed_attempt_leaves_no_key_when_the_process_has_ended() {
+    let cluster = Cluster::start(1);
+    for command in [&["run", "-n", "job", "true"][..], &["lock", "job"]] {
+        let options = ["--node-timeout", "1s", "--min-replicas", "1"];
+        let output = redlock(&cluster, &options).args(command).output().unwrap();
+        assert_eq!((code(&output), cluster.holding("job")), (69, 0), "{output:?}");
+    }
+}
+
 /// SIGHUP after `nohup`, and the Ctrl-C of a script that has started the command with `&`.
 #[test]
 fn a_wait_goes_on_at_signals_that_the_caller_ignores() {
