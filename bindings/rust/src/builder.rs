@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::blocking::block_on;
 use crate::client::Client;
 use crate::credentials::{Credentials, Provider};
 use crate::engine::{self, ExtraOptions, Options, Redlock, Secret, split_servers};
@@ -177,6 +178,40 @@ impl ClientBuilder {
     ) -> ClientBuilder {
         self.provider = Some(Provider(Arc::new(move || provider().map_err(|error| Arc::from(error.into())))));
         self
+    }
+
+    /// Like [`ClientBuilder::credential_provider`], for an async function, such as one that calls the SDK of a cloud.
+    ///
+    /// With the feature `tokio`, its futures run on the Tokio runtime in which this method is called. Otherwise a thread of the
+    /// client polls them, which is not enough for futures that need a runtime.
+    ///
+    /// ```
+    /// # use libredlock::{Client, Credentials};
+    /// # async fn fetch_token() -> std::io::Result<String> { Ok(String::new()) }
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), libredlock::Error> {
+    /// let provider = || async { fetch_token().await.map(Credentials::new) };
+    /// let locks = Client::builder().servers_from_env().async_credential_provider(provider).build()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn async_credential_provider<F, E>(self, provider: impl Fn() -> F + Send + Sync + 'static) -> ClientBuilder
+    where
+        F: Future<Output = Result<Credentials, E>> + Send + 'static,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let provider = Arc::new(provider);
+        #[cfg(feature = "tokio")]
+        let runtime = tokio::runtime::Handle::try_current();
+        self.credential_provider(move || {
+            let provider = Arc::clone(&provider);
+            let fetch = async move { provider().await.map_err(Into::into) };
+            #[cfg(feature = "tokio")]
+            if let Ok(runtime) = &runtime {
+                return block_on(runtime.spawn(fetch))?;
+            }
+            block_on(fetch)
+        })
     }
 
     /// Adds an observer, which is told of each acquisition, release and loss.

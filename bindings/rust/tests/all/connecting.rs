@@ -103,6 +103,36 @@ fn a_provider_is_asked_again_before_the_expiry_and_may_be_slow() {
     guard.blocking_unlock().expect("it was held throughout");
 }
 
+#[cfg(feature = "tokio")]
+#[tokio::test]
+async fn an_async_provider_runs_on_the_runtime_of_the_application() {
+    let node = Node::start(&["--requirepass", "s3cret"]);
+    let builder = patient().server(format!("redis://127.0.0.1:{}", node.port()));
+    // The timer is created at once, which needs the runtime too.
+    let provider = || {
+        let delay = tokio::time::sleep(Duration::from_millis(1));
+        async { Ok::<_, String>((delay.await, Credentials::new("s3cret")).1) }
+    };
+    let locks = builder.clone().async_credential_provider(provider).build().expect("a client");
+    crate::soon(locks.lock("a").run(async {})).await.expect("a lock");
+
+    let panicking = async || -> Result<_, String> { panic!("the provider fails") };
+    let locks = builder.async_credential_provider(panicking).build().expect("a client");
+    let error = locks.lock("a").if_free().await.expect_err("no login");
+    assert!(error.to_string().contains("panicked"), "{error}");
+}
+
+#[test]
+fn an_async_provider_needs_no_runtime_and_keeps_its_error() {
+    let node = Node::start(&["--requirepass", "s3cret"]);
+    let builder = patient().server(format!("redis://127.0.0.1:{}", node.port()));
+    let working = builder.clone().async_credential_provider(async || Ok::<_, String>(Credentials::new("s3cret")));
+    drop(lock_once(working).expect("a lock"));
+    let failing = builder.async_credential_provider(async || Err(std::io::Error::other("the vault is sealed")));
+    let error = failing.build().expect("a client").lock("a").blocking_if_free().expect_err("no login");
+    assert!(error.source().is_some_and(|source| source.is::<std::io::Error>()), "{error}");
+}
+
 #[test]
 fn the_error_of_a_provider_is_the_source_of_a_failed_lock() {
     let node = Node::start(&[]);
