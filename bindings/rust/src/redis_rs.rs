@@ -12,6 +12,9 @@ impl ClientBuilder {
     ///
     /// That crate does not reveal certificates, so [`ClientBuilder::build`] refuses a client that has any: use
     /// [`ClientBuilder::server`] and [`ClientBuilder::tls_ca_pem`] then.
+    ///
+    /// It also forgets the parameters of its URL that it does not know, such as `min_replicas`, and the Sentinels that named its
+    /// server. Call [`ClientBuilder::min_replicas`] for the former, and pass a `redis+sentinel://` URL for the latter.
     pub fn server_of(mut self, client: &::redis::Client) -> ClientBuilder {
         let info = client.get_connection_info();
         let settings = info.redis_settings();

@@ -20,11 +20,11 @@ async fn the_crate_passes_the_shared_scenarios() {
     let table: Value = serde_json::from_str(TABLE).expect("JSON");
     let (language, node) = (&table["languages"]["rust"], Node::start(&[]));
     let applies = |scenario: &&Value| fields(&scenario["when"]).all(|(field, value)| language[field] == *value);
-    let scenarios: Vec<_> = table["scenarios"].as_array().expect("a list").iter().filter(applies).collect();
+    let scenarios: Vec<_> = list(&table["scenarios"]).iter().filter(applies).collect();
     assert!(scenarios.len() >= 30, "only {} scenarios apply", scenarios.len());
     for scenario in scenarios {
         let mut stage = Stage::new(text(&scenario["id"]), &node, language);
-        for step in scenario["steps"].as_array().expect("a list") {
+        for step in list(&scenario["steps"]) {
             let mut step = step.clone();
             fields(&step["except"]["rust"].clone()).for_each(|(field, value)| step[field] = value.clone());
             println!("{}: {step}", stage.name);
@@ -34,15 +34,19 @@ async fn the_crate_passes_the_shared_scenarios() {
     }
 }
 
-fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-fn text(value: &Value) -> &str {
+pub fn list(value: &Value) -> &[Value] {
+    value.as_array().expect("a list")
+}
+
+pub fn text(value: &Value) -> &str {
     value.as_str().expect("a text")
 }
 
-fn number(value: &Value) -> u64 {
+pub fn number(value: &Value) -> u64 {
     value.as_u64().expect("a number that is not negative")
 }
 
@@ -211,7 +215,7 @@ impl<'a> Stage<'a> {
             "lose" => self.main.lose_lock(self.name).expect("a holder"),
             "break_observer" => self.recorder.is_broken.store(true, Ordering::SeqCst),
             "observed" => {
-                let events = step["events"].as_array().expect("a list");
+                let events = list(&step["events"]);
                 let expected: Vec<_> =
                     events.iter().map(|event| (text(event).to_owned(), self.name.to_owned())).collect();
                 until("the observer is called", || self.recorder.calls.lock().unwrap().len() >= expected.len()).await;

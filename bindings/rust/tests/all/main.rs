@@ -3,6 +3,7 @@
 //! Tests with `#[tokio::test]` let the runtime read the replies. In the others, the background thread does.
 
 mod cancelling;
+mod clients;
 mod conformance;
 mod connecting;
 mod guide;
@@ -10,6 +11,7 @@ mod locking;
 mod logging;
 mod stopping;
 mod testing;
+mod tls;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
