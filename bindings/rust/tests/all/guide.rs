@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use libredlock::{Client, Credentials, Error, ErrorKind, Lease, Observer};
+use libredlock::{Client, Credentials, Error, ErrorKind, Lease, Observer, TestMode};
 use support::Node;
 
 use crate::in_child;
@@ -28,6 +28,7 @@ fn every_example_of_the_guide_is_here_and_runs() {
 #[ignore = "needs variables"]
 async fn the_examples_run() -> Outcome {
     run().await?;
+    spawned(Client::from_env()?).await?;
     guard(Client::from_env()?).await?;
     blocking(Client::from_env()?)?;
     builder().await?;
@@ -41,13 +42,20 @@ async fn the_examples_run() -> Outcome {
     hand_on(Client::from_env()?).await?;
     lead(Client::from_env()?).await?;
     metrics()?;
-    testing(Client::from_env()?).await?;
+    testing().await?;
     Ok(())
 }
 
 async fn run() -> Outcome {
     let locks = Client::from_env()?;
-    locks.lock("orders/42").run(ship_order(42)).await?;
+    locks.ready(Duration::from_secs(5)).await?;
+    locks.lock("orders/42").run_with(|_lease| ship_order(42)).await?;
+    Ok(())
+}
+
+async fn spawned(locks: Client) -> Outcome {
+    let lock = locks.lock("migrations");
+    tokio::task::spawn_blocking(|| lock.blocking_run(|_lease| migrate())).await??;
     Ok(())
 }
 
@@ -76,12 +84,11 @@ fn existing_client() -> Outcome {
 }
 
 async fn provider() -> Outcome {
-    let runtime = tokio::runtime::Handle::current();
-    let provider = move || -> std::io::Result<Credentials> {
-        let token = runtime.block_on(fetch_token())?;
+    let provider = async || -> std::io::Result<Credentials> {
+        let token = fetch_token().await?;
         Ok(Credentials::new(token).username("app").expires_in(Duration::from_secs(900)))
     };
-    let locks = Client::builder().servers_from_env().credential_provider(provider).build()?;
+    let locks = Client::builder().servers_from_env().async_credential_provider(provider).build()?;
     locks.ready(crate::PATIENCE).await?;
     Ok(())
 }
@@ -169,9 +176,10 @@ fn metrics() -> Outcome {
     Ok(())
 }
 
-async fn testing(locks: Client) -> Outcome {
+async fn testing() -> Outcome {
+    let locks = Client::builder().test_mode(TestMode::Bypass).build()?;
     let guard = locks.lock("orders/43").await?;
-    locks.unlock_token("orders/43", guard.token()).await?;
+    locks.lose_lock("orders/43")?;
     assert_eq!(guard.lost().await.kind(), ErrorKind::Lost);
     Ok(())
 }

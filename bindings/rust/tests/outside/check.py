@@ -53,8 +53,8 @@ class Service:
         caller.sendall(b"POST /ship/1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
         return caller
 
-    def stop(self) -> None:
-        self.process.send_signal(signal.SIGINT)
+    def stop(self, by: signal.Signals) -> None:
+        self.process.send_signal(by)
         assert self.process.wait(PATIENCE) == 0
 
 
@@ -78,11 +78,19 @@ def check_services(services: list[Service]) -> None:
     assert redis("EXISTS", "orders/1") == "0"
 
     assert redis("GET", "scheduler") == term
-    services[0].stop()
+    services[0].stop(signal.SIGTERM)
     assert redis("GET", "scheduler") != term, "the leader has left its key"
     assert services[1].line().startswith("leading")
-    services[1].stop()
+    services[1].stop(signal.SIGINT)
     until("the last leader has released its lock", lambda: redis("EXISTS", "scheduler") == "0", limit=5)
+
+
+def check_without_server() -> None:
+    with socket.socket() as nobody:
+        nobody.bind(("127.0.0.1", 0))
+        variables = {**os.environ, "REDLOCK_SERVERS": f"redis://127.0.0.1:{nobody.getsockname()[1]}"}
+        ended = subprocess.run([f"{BUILT}/shop"], env=variables, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    assert ended.returncode != 0 and "refused" in ended.stderr, ended.stderr
 
 
 def check_plugin() -> None:
@@ -113,6 +121,7 @@ def main() -> None:
     finally:
         for service in services:
             service.process.kill()
+    check_without_server()
     check_plugin()
 
 
