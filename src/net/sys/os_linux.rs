@@ -3,6 +3,8 @@
 use std::io;
 use std::os::fd::RawFd;
 
+use socket2::SockAddr;
+
 use super::socket::{KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES, USER_TIMEOUT_S};
 use super::{Descriptor, size_of_socklen};
 
@@ -11,6 +13,9 @@ pub(super) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
 
 /// `netdb.h`, of glibc and musl.
 pub(super) const EAI_NODATA: libc::c_int = -5;
+
+/// Do not wait.
+pub(super) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 
 /// Do not wait, and raise no SIGPIPE.
 pub(super) const SEND_FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
@@ -25,11 +30,11 @@ pub(super) const OPTIONS: [(libc::c_int, libc::c_int, libc::c_int); 6] = [
     (libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1),
 ];
 
-/// Opens a stream socket that never blocks.
-pub(super) fn open_socket(family: libc::c_int) -> io::Result<Descriptor> {
+/// Opens a stream socket for this peer that never blocks.
+pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     let kind = libc::SOCK_STREAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
     // SAFETY: no pointers; the descriptor is new and has no other owner.
-    unsafe { Descriptor::new(libc::socket(family, kind, 0)) }
+    unsafe { Descriptor::new(libc::socket(peer.domain().into(), kind, 0)) }
 }
 
 /// Resets a TCP connection: `connect(AF_UNSPEC)` (connect(2)).

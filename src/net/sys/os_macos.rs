@@ -4,6 +4,8 @@ use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::ptr;
 
+use socket2::SockAddr;
+
 use super::socket::{KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES, USER_TIMEOUT_S};
 use super::{Descriptor, checked, size_of_socklen};
 
@@ -12,6 +14,9 @@ use super::{Descriptor, checked, size_of_socklen};
 pub(super) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC_RAW;
 
 pub(super) const EAI_NODATA: libc::c_int = libc::EAI_NODATA;
+
+/// Do not wait.
+pub(super) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 
 /// Do not wait. `SO_NOSIGPIPE` prevents the signal.
 pub(super) const SEND_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
@@ -29,11 +34,11 @@ pub(super) const OPTIONS: [(libc::c_int, libc::c_int, libc::c_int); 6] = [
     (libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1),
 ];
 
-/// Opens a stream socket that never blocks and raises no SIGPIPE. It is close-on-exec only after a second call: a program that
-/// another thread starts in between inherits it.
-pub(super) fn open_socket(family: libc::c_int) -> io::Result<Descriptor> {
+/// Opens a stream socket for this peer that never blocks and raises no SIGPIPE. It is close-on-exec only after a second call:
+/// a program that another thread starts in between inherits it.
+pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     // SAFETY: no pointers; the descriptor is new and has no other owner.
-    let socket = unsafe { Descriptor::new(libc::socket(family, libc::SOCK_STREAM, 0))? };
+    let socket = unsafe { Descriptor::new(libc::socket(peer.domain().into(), libc::SOCK_STREAM, 0))? };
     let (fd, on) = (socket.as_raw_fd(), 1);
     let value: *const libc::c_int = &on;
     // SAFETY: the option's value is an int, valid and only read. The other calls have no pointers.
