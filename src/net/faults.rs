@@ -1,6 +1,7 @@
 //! The texts of faults, which may quote a peer or the system.
 
 use std::io;
+use std::io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut};
 
 use crate::core::request::{FAULT_TEXT_MAX, Fault, FaultKind};
 
@@ -28,8 +29,14 @@ pub(super) fn unreachable_fault(text: &str) -> Fault {
 
 /// The system's message without std's additions: `connection refused`.
 pub(super) fn reason(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error ").next().unwrap_or_default();
+    // The messages of Windows are whole sentences, in the user's language.
+    let text = match error.kind() {
+        kind @ (ConnectionRefused | ConnectionReset | ConnectionAborted | TimedOut) if cfg!(windows) => {
+            kind.to_string()
+        }
+        _ => error.to_string(),
+    };
+    let text = text.split(" (os error ").next().unwrap_or_default().trim_end_matches('.');
     let text = text.strip_prefix("failed to lookup address information: ").unwrap_or(text);
     let mut characters = text.chars();
     match characters.next() {
@@ -46,6 +53,7 @@ mod tests {
     fn a_reason_reads_like_prose() {
         assert_eq!(reason(&io::Error::from_raw_os_error(111)), "connection refused");
         assert_eq!(reason(&io::Error::from_raw_os_error(24)), "too many open files");
+        assert_eq!(reason(&io::Error::other("No such host is known. (os error 11001)")), "no such host is known");
     }
 
     #[test]

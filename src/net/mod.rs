@@ -17,6 +17,7 @@ pub mod read;
 mod resolve;
 pub mod stream;
 #[cfg_attr(target_family = "wasm", path = "wasm/sys.rs")]
+#[cfg_attr(windows, path = "sys/windows/mod.rs")]
 pub mod sys;
 #[cfg_attr(target_family = "wasm", path = "wasm/tls.rs")]
 #[cfg_attr(not(any(target_family = "wasm", feature = "tls")), path = "no_tls.rs")]

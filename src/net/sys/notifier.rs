@@ -1,14 +1,14 @@
 //! Signals an eventfd from any thread and any signal handler, safely even after the descriptor was closed.
 
-use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
 use std::time::Duration;
 
 use super::EventFd;
 use super::eventfd::signal_from_handler;
 use super::fork_generation;
+use crate::net::Fd;
 
-const NONE: RawFd = -1;
+const NONE: Fd = -1;
 
 /// Wakes the thread that waits for an eventfd, and remembers that it did. The notifier outlives the descriptor and writes
 /// to it only between [`Notifier::register`] and [`Notifier::unregister`].

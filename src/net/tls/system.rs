@@ -2,7 +2,6 @@
 
 use std::env;
 use std::io::ErrorKind;
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 use rustls::RootCertStore;
@@ -36,7 +35,7 @@ pub(super) fn roots() -> Result<RootCertStore, String> {
 
 /// The crate that loads the file has no limit of its own. A pipe is left to it, because it can be read only once.
 fn check_size(path: &Path) -> Result<(), String> {
-    if path.metadata().is_ok_and(|found| !found.file_type().is_fifo())
+    if path.metadata().is_ok_and(|found| !sys::files::is_pipe(&found))
         && let Err(error) = pem::read_all(path, PEM_BYTES_MAX)
         && error.kind() == ErrorKind::FileTooLarge
     {
