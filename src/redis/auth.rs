@@ -34,14 +34,14 @@ impl<'a> Auth<'a> {
     }
 }
 
-/// Appends a command whose reply marks the end of a login on an open connection. `HELLO` without arguments changes nothing and
-/// needs no permission.
+/// Appends a command whose reply marks the end of a login on an open connection. `HELLO` needs no permission, and changes nothing if
+/// it names the protocol of the connection. Without a version, Dragonfly would switch to RESP2.
 ///
 /// From Redis 7.2 on, a refused AUTH gets no reply at all while earlier replies wait to be sent
 /// (<https://github.com/redis/redis/issues/15640>). Without a marker, each later reply would be taken for that of the request
 /// before it.
-pub fn say_marker(out: &mut Vec<u8>) {
-    pack(&[b"HELLO"], out);
+pub fn say_marker(is_resp3: bool, out: &mut Vec<u8>) {
+    pack(&[b"HELLO", if is_resp3 { b"3" } else { b"2" }], out);
 }
 
 /// Whether this frame, which answers either AUTH or the marker after it, answers the marker.
@@ -87,6 +87,15 @@ pub(super) fn hint(Auth { username, password }: Auth<'_>) -> Option<&'static str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_marker_names_the_protocol_of_the_connection() {
+        for (is_resp3, version) in [(false, 2), (true, 3)] {
+            let mut out = Vec::new();
+            say_marker(is_resp3, &mut out);
+            assert_eq!(out, format!("*2\r\n$5\r\nHELLO\r\n$1\r\n{version}\r\n").as_bytes());
+        }
+    }
 
     #[test]
     fn no_reply_to_auth_is_taken_for_the_marker() {

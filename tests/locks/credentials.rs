@@ -132,6 +132,9 @@ fn open_connections_log_in_again_between_requests_in_flight() {
         lock(&handle, "plain").unlock().expect("ours");
         assert!(wait_for(SOON, || handle.stats().is_ok() && users(&cluster[0]).contains("user=last")));
         assert_eq!((proxy.accepted(), reconnects(&handle)), (1, 0));
+        let other_protocol = if protocol == Protocol::Resp2 { "resp=3" } else { "resp=2" };
+        let clients = users(&cluster[0]);
+        assert!(!clients.lines().any(|line| line.contains("user=last") && line.contains(other_protocol)), "{clients}");
     }
 }
 

@@ -74,6 +74,7 @@ pub(super) struct Made {
     pub(super) channel: Channel,
     pub(super) info: ServerInfo,
     pub(super) dialect: Dialect,
+    pub(super) is_resp3: bool,
     /// Scripts that the server knows may be called by their digests.
     pub(super) allows_digests: bool,
     pub(super) identity: Option<Identity>,
@@ -318,6 +319,7 @@ impl Dialer {
                     channel,
                     info: greeting.info,
                     dialect: greeting.dialect,
+                    is_resp3: greeting.is_resp3,
                     allows_digests: greeting.allows_digests,
                     identity: greeting.identity,
                     may_be_moving: greeting.may_be_moving,

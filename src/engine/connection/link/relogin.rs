@@ -24,9 +24,15 @@ pub(super) struct Relogin {
     /// Its password, if it is from the file. New connections use it only once the server has accepted it, because the file
     /// may change before the server does.
     from_file: Option<Secret>,
+    /// The connection uses RESP3, which the marker must not change.
+    is_resp3: bool,
 }
 
 impl Relogin {
+    pub(super) fn new(is_resp3: bool) -> Relogin {
+        Relogin { is_resp3, ..Relogin::default() }
+    }
+
     /// Whether the next reply is that of AUTH or its marker.
     #[inline]
     pub(super) fn is_next(&self) -> bool {
@@ -110,7 +116,7 @@ impl Link {
         let login = &self.dialer.login;
         if let Some(auth) = Auth::new(login.username.as_deref(), from_file.as_ref().or(login.password.as_ref())) {
             auth.encode(&mut connection.channel.outgoing);
-            auth::say_marker(&mut connection.channel.outgoing);
+            auth::say_marker(connection.relogin.is_resp3, &mut connection.channel.outgoing);
             connection.channel.is_secret = true;
             connection.relogin.awaited_at = Some(connection.relogin.asked);
             connection.relogin.from_file = from_file;
