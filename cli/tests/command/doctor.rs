@@ -75,6 +75,15 @@ fn each_misconfiguration_is_named_with_its_node_and_a_cure() {
     assert!(has(&found, "error", "refusal", &[1]), "of a cluster, the member that answers is examined: {found:?}");
 }
 
+/// Some web servers answer a request that is not HTTP with a bare page.
+#[test]
+fn a_port_of_another_service_is_named_as_such() {
+    let web = Peer::malformed(b"<!DOCTYPE HTML>\n<html>Bad request</html>\n".to_vec());
+    let output = bare(&["-S", &web.url(), "--connect-timeout", "1s", "doctor"]).output().unwrap();
+    let said = stdout(&output);
+    assert!(said.contains("this port is not a Redis server") && said.contains("correct the URL"), "{output:?}");
+}
+
 /// They still answer that nobody holds the lock.
 #[test]
 fn nodes_that_refuse_to_write_are_named_with_their_own_words() {
