@@ -323,6 +323,9 @@ pub struct Doctor {
     /// The TTL that your clients use, to check that it is long enough for the round trip [default: 30s]
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
+    /// The nodes to check, as with --server
+    #[arg(value_name = "URL")]
+    pub urls: Vec<String>,
 }
 
 /// `redlock top`.

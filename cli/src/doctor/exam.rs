@@ -5,9 +5,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use redis::Value;
 use redlock::engine::{ExtraOptions, Options};
-use redlock::redis::url;
+use redlock::redis::url::{self, NodeUrl};
 
-use crate::probe::{Answer, Probe};
+use crate::probe::{Answer, Probe, ask_sentinels};
 
 const PINGS: usize = 20;
 /// Time between the two readings of the node's clock that determine its rate.
@@ -16,6 +16,9 @@ const RATE_INTERVAL: Duration = Duration::from_millis(500);
 const WAIT_MAX_MS: u64 = 2_000;
 /// Long enough for the examination, and short enough to expire if it is interrupted.
 const KEY_LIFE_MS: &str = "5000";
+/// The settings of Sentinel and of a cluster that say when a master has failed.
+const DOWN_AFTER: &str = "down-after-milliseconds";
+const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
 /// The replies of one node.
 pub struct Exam {
@@ -37,6 +40,11 @@ pub struct Exam {
     pub default_user_is_able: Option<bool>,
     /// How long a master that was replaced goes on if it needs replicas for writes, in seconds; `None` if this cannot be read.
     pub replica_lag_s: Option<u64>,
+    /// After how many milliseconds Sentinel or the cluster takes the node for failed, with the name of that setting;
+    /// `None` if it has no such failover, or the setting cannot be read.
+    pub failure_detection: Option<(&'static str, u64)>,
+    /// How long a replica that needs all data waits for it, in seconds; `None` if this cannot be read.
+    pub sync_delay_s: Option<u64>,
     /// How many replicas must confirm its grants, according to its URL or the options.
     pub min_replicas: u64,
     /// How many replicas have confirmed a write in time, or why it refused `WAIT`; `None` if none has to.
@@ -107,7 +115,8 @@ pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exa
     }
     let prefix = String::from_utf8_lossy(&options.key_prefix).into_owned();
     refused.extend(try_commands(&mut probe, &format!("{prefix}redlock-doctor:{}", std::process::id())));
-    let min_replicas = url::parse(url)?.min_replicas.unwrap_or(extra.min_replicas);
+    let node = url::parse(url)?;
+    let min_replicas = node.min_replicas.unwrap_or(extra.min_replicas);
     let timeout_ms = options.node_timeout_ms.div_ceil(2).min(WAIT_MAX_MS).to_string();
     let confirmations = (min_replicas > 0).then(|| probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms]));
     let tracks = probe.ask::<Value>(&["HELLO", "3"]).is_ok()
@@ -134,6 +143,8 @@ pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exa
     });
     let cluster = probe.ask::<String>(&["CLUSTER", "INFO"]).unwrap_or_default();
     let io_threads = setting(&mut probe, "io-threads").and_then(|count| count.parse::<u32>().ok());
+    let of_cluster = info.get("cluster_enabled").filter(|enabled| *enabled == "1");
+    let of_cluster = of_cluster.and_then(|_| Some((NODE_TIMEOUT, setting(&mut probe, NODE_TIMEOUT)?.parse().ok()?)));
     Ok(Exam {
         round_trip: pings[pings.len() / 2],
         clock: clock.ok(),
@@ -143,6 +154,8 @@ pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exa
         cluster_size: parse_info(&cluster).get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0),
         default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
         replica_lag_s: setting(&mut probe, "min-replicas-max-lag").and_then(|lag| lag.parse().ok()),
+        failure_detection: down_after_ms(&node, options).map(|time_ms| (DOWN_AFTER, time_ms)).or(of_cluster),
+        sync_delay_s: setting(&mut probe, "repl-diskless-sync-delay").and_then(|delay| delay.parse().ok()),
         min_replicas,
         confirmations,
         has_io_threads: io_threads.is_some_and(|count| count > 1)
@@ -150,6 +163,14 @@ pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exa
         info,
         user: probe.user().map(str::to_owned),
     })
+}
+
+/// After how many milliseconds the node's Sentinels take it for failed, if they tell.
+fn down_after_ms(node: &NodeUrl, options: &Options) -> Option<u64> {
+    let settings = ask_sentinels(node.sentinels.as_ref()?, node, options, |sentinel, master| {
+        sentinel.ask::<HashMap<String, String>>(&["SENTINEL", "MASTER", master])
+    });
+    settings.ok()?.get(DOWN_AFTER)?.parse().ok()
 }
 
 /// Whether a user has all permissions for commands and keys, according to `ACL GETUSER`.

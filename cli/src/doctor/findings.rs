@@ -6,6 +6,7 @@ use redlock::engine::{Options, RestartGuard};
 
 use super::exam::{Exam, Persistence};
 use super::finding::{Finding, Severity};
+use super::outage::failover_ttl;
 use super::refusals::{permissions, refusals, unreachable};
 use super::replicas::replicas;
 use crate::duration::Milliseconds;
@@ -28,6 +29,7 @@ pub fn findings(exams: &[Result<Exam, String>], ttl: Milliseconds, options: &Opt
             Ok(exam) => {
                 found.extend(role(node, exam, options));
                 found.extend(replicas(node, exam));
+                found.extend(failover_ttl(node, exam, ttl));
                 found.extend(memory(node, exam));
                 found.extend(data(node, exam, options));
                 found.extend(replay(node, exam));
@@ -326,6 +328,8 @@ mod tests {
             cluster_size: 0,
             default_user_is_able: Some(true),
             replica_lag_s: Some(10),
+            failure_detection: None,
+            sync_delay_s: Some(5),
             min_replicas: 0,
             confirmations: None,
             has_io_threads: false,
@@ -377,6 +381,21 @@ mod tests {
         assert_eq!(judged(&Options::default(), lasts(60, true)), [(Severity::Warning, "replica-lag")]);
         assert_eq!(judged(&Options::default(), lasts(10, true)), []);
         assert_eq!(judged(&Options::default(), lasts(60, false)), [], "it has no replicas");
+    }
+
+    #[test]
+    fn the_ttl_for_a_failover_covers_each_part_of_the_outage() {
+        let advice = |replicas: &str, stops_alone: bool| {
+            let mut exam = Exam { failure_detection: Some(("down-after-milliseconds", 5_000)), ..healthy(0) };
+            exam.info.insert("connected_slaves".to_owned(), replicas.to_owned());
+            exam.info.extend(stops_alone.then(|| ("min_slaves_good_slaves".to_owned(), "1".to_owned())));
+            failover_ttl(0, &exam, TTL).map(|finding| format!("{}\n{}", finding.message, finding.cure.unwrap()))
+        };
+        let spare = advice("2", false).unwrap();
+        assert!(["up to 14 s", "TTL of 24 s", "REDLOCK_TTL=32s"].iter().all(|words| spare.contains(words)), "{spare}");
+        assert!(!spare.contains("no spare replica") && advice("1", false).unwrap().contains("no spare replica"));
+        assert!(advice("2", true).unwrap().contains("up to 19 s"));
+        assert_eq!(advice("0", false), None, "nothing can take over");
     }
 
     #[test]

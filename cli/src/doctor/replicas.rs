@@ -6,8 +6,8 @@ use super::finding::{Finding, Severity};
 /// For so long after a failover, clients allow for leases of the master that was replaced.
 const REPLICA_LAG_MAX_S: u64 = 10;
 
-const SET_MIN_REPLICAS: &str =
-    "--min-replicas 1, or ?min_replicas=1 in the URL, in every client; their user needs +wait";
+const SET_MIN_REPLICAS: &str = "REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL that outlasts a failover in the environment of every client, or the options \
+     --min-replicas 1 and --ttl; their user needs +wait";
 
 /// Returns the findings about the replicas of a node. A node that is a replica itself has another finding.
 pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
@@ -34,7 +34,8 @@ pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
     found
 }
 
-fn connected(exam: &Exam) -> u64 {
+/// The number of replicas that follow the node.
+pub fn connected(exam: &Exam) -> u64 {
     exam.field("connected_slaves").parse().unwrap_or(0)
 }
 
@@ -67,7 +68,7 @@ fn confirmed(node: usize, exam: &Exam, confirmations: &Result<u64, String>) -> O
         ),
         Ok(count) if *count < needed => {
             let cure = if connected(exam) < needed {
-                "start its replicas, or lower --min-replicas"
+                "start its replicas, or lower REDLOCK_MIN_REPLICAS or --min-replicas"
             } else {
                 "check its replicas with INFO replication; it waits for half of --node-timeout, which distant ones exceed"
             };

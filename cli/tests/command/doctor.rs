@@ -3,6 +3,7 @@
 use crate::{Running, SOON, bare, code, json, redlock, stdout};
 use support::clock::wrong_clock;
 use support::proxy::Proxy;
+use support::sentinel::Sentinel;
 use support::spawn::free_port;
 use support::{Cluster, Node, Peer, TempDir, wait_for};
 
@@ -315,9 +316,30 @@ fn a_master_with_replicas_needs_clients_that_wait_for_them() {
     let _replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
     let is_content = || code(&doctor("?min_replicas=1")) == 0;
     assert!(support::wait_for(std::time::Duration::from_secs(30), is_content), "{:?}", doctor("?min_replicas=1"));
-    finds("", "warning", "has-replicas", "--min-replicas 1");
+    finds("", "warning", "has-replicas", "REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL");
     master.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     finds("", "note", "has-replicas", "Keep min-replicas-to-write");
     master.cli(&["ACL", "SETUSER", "default", "-wait"]);
     finds("?min_replicas=1", "error", "min-replicas", "ACL SETUSER default +wait");
+}
+
+#[test]
+fn the_ttl_that_a_job_needs_follows_from_the_settings_of_sentinel() {
+    let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
+    let _replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
+    assert!(wait_for(SOON, || master.cli(&["INFO", "replication"]).contains("connected_slaves:1")));
+    let sentinel = Sentinel::start(&master, "sentinel down-after-milliseconds main 30000");
+    let url = format!("redis+sentinel://127.0.0.1:{}/main", sentinel.port());
+    let said = stdout(&bare(&["doctor", &url]).output().unwrap());
+    for words in ["up to 34 s (down-after-milliseconds 30000)", "a TTL of 54 s", "REDLOCK_TTL=62s", "no spare replica"]
+    {
+        assert!(said.contains(words), "{words}: {said}");
+    }
+}
+
+#[test]
+fn the_ttl_that_a_job_needs_follows_from_the_settings_of_a_cluster() {
+    let Some(cluster) = support::cluster_mode::members_with(1, 1) else { return };
+    let said = stdout(&bare(&["doctor", &cluster[0].url()]).output().unwrap());
+    assert!(said.contains("up to 6 s (cluster-node-timeout 1500)") && said.contains("REDLOCK_TTL=20s"), "{said}");
 }

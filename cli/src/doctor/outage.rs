@@ -1,0 +1,48 @@
+//! How long a failover keeps a node from extending locks, and the TTL that outlasts it (docs/failover.md).
+
+use super::exam::Exam;
+use super::finding::{Finding, Severity};
+use super::replicas::connected;
+use crate::duration::Milliseconds;
+use crate::run::GRACE;
+
+/// From noticing the failure until a replica is the master.
+const PROMOTION_S: u64 = 2;
+/// From then until another replica follows the new master, without the delay of a full synchronisation.
+const FOLLOWING_S: u64 = 2;
+/// The default of `repl-diskless-sync-delay`.
+const SYNC_DELAY_S: u64 = 5;
+/// With `min-replicas-to-write`, clients allow this long for the old master to stop.
+const OLD_MASTER_S: u64 = 12;
+/// Until a client has found the new master.
+const RECONNECTING_S: u64 = 2;
+
+/// Returns the TTL that a job needs, if the node has a failover whose settings could be read.
+pub fn failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
+    let (setting, detection_ms) = exam.failure_detection.filter(|_| connected(exam) > 0)?;
+    let mut recovery_s = FOLLOWING_S.saturating_add(exam.sync_delay_s.unwrap_or(SYNC_DELAY_S));
+    if exam.info.contains_key("min_slaves_good_slaves") {
+        recovery_s = recovery_s.max(OLD_MASTER_S);
+    }
+    let outage_s = detection_ms.div_ceil(1_000).saturating_add(PROMOTION_S).saturating_add(recovery_s);
+    let (job_s, run_s) = (ttl_s(outage_s), ttl_s(outage_s.saturating_add(GRACE.0 / 1_000)));
+    let mut message = format!(
+        "a failover takes up to {outage_s} s ({setting} {detection_ms}), so a job needs a TTL of {job_s} s to keep its \
+         lock, or {run_s} s under redlock run"
+    );
+    if ttl.0 / 1_000 < run_s {
+        message += &format!("; the TTL here is {ttl}");
+    }
+    let mut cure = format!("REDLOCK_TTL={run_s}s or more in the environment of every client");
+    // The advice is for clients that wait for replicas, whether or not this one does yet.
+    if connected(exam) <= exam.min_replicas.max(1) {
+        cure += ". With min_replicas and no spare replica, the outage lasts until the failed server is back as a \
+                 replica: add 1.5 times that time, or add a replica";
+    }
+    Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).cure(cure))
+}
+
+/// A lock is extended after a third of its TTL, so two thirds must cover the outage.
+fn ttl_s(outage_s: u64) -> u64 {
+    outage_s.saturating_add(RECONNECTING_S).saturating_mul(3).div_ceil(2)
+}
