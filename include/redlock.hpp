@@ -22,14 +22,23 @@
 //
 // With C++17, resources may be std::string_view. With C++20, a std::stop_token can end waits, and redlock::event_loop
 // provides awaitables for coroutines. With C++23, client::lock_expected() returns std::expected. For Asio, include
-// redlock/cpp/asio.hpp.
+// redlock/cpp/asio.hpp. On Windows, there is no event_loop and no support for Asio.
 
 #ifndef REDLOCK_HPP
 #define REDLOCK_HPP
+
+// <windows.h> defines these as macros.
+#pragma push_macro("min")
+#pragma push_macro("max")
+#undef min
+#undef max
 
 #include "redlock/cpp/client.hpp"
 #include "redlock/cpp/coroutine.hpp"
 #include "redlock/cpp/holders.hpp"
 #include "redlock/cpp/mutex.hpp"
+
+#pragma pop_macro("min")
+#pragma pop_macro("max")
 
 #endif // REDLOCK_HPP

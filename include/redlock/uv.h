@@ -57,7 +57,7 @@ static inline int redlock_uv_start(redlock_uv_t *watch, uv_loop_t *loop, redlock
                                    void *context)
 {
     int fd = redlock_fd(rl);
-    int failed = fd < 0 ? UV_EBADF : uv_poll_init(loop, &watch->poll, fd);
+    int failed = fd < 0 ? UV_EBADF : uv_poll_init_socket(loop, &watch->poll, fd);
 
     if (failed != 0)
         return failed;

@@ -5,7 +5,9 @@
 
 #include "../../redlock.hpp"
 
-#if !defined(ASIO_HAS_CO_AWAIT) && !defined(BOOST_ASIO_HAS_CO_AWAIT)
+#if defined(_WIN32)
+#error "redlock/cpp/asio.hpp needs redlock::event_loop, which Windows does not have"
+#elif !defined(ASIO_HAS_CO_AWAIT) && !defined(BOOST_ASIO_HAS_CO_AWAIT)
 #error "redlock/cpp/asio.hpp needs C++20, and <asio.hpp> or <boost/asio.hpp> before it"
 #endif
 

@@ -6,10 +6,8 @@
 #include <algorithm>
 #include <functional>
 
-#include <pthread.h>
-#include <signal.h>
-
 #include "error.hpp"
+#include "thread.hpp"
 
 namespace redlock {
 
@@ -53,13 +51,8 @@ public:
     static std::shared_ptr<void> start(const redlock_t *handle, const provider &provide)
     {
         std::unique_ptr<credential_thread> made(new credential_thread(handle, provide));
-        // Signals are for the program's own threads, whose waits they may have to end.
-        sigset_t all, before;
-        sigfillset(&all);
-        pthread_sigmask(SIG_SETMASK, &all, &before);
-        const int failed = pthread_create(&made->thread_, nullptr, run, made.get());
-        pthread_sigmask(SIG_SETMASK, &before, nullptr);
-        return failed != 0 ? std::shared_ptr<void>() : std::shared_ptr<void>(made.release(), stop);
+        const bool has_started = made->thread_.start(run, made.get());
+        return has_started ? std::shared_ptr<void>(made.release(), stop) : std::shared_ptr<void>();
     }
 
 private:
@@ -109,14 +102,14 @@ private:
         if (redlock_wait_credentials_wanted(self->handle_, 0, nullptr, &nodes, nullptr) == REDLOCK_E_FORKED)
             return;
         (void)redlock_canceller_cancel(self->ender_.get());
-        pthread_join(self->thread_, nullptr);
+        self->thread_.join();
         delete self;
     }
 
     const redlock_t *const handle_;
     const provider provide_;
     const owned<redlock_canceller_t, redlock_canceller_free> ender_;
-    pthread_t thread_{};
+    background_thread thread_;
 };
 
 } // namespace detail
