@@ -1,7 +1,5 @@
 //! Takes the address and the login from a client of the crate `redis`.
 
-use std::os::unix::ffi::OsStrExt;
-
 use ::redis::ConnectionAddr;
 
 use crate::builder::ClientBuilder;
@@ -33,7 +31,8 @@ impl ClientBuilder {
                 tcp("rediss", host, *port, if *insecure { "?ssl_cert_reqs=none" } else { "" })
             }
             ConnectionAddr::Unix(path) => {
-                format!("unix://{}?db={db}&user={user}&pass={password}", escaped(path.as_os_str().as_bytes(), b"/"))
+                let path = escaped(path.as_os_str().as_encoded_bytes(), b"/");
+                format!("unix://{path}?db={db}&user={user}&pass={password}")
             }
             _ => {
                 self.refuse(
