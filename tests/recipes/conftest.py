@@ -1,0 +1,75 @@
+"""The server and the processes of one test."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+import redis
+
+URL = os.environ["REDLOCK_NODES"]
+PATIENCE_S = 120
+
+
+class Site:
+    """An empty server, and a directory in which copies of an application run."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.server = redis.Redis.from_url(URL, decode_responses=True)
+        self.server.flushall()
+        self.server.config_resetstat()
+        self._processes: list[subprocess.Popen[bytes]] = []
+        # A busy machine must not look like an outage.
+        self._variables = {**os.environ, "REDIS_URL": URL, "REDLOCK_SERVERS": f"{URL}?timeout=5s", "PYTHONUNBUFFERED": "1"}
+
+    def write(self, name: str, text: str) -> None:
+        path = self.directory / name
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(text)
+
+    def run(self, *command: str) -> str:
+        """Runs a command to its end. Returns what it prints."""
+        done = subprocess.run(command, cwd=self.directory, env=self._variables, capture_output=True, text=True, timeout=900, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def start(self, *command: str) -> None:
+        """Starts a command that runs until the test ends. What it prints appears in `lines`."""
+        with (self.directory / "output").open("a") as output:
+            process = subprocess.Popen(command, cwd=self.directory, env=self._variables, stdout=output, start_new_session=True)
+        self._processes.append(process)
+
+    def lines(self) -> list[str]:
+        return (self.directory / "output").read_text().splitlines()
+
+    def calls(self, *commands: str) -> int:
+        """Returns how often the server has executed these commands."""
+        counters = self.server.info("commandstats")
+        return sum(counters.get(f"cmdstat_{command}", {"calls": 0})["calls"] for command in commands)
+
+    def wait_for(self, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + PATIENCE_S
+        while not condition():
+            assert all(process.poll() is None for process in self._processes), "a process has ended"
+            assert time.monotonic() < deadline, f"still waiting, after {self.lines()}"
+            time.sleep(0.1)
+
+    def stop(self) -> None:
+        for process in self._processes:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+        self.server.close()
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    created = Site(tmp_path)
+    yield created
+    created.stop()

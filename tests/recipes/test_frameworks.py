@@ -1,0 +1,177 @@
+"""The recipes of docs/frameworks.md, as they are printed, except that schedules and retries are faster."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+from conftest import Site
+
+HERE = Path(__file__).parent
+ROOT = HERE.parents[1]
+PAGE = (ROOT / "docs" / "frameworks.md").read_text()
+COPIES = 3
+#: For each heading, how many code blocks the tests below run.
+RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 1, "NestJS": 1, "gocron": 1, "django-redis": 2}
+
+
+def blocks(heading: str) -> list[str]:
+    section = PAGE.split(f"# {heading}\n")[1].split("\n##")[0]
+    found = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
+    assert len(found) == RECIPES[heading]
+    return found
+
+
+def faster(heading: str, slow: str, fast: str) -> str:
+    [recipe] = blocks(heading)
+    assert recipe.count(slow) == 1
+    return recipe.replace(slow, fast)
+
+
+def test_no_recipe_is_left_out() -> None:
+    assert PAGE.count("```") == 2 * sum(RECIPES.values())
+
+
+def check_queue(site: Site, *worker: str) -> None:
+    """The worker gets two jobs for one order, whose lock a crashed worker still holds."""
+    site.server.set("orders/42", "a crashed worker")
+    before = site.calls("set")
+    site.start(*worker)
+    # More attempts than jobs, so a job has been retried.
+    site.wait_for(lambda: site.calls("set") >= before + 4)
+    assert site.lines() == []
+    site.server.delete("orders/42")
+    site.wait_for(lambda: len(site.lines()) >= 4)
+    assert site.lines() == ["begin 42", "end 42"] * 2
+
+
+def test_celery_retries_a_task_until_it_has_the_lock(site: Site) -> None:
+    work = """
+import time
+def ship_order(number):
+    os.write(1, b"begin %d\\n" % number)
+    time.sleep(1)
+    os.write(1, b"end %d\\n" % number)
+
+# The test counts SET commands, which the emulation would also send.
+app.conf.broker_transport_options = {"ack_emulation": False}
+"""
+    site.write("shop.py", faster("Celery", "default_retry_delay=5", "default_retry_delay=0.3") + work)
+    site.run(sys.executable, "-c", "import shop; shop.ship.delay(42); shop.ship.delay(42)")
+    options = "--concurrency 2 --without-mingle --without-gossip --without-heartbeat"
+    check_queue(site, sys.executable, *f"-m celery --quiet --app shop worker {options}".split())
+
+
+def test_active_job_retries_a_job_until_it_has_the_lock(site: Site) -> None:
+    work = """
+$stdout.sync = true
+def ship_order(number)
+  print "begin #{number}\\n"
+  sleep 1
+  print "end #{number}\\n"
+end
+ActiveJob::Base.logger = Logger.new($stderr)
+ActiveJob::Base.queue_adapter = ActiveJob::QueueAdapters::AsyncAdapter.new(min_threads: 2, max_threads: 2)
+2.times { ShipJob.perform_later(42) }
+sleep
+"""
+    site.write("shop.rb", faster("ActiveJob", "wait: 5", "wait: 1") + work)
+    check_queue(site, "ruby", "shop.rb")
+
+
+def check_scheduler(site: Site, *application: str) -> None:
+    """Several copies fire every second. The job runs once, and once more when its minimum hold time has been ended."""
+    for _ in range(COPIES):
+        site.start(*application)
+    # Each copy has one connection, beside that of the test.
+    site.wait_for(lambda: len(site.server.client_list()) > COPIES)
+    for runs in 1, 2:
+        site.wait_for(lambda: site.server.get("report") == "redlock-resting")
+        # Without the expiry, a slow machine cannot outlast the minimum hold time.
+        assert 0 < site.server.pttl("report") <= 60_000
+        site.server.persist("report")
+        attempts = site.calls("eval") + 4 * COPIES
+        site.wait_for(lambda: site.calls("eval") >= attempts)  # noqa: B023
+        assert site.lines() == ["report"] * runs
+        site.server.delete("report")
+
+
+def test_apscheduler_runs_the_job_in_one_copy(site: Site) -> None:
+    site.write("app.py", 'def write_report(): print("report")\n' + faster("APScheduler", 'second="0"', 'second="*"'))
+    check_scheduler(site, sys.executable, "app.py")
+
+
+def javascript(site: Site, heading: str) -> str:
+    site.write("package.json", '{ "type": "module" }')
+    (site.directory / "node_modules").symlink_to(Path(os.environ["RECIPES_NODE"]) / "node_modules")
+    return faster(heading, '"0 * * * * *"', '"* * * * * *"') + 'function writeReport() { console.log("report"); }\n'
+
+
+def test_node_cron_runs_the_job_in_one_copy(site: Site) -> None:
+    site.write("app.js", javascript(site, "node-cron"))
+    check_scheduler(site, "node", "app.js")
+
+
+def test_nestjs_runs_the_job_in_one_copy(site: Site) -> None:
+    start = 'import { NestFactory } from "@nestjs/core";\nawait NestFactory.createApplicationContext(AppModule, { logger: ["error"] });\n'
+    site.write("app.ts", javascript(site, "NestJS") + start)
+    options = "--strict --skipLibCheck --target es2022 --module nodenext --experimentalDecorators --emitDecoratorMetadata"
+    site.run("node_modules/.bin/tsc", *options.split(), "app.ts")
+    check_scheduler(site, "node", "app.js")
+
+
+def test_gocron_runs_the_job_in_one_copy(site: Site) -> None:
+    shutil.copytree(HERE / "gocron", site.directory, dirs_exist_ok=True)
+    site.write("recipe.go", faster("gocron", '"0 * * * * *"', '"* * * * * *"'))
+    site.run("go", "mod", "edit", f"-replace=github.com/libredlock/libredlock/bindings/go={ROOT}/bindings/go")
+    site.run("go", "build", "-o", "app", ".")
+    check_scheduler(site, "./app")
+
+
+def test_the_view_holds_its_lock_until_the_commit(site: Site) -> None:
+    application = """
+import django
+from django.conf import settings
+from django.test import Client as Browser
+from django.urls import path
+
+def ship_order(number):
+    assert transaction.get_connection().in_atomic_block
+    transaction.on_commit(lambda: print("held at the commit:", locks.inspect(f"orders/{number}").held))
+
+database = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db", "ATOMIC_REQUESTS": True}
+settings.configure(DATABASES={"default": database}, ROOT_URLCONF="__main__", ALLOWED_HOSTS=["testserver"])
+django.setup()
+urlpatterns = [path("ship/<int:number>", ship)]
+print(Browser().post("/ship/42").text)
+"""
+    [view] = blocks("Database transactions")
+    site.write("app.py", view + application)
+    assert site.run(sys.executable, "app.py") == "held at the commit: True\nshipped\n"
+    # The mistake that the page warns of.
+    site.write("app.py", view.replace("@transaction.non_atomic_requests\n", "") + application)
+    assert site.run(sys.executable, "app.py") == "held at the commit: False\nshipped\n"
+
+
+def test_django_redis_returns_our_lock_under_the_same_key(site: Site) -> None:
+    subclass, settings = blocks("django-redis")
+    site.write("shop/locks.py", subclass)
+    site.write("settings.py", settings)
+    program = """
+import os
+import redis
+os.environ["DJANGO_SETTINGS_MODULE"] = "settings"
+from django.core.cache import cache
+
+server = redis.Redis.from_url(os.environ["REDIS_URL"])
+theirs = server.lock(str(cache.make_key("report")), timeout=60)
+lock = cache.lock("report")
+with lock:
+    print(type(lock).__module__, "excludes redis-py:", not theirs.acquire(blocking=False), "expires:", server.pttl(theirs.name) > 0)
+print("released:", theirs.acquire(blocking=False), "excluded:", not lock.acquire(blocking=False))
+"""
+    expected = "libredlock.compat.redis_py excludes redis-py: True expires: True\nreleased: True excluded: True\n"
+    assert site.run(sys.executable, "-c", program) == expected
