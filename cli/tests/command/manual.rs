@@ -89,7 +89,7 @@ fn the_manual_and_its_alerts_name_exactly_the_exported_metrics() {
         let words = text.split(|character: char| !character.is_ascii_lowercase() && character != '_');
         words.filter(|word| word.starts_with("redlock_")).map(str::to_owned).collect()
     };
-    assert_eq!(names(OPERATING), names(&(during + &after)));
+    assert_eq!(names(include_str!("../../../docs/monitoring.md")), names(&(during + &after)));
 }
 
 #[test]
