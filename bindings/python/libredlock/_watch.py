@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import sys
 import threading
 import time
-from typing import Protocol, Set
+from typing import Any, Protocol, Set
 
 from ._arguments import now
 from ._errors import log
@@ -20,6 +21,16 @@ _IDLE = 60.0
 _BURST, _PERIOD = 5, 10.0
 
 
+def allows_threads() -> bool:
+    """Returns whether a thread may outlive the call that starts it. It may not in the master process of uWSGI.
+
+    That process forks its workers without regard to Python. If a thread is waiting for the interpreter lock at that moment, the
+    worker waits for this thread forever.
+    """
+    uwsgi: Any = sys.modules.get("uwsgi")
+    return not hasattr(uwsgi, "mule_id") or bool(uwsgi.worker_id() or uwsgi.mule_id())
+
+
 class Watched(Protocol):
     def look(self) -> bool:
         """Reports what has happened since the last look. Returns whether another look is needed."""
@@ -31,21 +42,27 @@ class Watcher:
 
     def __init__(self) -> None:
         self._watched: Set[Watched] = set()
-        self._is_running = False
+        #: The process in which the thread runs, or 0. Python's fork hooks cannot reset a flag, because uWSGI skips them.
+        self._pid = 0
         self.remove = self._watched.discard
 
     def add(self, watched: Watched) -> None:
         """Watches an object until it needs no more looks."""
         self._watched.add(watched)
-        if not self._is_running:
+        if self._pid != os.getpid() and allows_threads():
             self._start()
+
+    def stand_in(self) -> None:
+        """Does a round in the caller's thread, if there is no thread for it."""
+        if self._pid != os.getpid():
+            self._round()
 
     def _start(self) -> None:
         try:
-            self._is_running = True
+            self._pid = os.getpid()
             threading.Thread(target=self._run, name="redlock-watch", daemon=True).start()
         except BaseException as failure:
-            self._is_running = False
+            self._pid = 0
             # Python starts no more threads at the end of the process.
             if not isinstance(failure, RuntimeError):
                 raise
@@ -62,7 +79,7 @@ class Watcher:
                     pause = min(max(ROUND, _RESTRAINT * (time.thread_time() - used)), 4 * ROUND)
         finally:
             # Either a log handler has failed, or there is nothing to watch.
-            self._is_running = False
+            self._pid = 0
             if self._watched:
                 self._start()
 
@@ -75,14 +92,8 @@ class Watcher:
             if watched.look():
                 self._watched.add(watched)
 
-    def forget(self) -> None:
-        """Starts afresh in a forked child, where the parent's threads do not exist."""
-        self._watched.clear()
-        self._is_running = False
-
 
 watcher = Watcher()
-os.register_at_fork(after_in_child=watcher.forget)
 
 
 class Summary:
