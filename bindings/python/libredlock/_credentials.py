@@ -8,7 +8,7 @@ import threading
 import time
 from ctypes import byref, c_uint32
 from datetime import datetime, timedelta
-from typing import Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Tuple, Union
+from typing import Any, Awaitable, Callable, Dict, Iterable, List, NamedTuple, Optional, Tuple, Union
 from weakref import ref
 
 from . import _green as green
@@ -17,6 +17,7 @@ from ._arguments import Name, as_text
 from ._errors import RedlockError, checked, log
 from ._native import lib
 from ._pointer import Pointer
+from ._watch import allows_threads
 
 #: How soon the thread of a client that was never closed notices that the client is gone, in milliseconds.
 _LINGER_MS = 5000
@@ -49,14 +50,35 @@ class PerNode(Tuple[Optional[Provider], ...]):
     """One provider for each node, or None for a node that has none."""
 
 
-def function_of(provider: Provider) -> Any:
-    """Returns the function that asks a provider."""
+def function_of(provider: Provider, prefers_async: bool = False) -> Any:
+    """Returns the function that asks a provider.
+
+    The choice matters if a provider implements both methods. That of redis-entraid renews the tokens of all its clients in the
+    style in which it was first asked, and its ``get_credentials`` blocks a running event loop forever.
+    """
     function: Any = getattr(provider, "get_credentials", provider)
     if not callable(function):
         raise TypeError(f"credential_provider must be a function or a CredentialProvider, not {type(provider).__name__}")
-    # A provider for redis.asyncio may implement only the coroutine.
-    is_abstract = getattr(function, "__qualname__", "") == "CredentialProvider.get_credentials"
-    return getattr(provider, "get_credentials_async", function) if is_abstract else function
+    coroutine = getattr(provider, "get_credentials_async", function)
+    is_preferred = prefers_async and inspect.iscoroutinefunction(coroutine) and not _is_placeholder(coroutine)
+    return coroutine if is_preferred or _is_placeholder(function) else function
+
+
+def _is_placeholder(method: object) -> bool:
+    """Returns whether a provider has inherited a method from the base class of redis-py."""
+    return getattr(method, "__qualname__", "").startswith("CredentialProvider.")
+
+
+def warn_of_streaming(inherited: Iterable[Optional[Provider]]) -> None:
+    """Warns if a client for threads has the streaming provider of a ``redis.asyncio`` client, which belongs to an event loop.
+
+    The providers of other clients have been replaced by their functions.
+    """
+    if any(hasattr(provider, "is_streaming") for provider in inherited):
+        log.warning(
+            "the credential provider of a redis.asyncio client is asked from a thread, which may keep it from renewing the "
+            "logins of that client. Use AsyncClient, or pass a second provider as credential_provider"
+        )
 
 
 def _lifetime_ms(expires: object) -> int:
@@ -86,10 +108,16 @@ def login_of(answer: object) -> Tuple[Optional[bytes], bytes, int]:
 class Providers:
     """Answers the requests of one C handle for credentials."""
 
-    def __init__(self, pointer: Pointer, given: Provider) -> None:
+    def __init__(self, pointer: Pointer, given: Provider, has_loop: bool) -> None:
         self._pointer = pointer
-        self._by_node = given if isinstance(given, PerNode) else [given] * lib.redlock_node_count(pointer)
-        self.is_async = any(inspect.iscoroutinefunction(function_of(one)) for one in self._by_node if one is not None)
+        providers = given if isinstance(given, PerNode) else [given] * lib.redlock_node_count(pointer)
+        functions = [None if one is None else function_of(one, has_loop) for one in providers]
+        # Each lookup of a method makes a new object. Nodes with the same provider get the same one, and share its answers.
+        self._by_node = [functions[functions.index(one)] for one in functions]
+        self.is_async = any(inspect.iscoroutinefunction(one) for one in functions)
+        #: Whether a thread or an event loop answers.
+        self._is_served = has_loop and self.is_async
+        self._starting = threading.Lock()
         #: The last exception of each provider that has not succeeded since.
         self._failures: Dict[int, Exception] = {}
 
@@ -129,7 +157,7 @@ class Providers:
         """Asks the providers whose credentials are wanted."""
         for provider, nodes in self._due():
             try:
-                answer = function_of(provider)()
+                answer = provider()
                 self._accept(provider, nodes, asyncio.run(answer) if inspect.iscoroutine(answer) else answer)
             except Exception as failure:
                 self._fail(provider, nodes, failure)
@@ -139,18 +167,35 @@ class Providers:
         while due := self._due():
             for provider, nodes in due:
                 try:
-                    function = function_of(provider)
-                    answer = function() if inspect.iscoroutinefunction(function) else in_thread(function)
+                    answer = provider() if inspect.iscoroutinefunction(provider) else in_thread(provider)
                     self._accept(provider, nodes, await answer)
                 except Exception as failure:
                     self._fail(provider, nodes, failure)
 
-    def start(self, owner: object) -> None:
-        """Answers in a thread of its own, where a slow provider delays nothing else, for as long as ``owner`` exists."""
-        if not self.is_async:
+    def start(self, owner: object) -> bool:
+        """Answers in a thread of its own, where a slow provider delays nothing else, for as long as ``owner`` exists.
+
+        Returns False if this process must have no thread. It has then answered once, and the next operation calls this again.
+        """
+        if self._is_served:
+            return True
+        may_start = allows_threads()
+        if not (self.is_async and may_start):
             # The first lock call may make only one attempt, which must not fail because the provider is slow.
+            self._answer_outside_loop()
+        if may_start and self._starting.acquire(blocking=False):
+            threading.Thread(target=self._serve, args=[ref(owner)], name="redlock-credentials", daemon=True).start()
+        self._is_served = may_start
+        return may_start
+
+    def _answer_outside_loop(self) -> None:
+        """Like :meth:`answer`. A provider that finds a running event loop may wait for that loop, which it blocks."""
+        if asyncio._get_running_loop() is None:
             self.answer()
-        threading.Thread(target=self._serve, args=[ref(owner)], name="redlock-credentials", daemon=True).start()
+            return
+        thread = threading.Thread(target=self.answer, name="redlock-credentials", daemon=True)
+        thread.start()
+        thread.join()
 
     def _serve(self, owner: Callable[[], object]) -> None:
         nodes = c_uint32()

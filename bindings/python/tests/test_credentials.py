@@ -197,3 +197,27 @@ def test_what_is_no_provider_is_refused_and_no_password_is_shown() -> None:
     with pytest.raises(TypeError, match="credential_provider must be a function"):
         Client(NOWHERE, credential_provider="secret")
     assert "secret" not in repr(Credentials("app", "secret"))
+
+
+@pytest.mark.parametrize("package", [redis, redis.asyncio], ids=["redis", "asyncio"])
+def test_a_provider_with_both_methods_is_asked_as_its_own_client_does(account: Account, name: str, package: Any) -> None:
+    calls = []
+
+    class Both(redis.CredentialProvider):
+        def get_credentials(self) -> tuple[str, str]:
+            calls.append((redis, asyncio._get_running_loop() is not None))
+            return account.login()
+
+        async def get_credentials_async(self) -> tuple[str, str]:
+            calls.append((redis.asyncio, threading.current_thread() is threading.main_thread()))
+            await asyncio.sleep(0.3)
+            return account.login()
+
+    async def work() -> None:
+        theirs = package.Redis.from_url(account.url, credential_provider=Both())
+        # The only attempt waits for the first answer, also if that takes longer than the timeouts.
+        async with AsyncClient(theirs) as client, client.lock(name, wait=0):
+            assert account.is_connected()
+
+    asyncio.run(work())
+    assert calls == [(package, package is redis.asyncio)]

@@ -1,10 +1,15 @@
 """One client as a global variable of an application that runs in several processes with several threads each."""
 
+import os
+import signal
+import socket
 import subprocess
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
-from conftest import gunicorn, until
+from conftest import environment, gunicorn, until
 
 #: Adds 1 to a number in a file; without the lock, additions are lost.
 COUNT = """
@@ -86,3 +91,41 @@ except tasks.SoftTimeLimitExceeded:
     finally:
         worker.terminate()
         worker.wait(120)
+
+
+PRELOADED = """
+import os, threading
+from libredlock import Client
+client = Client(os.environ["NODES"].split(",")[0], credential_provider=lambda: ("default", "unused"))
+client.lock({name!r}, ttl=0.5).acquire(timeout=0)
+with client.lock({name!r}):
+    pass
+in_master = threading.active_count()
+
+def application(environ, start_response):
+    start_response("200 OK", [])
+    with client.lock({name!r}):
+        ours = sorted(one.name for one in threading.enumerate() if one.name.startswith("redlock-"))
+        return [f"{{os.getpid()}} {{in_master}} {{ours}}".encode()]
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("threads", [[], ["--enable-threads"]])
+def test_the_master_of_uwsgi_keeps_no_thread_and_each_worker_starts_its_own(place, name, threads):
+    (place["cwd"] / "served.py").write_text(PRELOADED.format(name=name))
+    # Later versions enable threads by default.
+    uwsgi = Path(environment("uwsgi", "uwsgi==2.0.26")).with_name("uwsgi")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        fd, port = listener.fileno(), listener.getsockname()[1]
+        command = [uwsgi, "--master", "--die-on-term", "--http-socket", f"fd://{fd}", "--module", "served", *threads]
+        master = subprocess.Popen(command, pass_fds=[fd], **place)
+        try:
+            for _ in range(2):
+                pid, rest = urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60).read().decode().split(" ", 1)
+                assert rest == "1 ['redlock-credentials', 'redlock-watch']"
+                os.kill(int(pid), signal.SIGKILL)
+                until(lambda pid=pid: not Path(f"/proc/{pid}").exists())
+        finally:
+            master.terminate()
+            master.wait(120)
