@@ -8,9 +8,10 @@ import time
 
 import anyio
 import pytest
-from conftest import NOWHERE, until
+from conftest import NOWHERE, ask, until
 
 from libredlock import AsyncClient, Client, ClosedError, LockLostError, NoQuorumError
+from libredlock.compat.redis_py import AsyncLock as RedisPyLock
 
 LOOPS = [
     pytest.param(("asyncio", {}), id="asyncio"),
@@ -468,3 +469,23 @@ def test_a_dead_loop_does_not_keep_a_process(urls, name):
     asyncio.run(main())
     with Client(urls) as client:
         client.wait_ready(120)
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+def test_a_release_is_sent_although_its_caller_is_already_cancelled(urls, name, backend):
+    async def work():
+        async with AsyncClient(urls[0]) as client:
+            locks = [client.lock(f"{name}-{number}", ttl=600) for number in range(2)]
+            theirs = RedisPyLock(urls[0], f"{name}-2", timeout=600)
+            for lock in (*locks, theirs):
+                assert await lock.acquire()
+            for release in (locks[0].release, lambda: client.unlock(locks[1].name, locks[1].detach()), theirs.release):
+                with anyio.CancelScope() as scope:
+                    scope.cancel()
+                    await release()
+                assert scope.cancelled_caught
+            with anyio.fail_after(60):
+                while ask(urls[0], "exists", *(f"{name}-{number}" for number in range(3))) != "0":
+                    await anyio.sleep(0.01)
+
+    anyio.run(work, backend=backend)

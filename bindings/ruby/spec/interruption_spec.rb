@@ -110,6 +110,12 @@ RSpec.describe "Interrupted waits" do
     expect_no_key(name)
   end
 
+  it "release by token all the same where the exception was pending before the release began" do
+    _, token = client.lock(name, ttl: 600).detach
+    with_pending_exception { client.unlock_token(name, token) }
+    expect_no_key(name)
+  end
+
   it "raise nothing in a section that defers exceptions, which then runs to its end" do
     reached = []
     thread = Thread.new do
