@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import re
+import runpy
 import shutil
 import ssl
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Iterator
 from unittest import mock
@@ -18,10 +21,12 @@ import fakeredis
 import pytest
 import redis
 import redis.asyncio
-from conftest import ROOT, ask, until
+from conftest import ROOT, ask, environment, until
 
 from libredlock import AsyncClient, Client, ConfigError, NoQuorumError, RedlockError, testing
-from libredlock.compat.redis_py import AsyncLock, Lock
+from libredlock.compat.redis_py import AsyncLock, Lock, UnreachableError
+from libredlock.compat.redlock import RedLock, RedLockError
+from libredlock.compat.redlock_ng import Redlock
 
 CASES = json.loads((ROOT / "tests/conformance/clients.json").read_text())["cases"]
 #: What redis-py calls the settings of the table.
@@ -105,6 +110,8 @@ def test_a_setting_is_honoured_or_refused_by_name(values: Any, name: str, caplog
         return
 
     async def hold_in_loop() -> None:
+        if is_used:
+            await theirs.ping()
         async with AsyncClient(theirs, node_timeout=5, connect_timeout=5) as client, client.lock(name, wait=wait):
             assert exists(values, expect, name)
         async with AsyncLock(theirs, name, blocking_timeout=wait):
@@ -113,12 +120,14 @@ def test_a_setting_is_honoured_or_refused_by_name(values: Any, name: str, caplog
     def hold() -> None:
         if package is redis.asyncio:
             return asyncio.run(hold_in_loop())
+        if is_used:
+            theirs.ping()
         with Client(theirs, node_timeout=5, connect_timeout=5) as client, client.lock(name, wait=wait):
             assert exists(values, expect, name)
         with Lock(theirs, name, blocking_timeout=wait):
             assert exists(values, expect, name)
 
-    wait = 60 if expect["result"] == "locks" else 1
+    wait, is_used = 60 if expect["result"] == "locks" else 1, False
     if expect["result"] == "fails":
         kind = TypeError if case["settings"].get("kind") == "double" else RedlockError
         with pytest.raises(kind, match=expect.get("mentions")) as failed:
@@ -126,11 +135,78 @@ def test_a_setting_is_honoured_or_refused_by_name(values: Any, name: str, caplog
         assert "not-the-secret" not in str(failed.value)
     else:
         hold()
+        # A client learns of Sentinels and cluster members with its first command.
+        is_used = True
+        hold()
         assert "ignored" not in caplog.text
 
 
 def secure(values: dict[str, Any], **settings: Any) -> redis.Redis:
     return redis.Redis(host="127.0.0.1", port=values["open.tls_port"], ssl=True, **settings)
+
+
+@pytest.mark.parametrize(
+    "query, beside", [("", {"ssl": True}), ("", {"connection_class": redis.SSLConnection}), ("?ssl=true", {"ssl": False})]
+)
+def test_tls_is_used_if_any_setting_asks_for_it(values: Any, name: str, query: str, beside: dict[str, Any]) -> None:
+    url, beside = f"redis://127.0.0.1:{values['open.tls_port']}{query}", {**beside, "ssl_ca_certs": values["ca_file"]}
+    with RedLock(name, [{"url": url, **beside}]):
+        assert exists(values, {"server": "open"}, name)
+    with Client(redis.Redis.from_url(url, **beside)) as client, client.lock(name, wait=60):
+        assert exists(values, {"server": "open"}, name)
+
+
+def test_min_replicas_in_a_url_reaches_the_library_on_every_way(values: Any, name: str) -> None:
+    url = f"redis://127.0.0.1:{values['open.port']}?min_replicas=1"
+    theirs = redis.Redis.from_url(url)
+    calls = [
+        Client(theirs).lock(f"{name}-1", wait=0).acquire,
+        Lock(theirs, f"{name}-2", blocking=False).acquire,
+        Lock(url, f"{name}-3", blocking=False).acquire,
+        RedLock(f"{name}-4", [{"url": url}], retry_times=1).acquire,
+        lambda: Redlock([url], retry_count=0).acquire(f"{name}-5", 30_000),
+    ]
+    # Each waits for a replica until its timeout.
+    with ThreadPoolExecutor(len(calls)) as pool:
+        for result in [pool.submit(call) for call in calls]:
+            with pytest.raises((NoQuorumError, UnreachableError, RedLockError), match="replica"):
+                result.result()
+
+
+def test_a_cluster_with_tls_keeps_its_host_name_or_the_error_says_what_to_do(tmp_path: Path, name: str) -> None:
+    new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
+    leaf = "-CA ca -CAkey ca-key -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost"
+    for words in (
+        f"{new} -keyout ca-key -out ca -subj /CN=authority -addext keyUsage=keyCertSign",
+        f"{new} -keyout key -out cert -subj /CN=cache {leaf}",
+    ):
+        subprocess.run(words.split(), cwd=tmp_path, check=True, capture_output=True)
+    fixture = runpy.run_path(str(ROOT / "tests/conformance/client-servers"))
+    with contextlib.ExitStack() as stack:
+        # The TLS port takes the place of the plain one.
+        settings = "port 0\ntls-port {0}\ncluster-port {1}\ncluster-enabled yes\ncluster-announce-ip 127.0.0.1\ntls-cluster yes\n"
+        files = "tls-cert-file ../cert\ntls-key-file ../key\ntls-ca-cert-file ../ca\ntls-auth-clients no"
+        server = fixture["start"](stack, tmp_path / "server", settings + files)
+        fixture["ask"](server["path"], "CLUSTER ADDSLOTSRANGE 0 16383")
+        until(lambda: b"cluster_state:ok" in fixture["ask"](server["path"], "CLUSTER INFO"))
+        # redis-py would replace "localhost" with its address at once.
+        host, port, tls = "LocalHost", server["port"], {"ssl_ca_certs": str(tmp_path / "ca"), "ssl_check_hostname": False}
+        for cluster in (redis.RedisCluster(host=one, port=port, ssl=True, **tls) for one in (host, "127.0.0.1")):
+            has_name = any(one.host == host for one in getattr(cluster, "startup_nodes", ()))
+            refusal = pytest.raises(RedlockError, match="certificate.*pass the cluster's URL")
+            with Client(cluster) as client, contextlib.nullcontext() if has_name else refusal, client.lock(name, wait=10):
+                pass
+        with Client(f"rediss://{host}:{port}", tls_ca_file=tmp_path / "ca") as client, client.lock(name, wait=60):
+            pass
+
+
+@pytest.mark.thorough
+def test_the_oldest_common_version_of_redis_py_passes_too() -> None:
+    python = environment("redis-py-4", "redis==4.6.0", "pytest", "fakeredis", "anyio", "trio")
+    tests = ["test_clients.py", "test_credentials.py", "test_compat_redis_py.py"]
+    command = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests]
+    run = subprocess.run(command, cwd=Path(__file__).parent, env={**os.environ, "THOROUGH": ""}, capture_output=True, text=True)
+    assert run.returncode == 0, run.stdout
 
 
 def test_a_ca_may_be_a_directory_or_binary_data(values: Any, name: str, tmp_path: Path) -> None:
