@@ -49,6 +49,17 @@ module RedisClients
       RedisClient.public_send({ "sentinel" => :sentinel, "cluster" => :cluster }.fetch(settings[:kind], :config), **options).new_pool
     end
 
+    # A client learns addresses with its first command. Returns false if it cannot send one: redis-rb 4 reads no certificate file.
+    def use(server, settings)
+      return false if Hash === server || (settings[:tls_cert_file] && !REDIS_CLIENT)
+
+      case server
+      when ConnectionPool then server.with { |client| use(client, settings) }
+      when Redis::Namespace then use(server.redis, settings)
+      else server.call("PING")
+      end
+    end
+
     private
 
     def callable_passwords? = REDIS_CLIENT && Gem::Version.new(RedisClient::VERSION) >= Gem::Version.new("0.23")
@@ -134,6 +145,7 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
       server = RedisClients.public_send(builder, settings) or skip "this client has no such setting"
       expected = entry.dig(:differences, :ruby, :expect) || entry[:expect]
       check(server, expected)
+      check(server, expected) if expected[:result] == "locks" && RedisClients.use(server, settings)
       expect_lock(server, entry[:expect], tls_ca_pem: settings[:tls_ca_pem]) if settings[:tls_ca_pem]
     end
   end
@@ -168,6 +180,32 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     end
     require "redis/distributed"
     expect { connect(Redis::Distributed.new([NOWHERE])) }.to raise_error(ArgumentError, /Redis::Distributed/)
+  end
+
+  it "uses TLS if any of its settings asks for that" do
+    url, params = "redis://127.0.0.1:#{value('open.tls_port')}", { ssl_params: { ca_file: value("ca_file") } }
+    [{ url: url, ssl: true }, { url: url.sub("redis", "rediss") }].each do |settings|
+      [settings.merge(params), Redis.new(**settings, **params)].each { |server| expect_lock(server, { server: "open" }) }
+    end
+    expect_lock({ url: url.sub("redis", "rediss"), ssl: false, **params }, { server: "open" })
+  end
+
+  it "keeps min_replicas of its URL" do
+    url, member = "redis://#{address('open')}?min_replicas=1", "redis://#{address('cluster')}?min_replicas=1"
+    cluster = REDIS_CLIENT ? Redis::Cluster.new(nodes: [member], password: value("password")) : Redis.new(cluster: [member], password: value("password"))
+    [Redis.new(url: url), ConnectionPool.new { Redis.new(url: url) }, { url: url, db: 1 }, cluster].each do |server|
+      expect { connect(server).try_lock(fresh) }.to raise_error(Redlock::FFI::NoQuorumError, /replica/)
+    end
+  end
+
+  it "may have discovered further Sentinels", if: REDIS_CLIENT do
+    sentinel = { host: "localhost", port: value("sentinel.port"), password: value("sentinel.password") }
+    config = RedisClient.sentinel(name: "main", sentinels: [sentinel], password: value("password"))
+    # The only Sentinel of the fixture reports another one.
+    reporter = double(call: [{ "ip" => "127.0.0.1", "port" => value("closed_port").to_s }])
+    config.send(:refresh_sentinels, reporter)
+    expect(config.sentinels.size).to eq 2
+    expect_lock(config.new_client, { server: "secured" })
   end
 
   it "may have a certificate chain and a key as PEM text" do
