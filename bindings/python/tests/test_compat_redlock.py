@@ -1,5 +1,7 @@
 """The interface of redlock 1.2.0: its own tests, the programs of its documentation, and the improvements."""
 
+import gc
+import os
 import re
 import subprocess
 import sys
@@ -11,6 +13,7 @@ import pytest
 from conftest import ELSEWHERE, NOWHERE, until
 
 from libredlock.compat.redlock import RedLock, RedLockError, RedLockFactory, ReentrantRedLock
+from libredlock.compat.redlock_ng import Redlock
 
 HERE = Path(__file__).parent
 ALIAS = """
@@ -211,3 +214,20 @@ if sys.stdin.readline(): lock.release()
     process.communicate("release\n", timeout=300)
     with RedLock(name, details, ttl=600_000):
         pass
+
+
+def test_an_object_for_each_job_leaves_no_descriptor_to_the_garbage_collector(urls, name):
+    def job():
+        with RedLock(name, [{"url": urls[0]}]), Redlock(urls[:1]).lock(f"{name}-ng", 30_000):
+            pass
+
+    job()
+    gc.collect()
+    gc.disable()
+    try:
+        before = len(os.listdir("/dev/fd"))
+        for _ in range(20):
+            job()
+        until(lambda: len(os.listdir("/dev/fd")) <= before)
+    finally:
+        gc.enable()

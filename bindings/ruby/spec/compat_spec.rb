@@ -23,6 +23,23 @@ RSpec.describe Redlock::Client do
     expect(Redlock::VERSION).to start_with "2."
   end
 
+  it "shares its connections with instances that have the same settings" do
+    password = ->(_user) { "unused" }
+    servers = -> { [URLS[0].dup, { url: URLS[1], username: "default", password: password }] }
+    described_class.new(servers.call).lock!(name, 30_000) { nil }
+    before = descriptors
+    jobs = Array.new(50) { described_class.new(servers.call).tap { |job| job.lock!(name, 30_000) { nil } } }
+    expect(descriptors).to be <= before + 2
+    expect(described_class.new(servers.call, key_prefix: "other:").lock!(name, 30_000) { jobs.first.locked?(name) }).to be false
+  end
+
+  it "loads redis-client if it is installed, as redlock-rb does" do
+    Dir.mktmpdir do |folder|
+      File.write("#{folder}/redis-client.rb", "class RedisClient; end")
+      expect(ruby("-I", folder, "-e", 'require "redlock/compat"; p RedisClient', &:read)).to eq "RedisClient\n"
+    end
+  end
+
   describe "#lock" do
     it "takes a duration of Active Support for what it says" do
       require "active_support"
@@ -30,6 +47,15 @@ RSpec.describe Redlock::Client do
       info = manager.lock(name, 5.minutes)
       expect(info[:validity]).to be_between(250_000, 300_000)
       expect(manager.lock(name, 10.minutes, extend: info)[:validity]).to be_between(550_000, 600_000)
+    end
+
+    it "refuses a duration that may have been multiplied to get milliseconds" do
+      require "active_support"
+      require "active_support/core_ext/numeric/time"
+      expect { manager.lock(name, 5.minutes * 1000) }.to raise_error(ArgumentError, /5000 minutes is ambiguous.* 300000\..* 300000000\z/)
+      expect { manager.lock(name, 1000 * (1.hour + 0.5.seconds)) }.to raise_error(ArgumentError, /ambiguous/)
+      expect { described_class.new(URLS, retry_delay: 1.second * 1000) }.to raise_error(ArgumentError, /ambiguous/)
+      expect(described_class.new(URLS, retry_delay: 0.seconds).lock(name, 3600.seconds)[:validity]).to be > 3_000_000
     end
 
     it "takes a number as the name" do
