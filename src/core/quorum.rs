@@ -9,7 +9,7 @@ pub fn quorum(node_count: usize) -> usize {
 }
 
 /// A set of nodes.
-// Processors change single bits of 32 with one instruction, but not of 16.
+// A `u32` although 16 bits would do, because processors change a single bit of 32 with one instruction, but not of 16.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct NodeSet(u32);
 
@@ -42,7 +42,7 @@ impl NodeSet {
         self.0 |= nodes.0;
     }
 
-    /// The nodes of which this is true.
+    /// The nodes for which `is_kept` returns true.
     #[must_use]
     pub fn filter(self, is_kept: impl Fn(NodeId) -> bool) -> NodeSet {
         NodeSet(self.iter().filter(|&node| is_kept(node)).map(|node| 1 << node).sum())

@@ -29,7 +29,7 @@ impl Redial {
         self.was_of_use = false;
     }
 
-    /// The connection has been ready for requests since then.
+    /// Records that the connection has been ready for requests since `since_mono_ns`.
     pub fn is_up(&mut self, since_mono_ns: u64) {
         self.up_mono_ns = Some(since_mono_ns);
     }

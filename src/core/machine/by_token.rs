@@ -26,7 +26,7 @@ use crate::core::validity::upper_bound;
 const UNKNOWN_TTL_MS: u64 = 3_600_000;
 
 impl Machine {
-    /// Extends the lock to `ttl_ms`, or releases it without one.
+    /// Extends the lock to `ttl_ms`, or releases it if `ttl_ms` is `None`.
     pub(super) fn submit_by_token(
         &mut self,
         cx: &mut Context<'_>,
@@ -56,11 +56,13 @@ impl Machine {
         self.judge_by_token(cx, op);
     }
 
-    /// If a lease of this handle has the token, its owner is told that it is lost.
+    /// Releases a lock by its token. If a lease of this handle has the token, the lease's owner is told that it is
+    /// lost.
     fn unlock_token(&mut self, cx: &mut Context<'_>, op: OpId, TokenOp { claim, token, own_lease, .. }: TokenOp) {
         self.end_repairs(&claim, &token);
         let ttl_ms = match self.config.max_ttl_ms {
-            // This is not the name of one holder: a repetition could end the next rest.
+            // This value is not the token of one holder, so a late repetition could end the minimum hold time of the
+            // next holder.
             _ if *token == *RESTING => self.config.connect_timeout_ms,
             max_ttl_ms => max_ttl_ms.unwrap_or(self.largest_ttl_ms.max(UNKNOWN_TTL_MS)),
         };
@@ -84,7 +86,7 @@ impl Machine {
 
     fn extend_token(&mut self, cx: &mut Context<'_>, op: OpId, call: TokenOp, ttl_ms: u64) {
         if let Some(lease) = call.own_lease.map(|lease| &mut self.leases[lease]) {
-            // Its release must stay pending for as long as the key may exist.
+            // The lease's release must stay pending for as long as the key may exist.
             lease.largest_ttl_ms = lease.largest_ttl_ms.max(ttl_ms);
         }
         if self.token_extensions.len() == self.token_extensions.capacity() {
@@ -97,11 +99,13 @@ impl Machine {
         self.ask_round(cx.now, op, self.all_nodes(), request, reply_to);
     }
 
-    /// `is_plain`: whether the request was about a plain lock. Late answers to that one do not count.
+    /// Handles a node's answer to a release or extension by token. `is_plain`: the request treated the lock as a plain
+    /// one. Such an answer is ignored once the call has moved on to another kind of lock.
     pub(super) fn on_by_token(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, is_plain: bool, reply: &Reply) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
         if call.search.is_none() && call.claim.plain().is_some() == is_plain {
-            // Whoever only knows a token cannot know whether the lock is held.
+            // The restart guard applies to this extension, because a caller that knows only a token cannot know whether
+            // the lock is still held.
             let guard =
                 if call.ttl_ms.is_some() && *reply == Reply::Done { self.guarded(cx.now, from, 0) } else { None };
             self.note_answer(cx.now, op, from, guard.map_or(Answer::from(reply), Answer::Guarded));
@@ -109,11 +113,11 @@ impl Machine {
         }
     }
 
-    /// A node has told what the token has there.
+    /// Handles a node's answer to the question which names the token holds.
     pub(super) fn on_names(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, reply: &Reply) {
         let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return };
         let Some(Search { found, .. }) = &mut call.search else { return };
-        // A node that has lost one of them knows fewer.
+        // The longest list wins, because a node that has lost one of the keys reports fewer names.
         if let Reply::Names(known) = reply
             && known.names.len() > found.as_ref().map_or(0, |found| found.names.len())
         {
@@ -161,9 +165,9 @@ impl Machine {
         }
     }
 
-    /// A quorum has extended the lock. If a node has lost the key, it is set again there, as for a lease: otherwise the lock
-    /// would not survive when the next node restarts. The caller may be a process that ends at once, so that the extension
-    /// waits for these nodes, but not beyond the node timeout. Returns whether it does.
+    /// Sets the key again on the nodes that lacked it, after a quorum has extended the lock by its token. Otherwise the
+    /// lock would not survive the restart of the next node. Returns whether the call waits for these nodes, which it
+    /// does for up to the node timeout, because the caller may be a process that ends at once.
     fn repairs(&mut self, cx: &mut Context<'_>, op: OpId, ttl_ms: u64) -> bool {
         let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
         let due = call.round.asked.mono_after_ms(self.config.node_timeout_ms);
@@ -174,7 +178,8 @@ impl Machine {
         call.not_again.insert_all(lacking);
         let (claim, token, own_lease) = (call.claim.clone(), call.token.clone(), call.own_lease);
         for node in lacking.iter() {
-            // At the start, an attempt with this token may have been in progress.
+            // A lease with this token may not have been known when the call began, because its attempt was still in
+            // progress.
             let has_token = |lease: &Lease| lease.token == token && lease.claim.overlaps(&claim);
             let own_lease = own_lease.or_else(|| self.leases_that(has_token).first().copied());
             if let Some(lease) = own_lease.and_then(|lease| self.leases.get_mut(lease)) {
@@ -202,14 +207,14 @@ impl Machine {
         });
     }
 
-    /// The keys of this lease are being released, in time or after its end.
+    /// Keeps extensions by token from setting the keys of this lease again, because the keys are being released.
     pub(super) fn end_repairs_of(&mut self, lease: LeaseId) {
         if !self.token_extensions.is_empty() {
             self.end_repairs(&self.leases[lease].claim.clone(), &self.leases[lease].token.clone());
         }
     }
 
-    /// The node may have forgotten what it extended.
+    /// Removes a node's confirmation from all extensions by token in progress, because the node may have lost its keys.
     pub(super) fn revoke_token_extensions(&mut self, cx: &mut Context<'_>, restarted: NodeId, fault: &Fault) {
         let is_hit =
             |call: &TokenOp| call.ttl_ms.is_some() && call.search.is_none() && call.round.done.contains(restarted);

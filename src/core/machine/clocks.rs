@@ -21,8 +21,9 @@ impl Machine {
         self.median(self.nodes.iter().filter_map(|node| node.time.at(now)))
     }
 
-    /// Returns the median of times that nodes report; of two in the middle, the earlier one, so that a node that is
-    /// ahead never decides. `None` if fewer than a quorum are known, because a minority could be wrong as a whole.
+    /// Returns the median of times that nodes report. Of two middle values it takes the earlier one, so that a node
+    /// whose clock is ahead never decides. `None` if fewer than a quorum are known, because a minority could be wrong
+    /// as a whole.
     pub(super) fn median(&self, known: impl Iterator<Item = u64>) -> Option<u64> {
         let mut places = [0; MAX_NODES];
         let count = places.iter_mut().zip(known).map(|(place, time_us)| *place = time_us).count();
@@ -41,8 +42,8 @@ impl Machine {
         self.nodes[node].time.at(now)
     }
 
-    /// A node reported its time in a reply to a request queued at `queued`. Measured from then, the estimate is
-    /// slightly late, by about the time that the next request needs to reach the node.
+    /// Records the time that a node reported in reply to a request queued at `queued`. The reading is dated to that
+    /// moment, so the estimate is ahead by about the time that the next request needs to reach the node.
     pub(super) fn learn_time(&mut self, now: Now, from: NodeId, queued: Now, time_us: u64) {
         let was_prompt = now.mono_ns.saturating_sub(queued.mono_ns) <= PROMPT_REPLY_NS;
         let read = if was_prompt { queued } else { now };

@@ -25,8 +25,8 @@ use crate::core::time::Now;
 /// How far a clock or counter may be ahead of the nodes' median if `max_ttl` is not set.
 const AHEAD_MAX_MS: u64 = 10_000;
 
-/// How far a proposal is above the latest known time, at least and at most. A node whose time has passed the proposal when the
-/// request arrives answers with that time, so that the voters disagree and need another round.
+/// How far a proposed fencing token is above the latest known time, at least and at most. A node whose time has passed
+/// the proposal when the request arrives answers with that time, so that the voters disagree and need another round.
 const LEAD_MIN_US: u64 = 2_000;
 pub(super) const LEAD_MAX_US: u64 = 50_000;
 
@@ -42,8 +42,8 @@ impl Machine {
         Fencing::new(self.propose_fence(now, median_us), self.counter_limit(median_us), !self.knows_times(now))
     }
 
-    /// Returns a number that all voters will most likely accept unchanged: above every token that this handle has seen
-    /// for any resource (which needs no memory per resource), and above every node's time.
+    /// Returns a proposal for the fencing token that all voters will most likely accept unchanged: above every token
+    /// that this handle has seen for any resource (which needs no memory per resource), and above every node's time.
     fn propose_fence(&self, now: Now, median_us: Option<u64>) -> u64 {
         let newest_us = median_us.map_or(0, |median_us| {
             let limit_us = median_us.saturating_add(self.ahead_max_us());
@@ -53,14 +53,15 @@ impl Machine {
         newest_us.max(self.highest_fence.saturating_add(1))
     }
 
-    /// A token that is ahead of the clocks may be repeated by a server that has forgotten it. The restart guard covers a
-    /// hundredth of the TTL with ease. A single node may have no guard, and has nobody to agree with.
+    /// How far a proposed fencing token is ahead of the nodes' clocks. A server that has forgotten such a token could
+    /// repeat it, so the lead stays within a hundredth of the TTL, which the restart guard easily covers. A single node
+    /// gets the minimum, because it may have no guard and need not agree with other nodes.
     fn lead_us(&self) -> u64 {
         let covered_us = if self.nodes.len() > 1 { self.largest_ttl_ms.saturating_mul(US_PER_MS) / 100 } else { 0 };
         covered_us.clamp(LEAD_MIN_US, LEAD_MAX_US)
     }
 
-    /// Counters above this limit will not be credible when their votes arrive. It is the limit of
+    /// Returns the limit above which fencing counters will not be credible when their votes arrive. It is the limit of
     /// [`Machine::incredible`], plus an allowance for the time until then.
     pub(super) fn counter_limit(&self, median_us: Option<u64>) -> u64 {
         median_us.map_or(COUNTER_MAX, |median_us| {
@@ -76,7 +77,7 @@ impl Machine {
         let lease = self.leases.get(lease_id)?;
         let fencing = lease.fencing.as_ref()?;
         let counter = fencing.counters[node];
-        // The handle has seen tokens up to its proposal.
+        // A counter up to the proposal is credible, because the handle has seen tokens that high.
         if fencing.credible.contains(node) || counter <= fencing.proposal {
             return None;
         }
@@ -100,9 +101,9 @@ impl Machine {
         None
     }
 
-    /// Decides the token after a quorum has voted. Returns false while nodes must still raise their counters; their
-    /// answers count as votes. A node that votes in the meantime may take the place of one that is being raised. The
-    /// final quorum is then a different one, and the token must not be smaller than any of its votes either.
+    /// Decides the fencing token after a quorum has voted. Returns false while nodes must still raise their counters;
+    /// their answers count as votes. A node that votes in the meantime may take the place of one that is being raised.
+    /// The final quorum is then a different one, and the token must not be smaller than any of its votes either.
     pub(super) fn settle_fence(&mut self, cx: &mut Context<'_>, attempt: LeaseId) -> bool {
         let Some(lease) = self.leases.get_mut(attempt) else { return false };
         let Some(fencing) = lease.fencing.as_mut() else { return true };

@@ -10,11 +10,13 @@ use crate::core::quorum::NodeSet;
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::time::{NS_PER_MS, Now};
 
-/// A deadline that is noticed so late was not watched. Otherwise the last extension has failed a moment before it.
+/// A lease whose end is noticed at least this late has ended unexpectedly, because the process did not run. If the end
+/// is noticed sooner, the extensions have simply failed.
 const SURPRISE_NS: u64 = 20 * NS_PER_MS;
 
 impl Machine {
-    /// The deadline of a held lease has passed. Returns whether the nodes are being asked if it goes on.
+    /// Asks the nodes whether a lease is still held although its deadline has passed, unless they have been asked.
+    /// Returns whether such an inquiry is in progress.
     #[cold]
     pub(super) fn is_in_question(&mut self, now: Now, lease_id: LeaseId) -> bool {
         if let Some(op) = self.leases.get(lease_id).and_then(|lease| lease.inquiry) {
@@ -26,13 +28,13 @@ impl Machine {
         let op = self.begin_extension(now, lease_id, ttl_ms, true);
         self.leases[lease_id].inquiry = Some(op);
         self.ask_extension(now, op, witnesses, request);
-        // No answer may come, if no node can be asked.
+        // The operation is judged at once, because no answer will come if no node could be asked.
         self.runnable.push_back(op);
         true
     }
 
-    /// The nodes that can prove that a lease goes on although its deadline has passed, and for how long it would. `None`: it
-    /// is over.
+    /// The nodes that can prove that a lease is still held although its deadline has passed, and the TTL to ask them
+    /// for. `None`: the lease has ended.
     pub(super) fn surprise(&self, now: Now, lease_id: LeaseId) -> Option<(NodeSet, u64)> {
         let lease = self.leases.get(lease_id).filter(|lease| lease.stage == Stage::Held)?;
         let witnesses = self.all_nodes().filter(|node| lease.is_witness(node));
@@ -40,7 +42,7 @@ impl Machine {
         (witnesses.len() >= self.quorum).then_some((witnesses, ttl_ms))
     }
 
-    /// The nodes have answered whether the lease goes on.
+    /// Tells the owner the result after the nodes have answered whether the lease is still held.
     pub(super) fn end_inquiry(&mut self, now: Now, lease_id: LeaseId) {
         self.publish(now, lease_id);
         self.wake_loss_waiters(lease_id);
@@ -48,8 +50,8 @@ impl Machine {
 }
 
 impl Lease {
-    /// For how long the lease would go on: as long as its owner was told, or as long as it extends itself. `None`: it has
-    /// ended as expected.
+    /// The TTL with which a lease continues after its deadline has passed unexpectedly: that of its automatic
+    /// extension, or else the rest of the time that its owner was told. `None`: the lease has ended as expected.
     fn ttl_after_surprise(&self, now: Now) -> Option<u64> {
         let left_ms = self.told_left_ms(now);
         let late_ns = now.lease_ns.saturating_sub(self.valid_until_ns());

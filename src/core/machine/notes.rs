@@ -12,7 +12,7 @@ pub enum Flaw {
     Guarded,
     /// The node may evict locks when its memory is full.
     Evicting,
-    /// Its `run_id` is unknown, so its restarts cannot be detected.
+    /// The server's `run_id` is unknown, so its restarts cannot be detected.
     Nameless,
 }
 

@@ -13,11 +13,11 @@ use crate::core::time::{NS_PER_MS, Now};
 pub enum Obstacle {
     /// Leases of this handle hold the key.
     Own {
-        /// The key.
+        /// The key that the leases hold.
         key: Bytes,
         /// The owner tokens of the leases.
         tokens: Vec<Bytes>,
-        /// The time until the last of them expires, unless it is extended.
+        /// The time until the last of the leases expires, unless it is extended.
         left_ms: u64,
     },
     /// The nodes fail, do not count toward the quorum yet, or grant the lock too late.
@@ -27,7 +27,8 @@ pub enum Obstacle {
 }
 
 impl Machine {
-    /// The lock operations that began no later than this time on the wait clock, with what they want and when they began.
+    /// The lock operations that began no later than `until_mono_ns`, each with its claim and its start on the wait
+    /// clock.
     pub fn waits(&self, until_mono_ns: u64) -> impl Iterator<Item = (OpId, &Claim, u64)> {
         self.ops.values().filter_map(move |op| match op {
             Op::Lock(lock) if lock.submitted.mono_ns <= until_mono_ns => {

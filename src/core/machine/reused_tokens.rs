@@ -26,7 +26,7 @@ impl Machine {
         self.callers_tokens.of(claim, token).filter(move |&lease| self.leases[lease].uses_token(now))
     }
 
-    /// The token is being released everywhere. Attempts in progress with the same one have failed: their keys are
+    /// Fails the attempts in progress that use a token which is being released everywhere, because their keys are
     /// deleted as soon as they are set.
     pub(super) fn fail_attempts_with(&mut self, cx: &mut Context<'_>, claim: &Claim, token: &Bytes) {
         for user in self.users_of(cx.now, claim, token).collect::<Vec<LeaseId>>() {
@@ -38,7 +38,8 @@ impl Machine {
         }
     }
 
-    /// Deletes the keys of a failed attempt where they were granted, and where they will be.
+    /// Deletes the keys of a failed attempt on the nodes that have granted them, and arranges the same for grants that
+    /// are still to come.
     pub(super) fn abandon_with_callers_token(&mut self, now: Now, attempt: LeaseId, lease: &Lease) {
         let release = lease.release(now, &self.config, false);
         for node in lease.may_hold().without(lease.granted).iter() {
@@ -50,8 +51,8 @@ impl Machine {
         self.clean_up(now, lease.granted, &release);
     }
 
-    /// Deletes what an attempt or lease that is over has left on these nodes, except where another one may have a key with the
-    /// same token. No caller waits for this.
+    /// Deletes the keys that an ended attempt or lease has left on these nodes, except where another lease may have a
+    /// key with the same token. No caller waits for the release.
     pub(super) fn clean_up(&mut self, now: Now, mut on: NodeSet, release: &Arc<PendingRelease>) {
         for user in self.users_of(now, &release.claim, &release.token).map(|user| &self.leases[user]) {
             if deletes(&release.claim, &user.claim) {
@@ -61,7 +62,8 @@ impl Machine {
         self.release_on(now, on, release, None);
     }
 
-    /// The node has answered with an error. If that came after it had set the key, the key is this attempt's.
+    /// Counts a node as having set the attempt's key if its error may have come after the SET, so that the key is
+    /// cleaned up there.
     pub(super) fn note_partial_grant(&mut self, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
         if let ReplyTo::Vote { lease, .. } = *reply_to
             && let Some(lease) = self.leases.get_mut(lease).filter(|_| has_set_key(reply))
@@ -76,8 +78,8 @@ impl Machine {
         self.leases.get(lease).is_some_and(|lease| lease.is_callers_token)
     }
 
-    /// Sends such a request to the nodes that owe no release of its token. It waits for those that are about to confirm one.
-    /// Returns the others.
+    /// Sends a request that may set a key with a caller's token to the nodes that owe no release of that token. On
+    /// nodes that are about to confirm such a release, the request is parked. Returns the nodes that can do neither.
     pub(super) fn ask_in_turn(&mut self, now: Now, to: NodeSet, request: &Request, reply_to: &ReplyTo) -> Refusals {
         let (mut ready, mut refusals) = (NodeSet::EMPTY, Refusals::new());
         for at in to.iter() {
@@ -94,7 +96,8 @@ impl Machine {
         refusals
     }
 
-    /// Whether the request can be sent now rather than soon. `Err`: neither.
+    /// Whether the request can be sent now (`true`) or must be parked until a release is confirmed (`false`). `Err`: it
+    /// cannot be sent to this node.
     fn is_its_turn(&self, now: Now, at: NodeId, request: &Request) -> Result<bool, Fault> {
         let node = &self.nodes[at];
         if let Some(fault) = node.refusal_of(now, request) {
@@ -108,7 +111,8 @@ impl Machine {
         Ok(!node.in_flight.iter().filter_map(|sent| sent.reply_to.release()).any(is_owed))
     }
 
-    /// The node has answered a release with a caller's token, or the SET of an attempt that has failed meanwhile.
+    /// Continues the requests that wait for a caller's token, after the node has answered a release with that token, or
+    /// the SET of an attempt that has failed meanwhile.
     #[cold]
     pub(super) fn turn_is_over(
         &mut self,
@@ -125,7 +129,7 @@ impl Machine {
         self.resume_turns(cx, from, &release.token);
     }
 
-    /// The requests with this token that wait for the node may be able to go on, or have waited in vain.
+    /// Re-examines the requests with this token that are parked on the node: each is sent, parked again or failed.
     pub(super) fn resume_turns(&mut self, cx: &mut Context<'_>, at: NodeId, token: &Bytes) {
         let node = &mut self.nodes[at];
         if node.link != LinkState::Up || node.parked.is_empty() {

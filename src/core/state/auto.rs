@@ -8,24 +8,24 @@ use crate::core::time::{NS_PER_MS, Now};
 pub struct Auto {
     /// The TTL requested each time.
     pub ttl_ms: u64,
-    /// For how long its owner permits to hold it.
+    /// The maximum time for which the lease may be held, from its acquisition.
     pub max_hold_ms: Option<u64>,
     /// No extension reaches beyond this time, on the wait clock.
     pub hold_until_mono_ns: Option<u64>,
     /// When the next extension is due, on the wait clock.
     pub next_mono_ns: u64,
-    /// The last extension reaches up to that time: there is no other.
+    /// The lease has been extended up to its maximum hold time, and is not extended again.
     pub is_at_maximum: bool,
     /// The extension in progress.
     pub op: Option<OpId>,
     /// The program's event loop has acquired the lease.
     pub is_of_loop: bool,
-    /// That loop has ended.
+    /// The event loop that acquired the lease has ended, so the lease is not extended until another loop runs.
     pub is_paused: bool,
 }
 
 impl Auto {
-    /// For a lease acquired now.
+    /// Creates the state for a lease that is acquired now.
     #[must_use]
     pub fn new(ttl_ms: u64, max_hold_ms: Option<u64>, now: Now) -> Auto {
         let hold_until_mono_ns = max_hold_ms.map(|max_hold_ms| now.mono_after_ms(max_hold_ms));

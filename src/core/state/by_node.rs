@@ -24,7 +24,7 @@ impl<T> ByNode<T> {
         }
     }
 
-    /// The value of a node, to be changed.
+    /// The value of a node, to be changed. A missing value is created with its default.
     pub fn of(&mut self, node: NodeId) -> &mut T
     where
         T: Default,
@@ -42,7 +42,7 @@ impl<T> ByNode<T> {
         self.0.iter().find(|(known, _)| *known == node).map(|(_, value)| value)
     }
 
-    /// The values.
+    /// The values that are set, in the order of their nodes.
     pub fn values(&self) -> impl Iterator<Item = &T> + '_ {
         self.0.iter().map(|(_, value)| value)
     }

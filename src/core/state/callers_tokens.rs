@@ -21,7 +21,7 @@ impl CallersTokens {
         claim.names().for_each(|key| self.users.entry((key.clone(), token.clone())).or_default().push(lease));
     }
 
-    /// The lease no longer exists.
+    /// Removes a lease or attempt that no longer exists.
     pub fn remove(&mut self, claim: &Claim, token: &Bytes, lease: LeaseId) {
         for both in claim.names().map(|key| (key.clone(), token.clone())) {
             let mut others = self.users.remove(&both).unwrap_or_default();
@@ -32,7 +32,7 @@ impl CallersTokens {
         }
     }
 
-    /// Those with this token, once for each lock key that they have in common with the claim.
+    /// The leases and attempts with this token, once for each lock key that they have in common with the claim.
     pub fn of(&self, claim: &Claim, token: &Bytes) -> impl Iterator<Item = LeaseId> {
         claim.names().filter_map(|key| self.users.get(&(key.clone(), token.clone()))).flatten().copied()
     }

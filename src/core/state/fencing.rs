@@ -7,7 +7,7 @@ use crate::core::request::{MAX_NODES, NodeId};
 #[derive(Debug, Clone, Hash)]
 pub struct Fencing {
     pub proposal: u64,
-    /// Counters above this limit are not credible while the votes are in flight.
+    /// Fencing counters above this limit are not credible while the votes are in flight.
     pub limit: u64,
     /// Whether the nodes shall report their time with their votes.
     pub with_time: bool,
@@ -22,12 +22,12 @@ pub struct Fencing {
 }
 
 impl Fencing {
-    /// For an attempt that starts now.
+    /// Creates the state for an attempt that starts now.
     #[must_use]
     pub fn new(proposal: u64, limit: u64, with_time: bool) -> Box<Fencing> {
         Box::new(Fencing {
             proposal,
-            // What we propose ourselves, we believe.
+            // The handle's own proposal is always credible.
             limit: limit.max(proposal),
             with_time,
             token: 0,
@@ -48,7 +48,8 @@ impl Fencing {
         self.counters[node] > 0
     }
 
-    /// The node has our key and its counter is at least the requested value. The token may already be higher.
+    /// Records that the node has our key and has raised its counter to the value last requested. The fencing token may
+    /// already be higher.
     pub fn raised(&mut self, node: NodeId) {
         self.counters[node] = self.counters[node].max(self.wanted[node]);
     }

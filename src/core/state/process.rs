@@ -3,12 +3,12 @@
 use crate::core::request::ServerInfo;
 use crate::core::time::{NS_PER_MS, Now};
 
-/// A process may be younger than its `uptime_in_seconds` by up to this. The uptime is the difference of two readings of
-/// a clock, truncated to seconds, and a clock counts as right if it is wrong by up to 500 ms.
+/// A process may be younger than its `uptime_in_seconds` by up to this many seconds. The uptime is the difference of
+/// two readings of a clock, truncated to seconds, and a clock counts as right if it is wrong by up to 500 ms.
 const UPTIME_ERROR_S: u64 = 2;
 
-/// How long a master that was replaced may go on taking writes if it needs replicas for this: `min-replicas-max-lag` of
-/// 10 s, which its server counts in whole seconds, once a second. If it needs none, there is no such time.
+/// How long a replaced master with `min-replicas-to-write` may go on taking writes: `min-replicas-max-lag` of 10 s,
+/// which the server counts in whole seconds, once a second. Without that setting there is no limit.
 const LAG_NS: u64 = 12_000 * NS_PER_MS;
 
 /// What a handle knows of earlier processes at the address of a node.
@@ -17,8 +17,8 @@ pub enum Past {
     /// This process answered the first connection attempt, so that it was there before the handle.
     #[default]
     Found,
-    /// The first attempt failed, at this time on the wait clock. Another process may have been running then, out of
-    /// reach, and may have ended since.
+    /// The first connection attempt failed, at this time on the wait clock. Another process may have been running then,
+    /// out of reach, and may have ended since.
     Awaited { since_mono_ns: u64 },
     /// Another process was connected, and certainly running at this time on the wait clock.
     Replaced { alive_mono_ns: u64 },
@@ -27,25 +27,27 @@ pub enum Past {
 /// The server process behind a node.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Process {
-    /// When this handle first connected to it, on the wait clock.
+    /// When this handle first connected to the process, on the wait clock.
     pub met_mono_ns: u64,
-    /// Its reported minimum age at that time, valid only if its clock is credible.
+    /// The minimum age that the process reported at the first connection. It is valid only if the server's clock is
+    /// credible.
     claimed_age_ns: u64,
     /// What is known of earlier processes.
     pub past: Past,
-    /// Its last promotion from a replica to a master, if any.
+    /// The replication id from the last promotion of the process to a master; empty if there was none.
     promotion: String,
-    /// For how long another master of this node may have granted leases beside it.
+    /// For how long after the promotion of this process its old master may have gone on granting leases.
     pub lag_ns: u64,
-    /// The previous master of this node may still be at work, because nothing says that it has handed the keys over.
+    /// The previous master of this node may still be granting leases, because nothing says that it has handed the keys
+    /// over.
     pub may_have_rival: bool,
-    /// It has said that another server of its cluster has the keys.
+    /// The process has answered with MOVED: another server of its cluster has the keys.
     pub has_handed_over: bool,
-    /// Its id in its cluster, if any.
+    /// The server's id in its cluster; empty if it is in none.
     member_id: String,
-    /// Its `run_id` is unknown, so that its restarts cannot be detected; the reason, for messages.
+    /// Why the server's `run_id` is unknown, for messages. Its restarts then cannot be detected.
     pub nameless: Option<&'static str>,
-    /// The policy by which it evicts keys when its memory is full; empty if it does not, or if this is unknown.
+    /// The policy by which the server evicts keys when its memory is full; empty if it does not, or if this is unknown.
     pub eviction: String,
 }
 
@@ -78,20 +80,21 @@ impl Process {
         }
     }
 
-    /// Whether it grants nothing any more because its slot has moved to this server. A master that was replaced has no
-    /// slots, as far as its successor knows.
+    /// Whether this process grants nothing any more, because its slot has moved to `successor`. A master that was
+    /// replaced in a failover does not qualify: it has no slots as far as its successor knows.
     #[must_use]
     pub fn has_given_way_to(&self, successor: &ServerInfo) -> bool {
         self.has_handed_over || successor.other_masters.contains(&self.member_id)
     }
 
-    /// Whether it has been a replica in the meantime, and has lost everything that it confirmed before.
+    /// Whether `info` shows a new promotion. The process has then been a replica in the meantime, and may have lost
+    /// everything that it confirmed before.
     #[must_use]
     pub fn was_replica_since(&self, info: &ServerInfo) -> bool {
         !info.promotion.is_empty() && info.promotion != self.promotion
     }
 
-    /// Its minimum age; that of a replica which took over counts from then on.
+    /// The time for which the process has certainly been running, or has been a master if it was promoted.
     #[must_use]
     pub fn age_ns(&self, now: Now, is_claim_believed: bool) -> u64 {
         let known_ns = now.mono_ns.saturating_sub(self.met_mono_ns);

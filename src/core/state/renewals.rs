@@ -11,26 +11,26 @@ use crate::core::time::{Due, Now};
 /// What to ask about a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Question {
-    /// Extend its key, or set it again.
+    /// Extend the lease's key, or set it again.
     Renew(LeaseId),
-    /// Read its key, and announce the next change.
+    /// Read the lease's key, and have the node announce its next change.
     Check(LeaseId),
 }
 
-/// The questions that are left on one connection.
+/// The leases that are yet to be renewed or checked on one connection.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Renewals {
-    /// The node may have lost their keys.
+    /// The leases whose keys the node may have lost.
     pub to_renew: BTreeSet<LeaseId>,
-    /// Their owners want to hear of a loss at once.
+    /// The leases to check and track, because their owners want to hear of a loss at once.
     pub to_check: BTreeSet<LeaseId>,
-    /// Their renewals have failed. They are repeated after all others, so that they cannot starve these.
+    /// The leases whose renewals have failed. They are repeated after all others, so that they cannot starve those.
     failed: BTreeSet<LeaseId>,
-    /// After a failure, no renewal is sent before this.
+    /// After a failure, no renewal is sent before this time.
     pub pause: Due,
     /// The number of leases in the current batch.
     batch: usize,
-    /// The number of answers until the last request of that batch has been answered.
+    /// The number of answers that are still to come before the current batch is complete.
     unanswered: usize,
 }
 
@@ -58,12 +58,12 @@ impl Renewals {
         self.to_renew.remove(&lease) | self.failed.remove(&lease)
     }
 
-    /// A question was sent, and so many requests are in flight now.
+    /// Adds a question to the current batch. `in_flight` is the number of unanswered requests, including this one.
     pub fn sent(&mut self, in_flight: usize) {
         (self.batch, self.unanswered) = (self.batch + 1, in_flight);
     }
 
-    /// The node has answered a request.
+    /// Counts an answer of the node, which may complete the current batch.
     pub fn answered(&mut self) {
         self.unanswered = self.unanswered.saturating_sub(1);
         if self.unanswered == 0 {

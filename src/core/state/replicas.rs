@@ -1,4 +1,5 @@
-//! What a node has said that does not count until its replicas have confirmed it. `machine/replicas.rs` has the rules.
+//! The messages of a node that are held back until its replicas have confirmed a grant. `machine/replicas.rs` has the
+//! rules.
 
 use std::collections::VecDeque;
 
@@ -9,22 +10,22 @@ use crate::core::request::{Fault, Push, Reply};
 pub enum Heard {
     /// The answer to a request.
     Reply(Reply),
-    /// The node refused the command of a request, but would accept another one.
+    /// The node refused a request only for its form, so the request can be sent again in another.
     Retry(Fault),
     /// A watched key has changed.
     Push(Push),
 }
 
-/// The state of the confirmations on one connection.
+/// The state of the replicas' confirmations (`WAIT`) on one connection.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Confirmations {
-    /// A request for a confirmation is in flight.
+    /// A `WAIT` is in flight.
     pub is_asked: bool,
-    /// Grants were sent behind that request, so that they need another one.
+    /// Grants were sent after the `WAIT` in flight, so they need another one.
     pub is_needed_again: bool,
     /// The oldest grant that is not confirmed yet, and everything that the node has said since.
     held: VecDeque<Heard>,
-    /// How many of these messages answer a request.
+    /// How many of the held messages are answers to requests, as opposed to pushes.
     answers: usize,
 }
 

@@ -13,7 +13,7 @@ const RECENT_NS: u64 = 10_000 * NS_PER_MS;
 pub struct ServerTime {
     /// Microseconds since 1970; 0: never read, or not permitted by ACLs.
     time_us: u64,
-    /// When it was read, on the wait clock.
+    /// When the clock was read, on the wait clock.
     read_mono_ns: u64,
 }
 
@@ -31,7 +31,7 @@ impl ServerTime {
         (self.time_us != 0).then(|| self.time_us.saturating_add(passed_us))
     }
 
-    /// Whether it was read recently.
+    /// Whether the clock was read recently.
     #[must_use]
     pub fn is_recent(self, now: Now) -> bool {
         self.time_us != 0 && now.mono_ns.saturating_sub(self.read_mono_ns) < RECENT_NS

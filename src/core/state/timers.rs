@@ -14,7 +14,7 @@ const STALE_MIN: usize = 64;
 /// The owner of a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Sleeper {
-    /// An operation.
+    /// An operation: its deadline, or the end of its pause.
     Op(OpId),
     /// A lease: to be extended, or at its end.
     Lease(LeaseId),
@@ -23,7 +23,7 @@ pub enum Sleeper {
 }
 
 impl Sleeper {
-    /// Its kind and its key in [`Timers::due`].
+    /// The index of the sleeper's map in [`Timers::due`], and its key in that map.
     fn place(self) -> (usize, DefaultKey) {
         match self {
             Sleeper::Op(op) => (0, op.data().into()),
@@ -137,7 +137,7 @@ impl Timers {
     }
 }
 
-/// Only the valid wake-ups matter, not how they are stored, nor in which order those are that are due at the same time.
+/// Hashes only the valid wake-ups, regardless of how they are stored and of the order among equal times.
 impl Hash for Timers {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.due.iter().for_each(|of_kind| Vec::from_iter(of_kind).hash(state));
