@@ -34,7 +34,7 @@ fn split_at_separators(word: &str) -> Vec<&str> {
 }
 
 /// Removes a pair of quotes around a text.
-fn unquoted(text: &str) -> &str {
+pub(super) fn unquoted(text: &str) -> &str {
     let inner = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
     inner('"').or_else(|| inner('\'')).unwrap_or(text)
 }

@@ -41,6 +41,7 @@
 //! stop waiting                             redlock_canceller_cancel()
 //! lock in an event loop                    redlock_submit_lock(), redlock_process(), redlock_next_event()
 //! set timeouts, TLS or a label             redlock_options_new()
+//! take defaults from the environment       redlock_defaults_parse()
 //! renew a password that expires            redlock_set_credentials()
 //! log why a call is waiting                redlock_next_wait_report()
 //! ```
@@ -200,6 +201,7 @@
 mod arguments;
 mod canceller;
 mod credentials;
+mod defaults;
 mod error;
 mod event;
 mod event_loop;
@@ -224,6 +226,7 @@ mod wait_report;
 
 pub use canceller::*;
 pub use credentials::*;
+pub use defaults::*;
 pub use error::*;
 pub use event::*;
 pub use event_loop::*;

@@ -6,7 +6,8 @@ use std::fmt::Write as _;
 use crate::model::{Function, Interface};
 
 /// The types whose getters `reports.go` calls.
-const OBJECTS: [&str; 4] = ["redlock_error_", "redlock_inspection_", "redlock_stats_", "redlock_wait_report_"];
+const OBJECTS: [&str; 5] =
+    ["redlock_defaults_", "redlock_error_", "redlock_inspection_", "redlock_stats_", "redlock_wait_report_"];
 
 const START: &str = r#"//go:build cgo && (linux || darwin) && !redlock_wasm
 
@@ -63,6 +64,9 @@ fn case(cases: &mut String, name: &str, body: &str) {
 /// The call of a function of one of the `OBJECTS`.
 fn getter(function: &Function) -> Option<String> {
     let prefix = OBJECTS.iter().find(|prefix| function.name.starts_with(*prefix))?;
+    if function.returns == "redlock_status_t" && function.parameters.len() > 1 {
+        return None;
+    }
     let arguments = function.parameters.iter().map(|parameter| match parameter.kind.as_str() {
         "size_t" => "o.index".to_owned(),
         "size_t *" => "length".to_owned(),

@@ -35,7 +35,7 @@ struct Page {
 
 impl Page {
     /// In the order of the header.
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 19] = [
         page("status", "redlock_results", "status codes"),
         page("handle", "redlock_handle", "connect to a set of nodes and acquire locks"),
         page("lease", "redlock_leases", "query, extend and release acquired locks"),
@@ -43,6 +43,7 @@ impl Page {
         page("request", "redlock_requests", "describe a lock in full"),
         page("canceller", "redlock_cancellers", "cancel operations"),
         page("options", "redlock_handle_options", "configure a handle"),
+        page("defaults", "redlock_defaults", "take defaults from environment variables"),
         page("login", "redlock_logins", "passwords, certificates and keys"),
         page("credentials", "redlock_credentials", "replace passwords and tokens that expire"),
         page("error", "redlock_errors", "details of a failed call"),

@@ -121,6 +121,10 @@ func (o Options) setText(name string, value *C.char) C.redlock_status_t {
 
 func (o object) number(name string) int64 {
 	switch name {
+	case "redlock_defaults_min_replicas":
+		return int64(C.redlock_defaults_min_replicas((*C.redlock_defaults_t)(o.p)))
+	case "redlock_defaults_ttl_ms":
+		return int64(C.redlock_defaults_ttl_ms((*C.redlock_defaults_t)(o.p)))
 	case "redlock_error_code":
 		return int64(C.redlock_error_code((*C.redlock_error_t)(o.p)))
 	case "redlock_error_node_count":
@@ -201,6 +205,8 @@ func (o object) number(name string) int64 {
 
 func (o object) text(name string) string {
 	switch name {
+	case "redlock_defaults_warning":
+		return C.GoString(C.redlock_defaults_warning((*C.redlock_defaults_t)(o.p)))
 	case "redlock_error_message":
 		return C.GoString(C.redlock_error_message((*C.redlock_error_t)(o.p)))
 	case "redlock_error_node_url":
@@ -247,6 +253,9 @@ func (o object) data(name string, length *C.size_t) *C.char {
 
 func (o object) free(name string) {
 	switch name {
+	case "redlock_defaults_free":
+		C.redlock_defaults_free((*C.redlock_defaults_t)(o.p))
+		return
 	case "redlock_error_free":
 		C.redlock_error_free((*C.redlock_error_t)(o.p))
 		return

@@ -1,0 +1,153 @@
+//! Parses the environment variables that set the defaults of every client, so that they mean the same in all languages.
+
+use std::time::Duration;
+
+use crate::core::report::{Quoted, Status};
+
+use super::error::Error;
+use super::options::{MIN_REPLICAS_RANGE, TTL_MS_RANGE};
+use super::servers::unquoted;
+
+/// The values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. The library does not read the environment itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Defaults {
+    /// The value for [`ExtraOptions::min_replicas`](super::ExtraOptions::min_replicas), if the variable is set.
+    pub min_replicas: Option<u64>,
+    /// The TTL in milliseconds for locks that have none of their own, if the variable is set and has a unit.
+    pub ttl_ms: Option<u64>,
+    /// A line for the log that says why a variable is ignored.
+    pub warning: Option<String>,
+}
+
+impl Defaults {
+    /// The name of the variable for `min_replicas`.
+    pub const MIN_REPLICAS: &str = "REDLOCK_MIN_REPLICAS";
+    /// The name of the variable for the default TTL.
+    pub const TTL: &str = "REDLOCK_TTL";
+
+    /// Parses the values of the two variables. Pass `None` for a variable that is unset, or whose option the program has set,
+    /// because an explicit option wins. An empty value counts as unset.
+    ///
+    /// The TTL needs a unit, as in `30s` or `1h30m`. A bare number is ignored with a warning, because some applications use
+    /// that name for milliseconds.
+    ///
+    /// # Errors
+    /// [`Status::Config`], with the name of the variable, for any other wrong value.
+    pub fn parse(min_replicas: Option<&[u8]>, ttl: Option<&[u8]>) -> Result<Defaults, Error> {
+        let mut defaults = Defaults::default();
+        if let Some(text) = trimmed(min_replicas) {
+            let replicas = text.parse().ok().filter(|replicas| MIN_REPLICAS_RANGE.contains(replicas));
+            let wanted = format!("a number from 0 to {}", MIN_REPLICAS_RANGE.end());
+            defaults.min_replicas = Some(replicas.ok_or_else(|| wrong(Defaults::MIN_REPLICAS, &text, &wanted))?);
+        }
+        match trimmed(ttl) {
+            None => {}
+            Some(text) if decimal(text.strip_prefix(['-', '+']).unwrap_or(&text)).is_some() => {
+                let (name, value) = (Defaults::TTL, Quoted(text.as_bytes()));
+                defaults.warning = Some(format!("{name} is ignored, because {value} has no unit, as in 30s or 2m"));
+            }
+            Some(text) => {
+                let wrong = |wanted| wrong(Defaults::TTL, &text, wanted);
+                let seconds = seconds(&text).ok_or_else(|| wrong("a time with a unit, such as 30s or 2m"))?;
+                let ttl_ms = Duration::try_from_secs_f64(seconds).ok().and_then(|ttl| ttl.as_millis().try_into().ok());
+                let ttl_ms = ttl_ms.filter(|ttl_ms| TTL_MS_RANGE.contains(ttl_ms));
+                defaults.ttl_ms = Some(ttl_ms.ok_or_else(|| wrong("between 1ms and ten years"))?);
+            }
+        }
+        Ok(defaults)
+    }
+}
+
+/// Removes white space, and the quotes that Docker's `--env-file` keeps. `None`: nothing is left.
+fn trimmed(value: Option<&[u8]>) -> Option<String> {
+    let text = unquoted(String::from_utf8_lossy(value?).trim()).trim().to_owned();
+    (!text.is_empty()).then_some(text)
+}
+
+fn wrong(name: &str, text: &str, wanted: &str) -> Error {
+    Error::plain(Status::Config, format!("{name} is {}; it must be {wanted}", Quoted(text.as_bytes())))
+}
+
+fn is_in_number(character: char) -> bool {
+    character.is_ascii_digit() || character == '.'
+}
+
+/// Unlike `str::parse`, this refuses signs, exponents, `inf` and `NaN`.
+fn decimal(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|_| text.chars().all(is_in_number))
+}
+
+/// Adds up numbers that each have a unit, as in `2.5s` or `1h 30m`. The units are those of the CLI.
+fn seconds(mut text: &str) -> Option<f64> {
+    let mut sum = 0.0;
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(|character| !is_in_number(character))?);
+        let (unit, rest) = rest.split_at(rest.find(is_in_number).unwrap_or(rest.len()));
+        let unit_seconds = match unit.trim() {
+            "ms" => 0.001,
+            "s" => 1.0,
+            "m" | "min" => 60.0,
+            "h" => 3_600.0,
+            "d" => 86_400.0,
+            _ => return None,
+        };
+        sum += decimal(number)? * unit_seconds;
+        text = rest;
+    }
+    Some(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ttl(text: &str) -> Result<Defaults, Error> {
+        Defaults::parse(None, Some(text.as_bytes()))
+    }
+
+    #[test]
+    fn an_empty_variable_counts_as_unset() {
+        for value in [None, Some(&b""[..]), Some(b" \r\n"), Some(b"\"\"")] {
+            assert_eq!(Defaults::parse(value, value), Ok(Defaults::default()), "{value:?}");
+        }
+    }
+
+    #[test]
+    fn a_ttl_with_a_unit_is_exact() {
+        let times = [("1ms", 1), ("2.3s", 2_300), ("'30s'", 30_000), ("2 min\r", 120_000), ("1h 30m", 5_400_000)];
+        for (text, ttl_ms) in times.into_iter().chain([("3650d", *TTL_MS_RANGE.end())]) {
+            assert_eq!(ttl(text), Ok(Defaults { ttl_ms: Some(ttl_ms), ..Defaults::default() }), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_ttl_without_a_unit_is_ignored_with_a_warning() {
+        for text in ["5000", "2.5", "0", "-1"] {
+            let warning = format!("REDLOCK_TTL is ignored, because \"{text}\" has no unit, as in 30s or 2m");
+            assert_eq!(ttl(text), Ok(Defaults { warning: Some(warning), ..Defaults::default() }));
+        }
+    }
+
+    #[test]
+    fn any_other_ttl_is_refused_by_name() {
+        let huge = "9".repeat(400) + "s";
+        for text in ["soon", "s", "0s", "0.1ms", "-5s", "1h30", "1e3s", "inf", "1.2.3s", "5M", "3651d", "3\ns;", &huge]
+        {
+            let error = ttl(text).expect_err(text);
+            assert_eq!(error.status, Status::Config);
+            assert!(error.message.contains("REDLOCK_TTL is \"") && !error.message.contains('\n'), "{error}");
+        }
+    }
+
+    #[test]
+    fn min_replicas_is_a_number_in_its_range() {
+        let parsed = |value: &[u8]| Defaults::parse(Some(value), None).map(|defaults| defaults.min_replicas);
+        assert_eq!(parsed(b"0"), Ok(Some(0)));
+        assert_eq!(parsed(b" \"100\" "), Ok(Some(100)));
+        for value in [&b"101"[..], b"-1", b"1.0", b"true", b"\xff"] {
+            let error = parsed(value).expect_err("a wrong value");
+            assert!(error.message.contains("REDLOCK_MIN_REPLICAS") && error.message.ends_with("0 to 100"), "{error}");
+        }
+    }
+}

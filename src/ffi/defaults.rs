@@ -1,0 +1,110 @@
+//! Defaults from the environment
+//!
+//! The packages and the CLI take defaults from two environment variables, so that an operator can
+//! make all clients of a lock safe in a failover without changing their code. REDLOCK_MIN_REPLICAS
+//! is the default of redlock_options_set_min_replicas(), and REDLOCK_TTL is the TTL of locks that
+//! have none of their own. The library reads no variables itself. To follow them, pass their values:
+//!
+//! ```c
+//! redlock_defaults_t *defaults = NULL;
+//!
+//! if (redlock_defaults_parse(getenv("REDLOCK_MIN_REPLICAS"), getenv("REDLOCK_TTL"), &defaults, &err) == REDLOCK_OK) {
+//!     redlock_options_set_min_replicas(options, redlock_defaults_min_replicas(defaults));
+//!     if (redlock_defaults_ttl_ms(defaults) != 0)
+//!         ttl_ms = redlock_defaults_ttl_ms(defaults);
+//!     redlock_defaults_free(defaults);
+//! }
+//! ```
+
+use std::ffi::c_char;
+use std::ptr;
+
+use super::error::{ErrorOut, redlock_error_t};
+use super::panic_guard::guard;
+use super::pointer::{Object, Out, Terminated, give, optional, optional_string, take};
+use super::read::read;
+use super::status::redlock_status_t;
+use crate::engine::Defaults;
+
+/// The parsed values of the environment variables.
+///
+/// Lifetime: independent of all other objects.
+/// Threads: any number of threads may read it at once.
+/// Freed by: redlock_defaults_free().
+pub struct redlock_defaults_t {
+    min_replicas: u64,
+    ttl_ms: u64,
+    warning: Option<Terminated>,
+}
+
+impl Object for redlock_defaults_t {
+    type Owner = Box<Self>;
+}
+
+/// Parses the values of the two variables. An empty value counts as unset. An explicit option wins
+/// over a variable, so treat a variable as unset if the program has set its option.
+///
+/// min_replicas: NULL if it is unset, or a number from 0 to 100.
+/// ttl: NULL if it is unset, or a time from 1 ms to ten years, such as "30s" or "1h30m". The units
+/// are ms, s, m or min, h and d. A bare number is ignored with a warning, because some applications
+/// use this variable for milliseconds.
+/// out: receives the result. Free it with redlock_defaults_free().
+///
+/// Returns REDLOCK_E_CONFIG for any other value, with a message that names the variable. Since
+/// 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_defaults_parse(
+    min_replicas: *const c_char,
+    ttl: *const c_char,
+    out: *mut *mut redlock_defaults_t,
+    error: *mut *mut redlock_error_t,
+) -> redlock_status_t {
+    // SAFETY: NULL or room for one pointer.
+    let error = unsafe { ErrorOut::new(error) };
+    guard(error, || {
+        // SAFETY: NULL or room for one pointer, and two strings or NULL.
+        let (out, min_replicas, ttl) =
+            unsafe { (Out::new(out, "out")?, optional_string(min_replicas), optional_string(ttl)) };
+        let defaults = Defaults::parse(min_replicas, ttl)?;
+        out.put(give(redlock_defaults_t {
+            min_replicas: defaults.min_replicas.unwrap_or(0),
+            ttl_ms: defaults.ttl_ms.unwrap_or(0),
+            warning: defaults.warning.map(Terminated::new),
+        }));
+        Ok(())
+    })
+}
+
+/// Frees the parsed values. Does nothing if defaults is NULL. Since 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_defaults_free(defaults: *mut redlock_defaults_t) {
+    // SAFETY: an object that the caller owns and does not use again, or NULL.
+    read((), || drop(unsafe { take(defaults) }));
+}
+
+/// Returns the value for redlock_options_set_min_replicas(). Returns 0 if the variable is unset or
+/// defaults is NULL. Since 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_defaults_min_replicas(defaults: *const redlock_defaults_t) -> u64 {
+    // SAFETY: a live object or NULL.
+    read(0, || unsafe { optional(defaults) }.map_or(0, |defaults| defaults.min_replicas))
+}
+
+/// Returns the TTL for locks that have none of their own. Returns 0 if the variable is unset or
+/// ignored, or if defaults is NULL. Since 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_defaults_ttl_ms(defaults: *const redlock_defaults_t) -> u64 {
+    // SAFETY: a live object or NULL.
+    read(0, || unsafe { optional(defaults) }.map_or(0, |defaults| defaults.ttl_ms))
+}
+
+/// Returns a line for the log that says why a variable is ignored. The string is borrowed from
+/// defaults. Returns NULL if nothing is ignored or defaults is NULL. Since 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_defaults_warning(defaults: *const redlock_defaults_t) -> *const c_char {
+    read(ptr::null(), || {
+        // SAFETY: a live object or NULL.
+        let warning = unsafe { optional(defaults) }.and_then(|defaults| defaults.warning.as_ref());
+        warning.map_or(ptr::null(), Terminated::as_ptr)
+    })
+}
