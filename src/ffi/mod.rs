@@ -43,7 +43,7 @@
 //! set timeouts, TLS or a label             redlock_options_new()
 //! take defaults from the environment       redlock_defaults_parse()
 //! renew a password that expires            redlock_set_credentials()
-//! log why a call is waiting                redlock_next_wait_report()
+//! log long waits and lost locks            redlock_next_report()
 //! ```
 //!
 //! Compile with `pkg-config --cflags --libs redlock` or -lredlock. To load the library at run time,

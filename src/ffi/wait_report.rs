@@ -1,31 +1,36 @@
-//! Why a call is waiting
+//! Reports for the log
 //!
 //! A call that waits without limit never returns an error, so a wrong address or a full server would
-//! look like a lock that is held forever. Wait reports give the reason for the application's log.
-//! While calls are waiting, fetch them about twice a second from any thread or timer:
+//! look like a lock that is held forever. Auto-extension can fail just as silently. Reports tell the
+//! application's log about long waits, failing extensions and lost locks. Fetch them about twice a
+//! second from any thread or timer:
 //!
 //! ```c
-//! while ((report = redlock_next_wait_report(rl, 2000)) != NULL) {
+//! while ((report = redlock_next_report(rl)) != NULL) {
 //!     if (redlock_wait_report_level(report) != REDLOCK_LEVEL_NONE)
 //!         fprintf(stderr, "%s\n", redlock_wait_report_message(report));
 //!     redlock_wait_report_free(report);
 //! }
 //! ```
 //!
-//! A call is reported once, and again when a different kind of obstacle is in its way: the nodes,
-//! other clients, or leases of its own handle. The same lock and obstacle are reported once a minute,
-//! however many calls are waiting. The exception is REDLOCK_WAIT_HELD_BY_HANDLE, which is reported
-//! for every call, because any of them may be waiting for itself.
+//! An outage affects all locks at once. Therefore only five reports of a kind are logged in ten
+//! seconds, and a summary counts the others.
+//!
+//! A waiting call is reported once, and again when a different kind of obstacle is in its way: the
+//! nodes, other clients, or leases of its own handle. The same lock and obstacle are reported once a
+//! minute, however many calls are waiting. The exception is REDLOCK_WAIT_HELD_BY_HANDLE, which is
+//! reported for every call, because any of them may be waiting for itself.
 
 use std::ffi::c_char;
 use std::ptr;
 
 use super::handle::redlock_t;
-use super::pointer::{Object, Terminated, give, optional, share, take};
+use super::pointer::{Object, Terminated, give, optional, optional_string, share, take};
 use super::read::read;
-use crate::engine::{WaitReason, WaitReport};
+use crate::engine::{Level, Redlock, Report, Subject, WaitReason};
 
-/// Says why a call is waiting for a lock.
+/// A line for the log, with details. It says why a call is waiting for a lock or, if it comes from
+/// redlock_next_report(), what is wrong with a lease.
 ///
 /// Lifetime: independent of the handle and of all other objects.
 /// Threads: any number of threads may read it at once.
@@ -60,14 +65,60 @@ pub const REDLOCK_WAIT_NODES: i32 = 4;
 /// redlock_wait_report_reason(): nobody was seen to hold the lock, but other callers are ahead in
 /// its queue.
 pub const REDLOCK_WAIT_QUEUED: i32 = 5;
+/// redlock_wait_report_reason(): auto-extension fails. The lease is still held, and the library
+/// tries again. It is reported once, and again only after a success. Since 0.4.0.
+pub const REDLOCK_REPORT_NOT_EXTENDED: i32 = 6;
+/// redlock_wait_report_reason(): a lease was lost; see redlock_lease_report_loss(). Since 0.4.0.
+pub const REDLOCK_REPORT_LOST: i32 = 7;
+/// redlock_wait_report_reason(): the report counts similar ones that were left out. Since 0.4.0.
+pub const REDLOCK_REPORT_SUMMARY: i32 = 8;
 
-/// redlock_wait_report_level(): the same was reported for another call within the last minute, so
-/// do not log it.
+/// redlock_wait_report_level(): the same was reported for another call within the last minute, or
+/// a summary will count this report, so do not log it.
 pub const REDLOCK_LEVEL_NONE: i32 = 0;
 /// redlock_wait_report_level(): the wait is normal contention.
 pub const REDLOCK_LEVEL_INFO: i32 = 1;
 /// redlock_wait_report_level(): something is wrong.
 pub const REDLOCK_LEVEL_WARNING: i32 = 2;
+
+/// Returns the next report about a wait of more than two seconds, a failing auto-extension or a
+/// lost lease; never blocks. Free it with redlock_wait_report_free(). A closed handle returns only
+/// its last summaries. Use either this function or redlock_next_wait_report() on a handle, because
+/// each wait is reported only once.
+///
+/// Returns NULL if there is nothing to report, or if rl is NULL or belongs to the parent process.
+/// Since 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_next_report(rl: *const redlock_t) -> *mut redlock_wait_report_t {
+    // SAFETY: a live handle or NULL.
+    let report = unsafe { ask(rl, |engine| engine.next_report().ok()?.map(redlock_wait_report_t::from)) };
+    report.map_or(ptr::null_mut(), give)
+}
+
+/// Returns 1 if redlock_next_report() may have something to say although no further lock is
+/// requested: a call is waiting, a lease could be reported, or a summary is pending. Otherwise the
+/// timer that fetches reports can stop until the next lock call. Returns 0 if rl is NULL or belongs
+/// to the parent process. Since 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_expects_reports(rl: *const redlock_t) -> i32 {
+    // SAFETY: a live handle or NULL.
+    unsafe { ask(rl, |engine| Some(engine.expects_reports())) }.map_or(0, i32::from)
+}
+
+/// Applies the limit of the reports to a warning of the program. The warnings that are left out
+/// come back from redlock_next_report() as a summary.
+///
+/// topic: completes the words "12 more" in that summary, as in "jobs were skipped".
+///
+/// Returns 1 if the warning may be logged, and 0 if it was counted instead. Returns 1 if rl is NULL,
+/// closed or belongs to the parent process, or if topic is NULL. Since 0.4.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_admit_report(rl: *const redlock_t, topic: *const c_char) -> i32 {
+    // SAFETY: NULL or a string.
+    let topic = unsafe { optional_string(topic) };
+    // SAFETY: a live handle or NULL.
+    unsafe { ask(rl, |engine| Some(engine.admit_report(&String::from_utf8_lossy(topic?)))) }.map_or(1, i32::from)
+}
 
 /// Returns the next report about a blocking or submitted call that is waiting for a lock; never
 /// blocks. Free it with redlock_wait_report_free().
@@ -81,12 +132,9 @@ pub const REDLOCK_LEVEL_WARNING: i32 = 2;
 /// Since 0.4.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_next_wait_report(rl: *const redlock_t, after_ms: u64) -> *mut redlock_wait_report_t {
-    read(ptr::null_mut(), || {
-        // SAFETY: a live handle or NULL.
-        let Ok(handle) = (unsafe { share(rl, "rl") }) else { return ptr::null_mut() };
-        let report = handle.enter().and_then(|_inside| handle.engine.next_wait_report(after_ms)).ok().flatten();
-        report.map_or(ptr::null_mut(), |report| give(redlock_wait_report_t::from(report)))
-    })
+    let next = |engine: &Redlock| Some(Report::from(engine.next_wait_report(after_ms).ok()??).into());
+    // SAFETY: a live handle or NULL.
+    unsafe { ask(rl, next) }.map_or(ptr::null_mut(), give)
 }
 
 /// Frees a report. Does nothing if report is NULL. Since 0.4.0.
@@ -113,8 +161,8 @@ pub unsafe extern "C" fn redlock_wait_report_level(report: *const redlock_wait_r
     read(REDLOCK_LEVEL_NONE, || unsafe { optional(report) }.map_or(REDLOCK_LEVEL_NONE, |report| report.level))
 }
 
-/// Returns one of the REDLOCK_WAIT_ values, or 0 if report is NULL. Later versions may add values.
-/// Since 0.4.0.
+/// Returns one of the REDLOCK_WAIT_ or REDLOCK_REPORT_ values, or 0 if report is NULL. Later
+/// versions may add values. Since 0.4.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_wait_report_reason(report: *const redlock_wait_report_t) -> i32 {
     // SAFETY: a live report or NULL.
@@ -122,15 +170,15 @@ pub unsafe extern "C" fn redlock_wait_report_reason(report: *const redlock_wait_
 }
 
 /// Returns the tag of the waiting call, as set with redlock_request_set_tag(). Returns 0 if it has
-/// none or report is NULL. Since 0.4.0.
+/// none, if the report is not about a wait, or if report is NULL. Since 0.4.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_wait_report_tag(report: *const redlock_wait_report_t) -> u64 {
     // SAFETY: a live report or NULL.
     read(0, || unsafe { optional(report) }.map_or(0, |report| report.tag))
 }
 
-/// Returns the lock name. For a multi-lock, it is the name that is in the way. The bytes are
-/// borrowed from report and followed by a NUL.
+/// Returns the lock name, which is empty for a summary. For a multi-lock, it is the name that is in
+/// the way, or else the first one. The bytes are borrowed from report and followed by a NUL.
 ///
 /// length: receives the number of bytes without the final NUL. NULL if it is not needed.
 ///
@@ -191,27 +239,51 @@ pub unsafe extern "C" fn redlock_wait_report_own_token(
     })
 }
 
-impl From<WaitReport> for redlock_wait_report_t {
-    fn from(report: WaitReport) -> redlock_wait_report_t {
+/// Runs a query that cannot fail. `None`: the handle is NULL or unusable, or the query has no result.
+///
+/// # Safety
+/// `rl` is NULL or a live handle.
+unsafe fn ask<T>(rl: *const redlock_t, query: impl FnOnce(&Redlock) -> Option<T>) -> Option<T> {
+    read(None, || {
+        // SAFETY: the caller guarantees it.
+        let handle = unsafe { share(rl, "rl") }.ok()?;
+        let _inside = handle.enter().ok()?;
+        query(&handle.engine)
+    })
+}
+
+impl From<Report> for redlock_wait_report_t {
+    fn from(report: Report) -> redlock_wait_report_t {
+        let (reason, wait) = match &report.subject {
+            Subject::Wait(wait) => (reason_of(wait.reason), Some(wait)),
+            Subject::NotExtended => (REDLOCK_REPORT_NOT_EXTENDED, None),
+            Subject::Lost => (REDLOCK_REPORT_LOST, None),
+            Subject::Summary => (REDLOCK_REPORT_SUMMARY, None),
+        };
+        let remaining_ms = wait.and_then(|wait| wait.remaining_ms);
         redlock_wait_report_t {
-            tag: report.tag,
-            reason: match report.reason {
-                WaitReason::Held => REDLOCK_WAIT_HELD,
-                WaitReason::HeldByHandle => REDLOCK_WAIT_HELD_BY_HANDLE,
-                WaitReason::NeverExpires => REDLOCK_WAIT_NEVER_EXPIRES,
-                WaitReason::Nodes => REDLOCK_WAIT_NODES,
-                WaitReason::Queued => REDLOCK_WAIT_QUEUED,
-            },
-            level: match (report.is_repeat, report.is_warning()) {
-                (true, _) => REDLOCK_LEVEL_NONE,
-                (false, false) => REDLOCK_LEVEL_INFO,
-                (false, true) => REDLOCK_LEVEL_WARNING,
+            tag: wait.map_or(0, |wait| wait.tag),
+            reason,
+            level: match report.level {
+                None => REDLOCK_LEVEL_NONE,
+                Some(Level::Info) => REDLOCK_LEVEL_INFO,
+                Some(Level::Warning) => REDLOCK_LEVEL_WARNING,
             },
             message: Terminated::new(report.message),
             resource: Terminated::new(report.resource),
-            holder: report.holder.map(Terminated::new),
-            remaining_ms: report.remaining_ms.map_or(-1, |left_ms| i64::try_from(left_ms).unwrap_or(i64::MAX)),
-            own_tokens: report.own_tokens.iter().map(Terminated::new).collect(),
+            holder: wait.and_then(|wait| wait.holder.as_deref()).map(Terminated::new),
+            remaining_ms: remaining_ms.map_or(-1, |left_ms| i64::try_from(left_ms).unwrap_or(i64::MAX)),
+            own_tokens: wait.iter().flat_map(|wait| &wait.own_tokens).map(Terminated::new).collect(),
         }
+    }
+}
+
+fn reason_of(reason: WaitReason) -> i32 {
+    match reason {
+        WaitReason::Held => REDLOCK_WAIT_HELD,
+        WaitReason::HeldByHandle => REDLOCK_WAIT_HELD_BY_HANDLE,
+        WaitReason::NeverExpires => REDLOCK_WAIT_NEVER_EXPIRES,
+        WaitReason::Nodes => REDLOCK_WAIT_NODES,
+        WaitReason::Queued => REDLOCK_WAIT_QUEUED,
     }
 }

@@ -49,7 +49,7 @@ impl Page {
         page("error", "redlock_errors", "details of a failed call"),
         page("outcome", "redlock_outcomes", "result of an operation on one node"),
         page("inspect", "redlock_inspection", "find out who holds a lock"),
-        page("wait_report", "redlock_wait_reports", "find out why a call is waiting"),
+        page("wait_report", "redlock_wait_reports", "log long waits, failing extensions and lost locks"),
         page("event_loop", "redlock_event_loop", "drive a handle from an event loop"),
         page("submit", "redlock_submitting", "start operations from an event loop"),
         page("event", "redlock_events", "results of submitted operations, and changes of leases and nodes"),

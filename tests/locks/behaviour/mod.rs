@@ -15,6 +15,7 @@ pub mod node_faults;
 pub mod pushes;
 mod queue;
 mod quorum;
+mod reports;
 mod threads;
 mod tokens;
 mod wait_faults;

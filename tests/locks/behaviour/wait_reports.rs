@@ -8,7 +8,7 @@ use redlock::engine::{LockRequest, Options, Redlock, WaitReason, WaitReport};
 use support::{Cluster, Node, Proxy, wait_for};
 
 /// Runs `look` while these requests wait, tagged from 1.
-fn while_waiting<T>(handle: &Redlock, requests: &[LockRequest], look: impl FnOnce() -> T) -> T {
+pub fn while_waiting<T>(handle: &Redlock, requests: &[LockRequest], look: impl FnOnce() -> T) -> T {
     let canceller = redlock::engine::Canceller::new();
     thread::scope(|scope| {
         for (tag, request) in (1..).zip(requests) {

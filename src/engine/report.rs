@@ -1,0 +1,52 @@
+//! Reports for the application's log: long waits, failing extensions and lost locks.
+
+use super::wait_report::WaitReport;
+
+/// A line for the log, from [`Redlock::next_report`](super::Redlock::next_report).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Report {
+    /// The level at which to log the message. `None`: do not log it, because it repeats another or a summary will count it.
+    pub level: Option<Level>,
+    /// A complete line, such as `12 more locks were lost in the last 10 s`.
+    pub message: String,
+    /// The lock name; empty for a summary.
+    pub resource: Vec<u8>,
+    /// What the report is about.
+    pub subject: Subject,
+}
+
+/// The level of a [`Report`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Level {
+    /// Normal contention.
+    Info,
+    /// Something is wrong.
+    Warning,
+}
+
+/// What a [`Report`] is about.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Subject {
+    /// A call is waiting for a lock.
+    Wait(WaitReport),
+    /// Auto-extension fails. The lease is still held, and the library tries again.
+    NotExtended,
+    /// A lease was lost, and the program has neither released nor dropped it.
+    Lost,
+    /// Too many similar reports were left out.
+    Summary,
+}
+
+impl From<WaitReport> for Report {
+    fn from(wait: WaitReport) -> Report {
+        let level = if wait.is_warning() { Level::Warning } else { Level::Info };
+        Report {
+            level: (!wait.is_repeat).then_some(level),
+            message: wait.message.clone(),
+            resource: wait.resource.clone(),
+            subject: Subject::Wait(wait),
+        }
+    }
+}

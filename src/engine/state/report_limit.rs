@@ -1,0 +1,65 @@
+//! Limits the reports on each topic, because an outage affects all locks of a handle at once, however many there are.
+
+use crate::core::time::{NS_PER_MS, Now};
+use crate::engine::report::{Level, Report, Subject};
+
+/// How many reports on one topic are logged in a period.
+const REPORTS_MAX: u32 = 5;
+const PERIOD_S: u64 = 10;
+/// Maximum number of topics that are counted at once. Reports on further topics are not limited.
+const TOPICS_MAX: usize = 64;
+
+/// The topics that have had a report in their current period, or whose summary has not been fetched.
+#[derive(Default)]
+pub(super) struct ReportLimit(Vec<Topic>);
+
+struct Topic {
+    /// Completes the summary "12 more …".
+    text: Box<str>,
+    level: Level,
+    period_end_mono_ns: u64,
+    admitted: u32,
+    left_out: u64,
+    summary_due_mono_ns: u64,
+}
+
+impl ReportLimit {
+    /// Counts a report, and returns whether it may be logged.
+    pub(super) fn admit(&mut self, now: Now, level: Level, text: &str) -> bool {
+        self.0.retain(|topic| topic.left_out > 0 || topic.period_end_mono_ns > now.mono_ns);
+        if self.0.len() < TOPICS_MAX && self.0.iter().all(|topic| &*topic.text != text) {
+            let text = text.into();
+            self.0.push(Topic { text, level, period_end_mono_ns: 0, admitted: 0, left_out: 0, summary_due_mono_ns: 0 });
+        }
+        self.0.iter_mut().find(|topic| &*topic.text == text).is_none_or(|topic| topic.admit(now))
+    }
+
+    /// Whether reports were left out whose summary has not been fetched.
+    pub(super) fn has_summaries(&self) -> bool {
+        self.0.iter().any(|topic| topic.left_out > 0)
+    }
+
+    /// Returns a summary that is due by this time on the wait clock.
+    pub(super) fn next_summary(&mut self, mono_ns: u64) -> Option<Report> {
+        let topic = self.0.iter_mut().find(|topic| topic.left_out > 0 && topic.summary_due_mono_ns <= mono_ns)?;
+        let message = format!("{} more {} in the last {PERIOD_S} s", std::mem::take(&mut topic.left_out), topic.text);
+        Some(Report { level: Some(topic.level), message, resource: Vec::new(), subject: Subject::Summary })
+    }
+}
+
+impl Topic {
+    fn admit(&mut self, now: Now) -> bool {
+        if now.mono_ns >= self.period_end_mono_ns {
+            (self.period_end_mono_ns, self.admitted) = (now.mono_ns + PERIOD_S * 1_000 * NS_PER_MS, 0);
+        }
+        if self.admitted < REPORTS_MAX {
+            self.admitted += 1;
+            return true;
+        }
+        if self.left_out == 0 {
+            self.summary_due_mono_ns = self.period_end_mono_ns;
+        }
+        self.left_out += 1;
+        false
+    }
+}

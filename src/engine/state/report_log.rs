@@ -1,0 +1,129 @@
+//! Decides which leases to report, and merges their reports with those about waits and with the summaries.
+//!
+//! The leases are examined only when the program asks for reports, so that locking and releasing do no work for them.
+
+use std::collections::VecDeque;
+
+use slotmap::SecondaryMap;
+
+use crate::core::machine::Machine;
+use crate::core::machine::health::Health;
+use crate::core::operation::LeaseId;
+use crate::core::report::{Milliseconds, Quoted};
+use crate::core::time::{NS_PER_MS, Now};
+
+use super::State;
+use super::report_limit::ReportLimit;
+use crate::engine::report::{Level, Report, Subject};
+
+/// Shorter waits are not reported.
+const LONG_WAIT_MS: u64 = 2_000;
+
+/// A program that lets go of a lost lease within this time has noticed the loss, and needs no warning. It is a little less
+/// than the half second between two rounds of requests for reports.
+const NOTICE_NS: u64 = 400 * NS_PER_MS;
+
+/// What has been reported about the leases of a handle.
+#[derive(Default)]
+pub(super) struct ReportLog {
+    /// The owner's choice whether a loss is reported. Without one, the loss of an auto-extending lease is.
+    choices: SecondaryMap<LeaseId, bool>,
+    /// The leases that were in trouble when they were last examined.
+    troubles: SecondaryMap<LeaseId, Trouble>,
+    limit: ReportLimit,
+    /// The reports of the last examination that have not been fetched. The limit bounds their number.
+    ready: VecDeque<Report>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trouble {
+    FailureReported,
+    LostSince { mono_ns: u64 },
+    LossReported,
+}
+
+impl State {
+    /// Returns the next report. A closed handle has only its summaries left, which are due at once.
+    pub(crate) fn next_report(&mut self, now: Now, prefix_bytes: usize) -> Option<Report> {
+        if self.is_closed {
+            return self.report_log.ready.pop_front().or_else(|| self.report_log.limit.next_summary(u64::MAX));
+        }
+        if let Some(summary) = self.report_log.limit.next_summary(now.mono_ns) {
+            return Some(summary);
+        }
+        if let Some(wait) = self.next_wait_report(now, LONG_WAIT_MS, prefix_bytes) {
+            let mut report = Report::from(wait);
+            report.level = report.level.filter(|&level| {
+                let topic = match level {
+                    Level::Info => "calls were waiting for a lock",
+                    Level::Warning => "waits were held up by a fault",
+                };
+                self.report_log.limit.admit(now, level, topic)
+            });
+            return Some(report);
+        }
+        if self.report_log.ready.is_empty() {
+            self.cells.keys().for_each(|lease| self.report_log.examine(&self.machine, now, lease, prefix_bytes));
+        }
+        self.report_log.ready.pop_front()
+    }
+
+    /// Whether a report may come although the program takes no further lock.
+    pub(crate) fn expects_reports(&self, now: Now) -> bool {
+        let log = &self.report_log;
+        let is_watched = |lease| log.health(&self.machine, now, lease).is_some();
+        let is_busy = || self.machine.waits(u64::MAX).next().is_some() || self.cells.keys().any(is_watched);
+        log.limit.has_summaries() || !log.ready.is_empty() || !self.is_closed && is_busy()
+    }
+
+    /// Counts a warning of the program, and returns whether it may be logged. Nobody would fetch the summary of a closed handle.
+    pub(crate) fn admit_report(&mut self, now: Now, topic: &str) -> bool {
+        self.is_closed || self.report_log.limit.admit(now, Level::Warning, topic)
+    }
+
+    pub(crate) fn report_loss(&mut self, lease: LeaseId, is_wanted: bool) {
+        self.report_log.choices.insert(lease, is_wanted);
+    }
+}
+
+impl ReportLog {
+    /// `None`: there is nothing more to report about this lease.
+    fn health(&self, machine: &Machine, now: Now, lease: LeaseId) -> Option<Health> {
+        let is_wanted = self.choices.get(lease).copied().unwrap_or_else(|| machine.extends_itself(lease));
+        let is_done = self.troubles.get(lease) == Some(&Trouble::LossReported);
+        machine.health(now, lease).filter(|&health| !is_done && (is_wanted || health == Health::NotExtended))
+    }
+
+    fn examine(&mut self, machine: &Machine, now: Now, lease: LeaseId, prefix_bytes: usize) {
+        let (trouble, subject) = match (self.health(machine, now, lease), self.troubles.get(lease)) {
+            (Some(Health::Held), Some(_)) => {
+                self.troubles.remove(lease);
+                return;
+            }
+            (Some(Health::NotExtended), None) => (Trouble::FailureReported, Some(Subject::NotExtended)),
+            (Some(Health::Lost), None | Some(Trouble::FailureReported)) => {
+                (Trouble::LostSince { mono_ns: now.mono_ns }, None)
+            }
+            (Some(Health::Lost), Some(Trouble::LostSince { mono_ns })) if now.mono_ns >= mono_ns + NOTICE_NS => {
+                (Trouble::LossReported, Some(Subject::Lost))
+            }
+            _ => return,
+        };
+        self.troubles.insert(lease, trouble);
+        let Some(subject) = subject else { return };
+        let topic = if subject == Subject::Lost { "locks were lost" } else { "locks could not be extended" };
+        if self.limit.admit(now, Level::Warning, topic) {
+            self.ready.extend(describe(machine, now, lease, subject, prefix_bytes));
+        }
+    }
+}
+
+fn describe(machine: &Machine, now: Now, lease: LeaseId, subject: Subject, prefix_bytes: usize) -> Option<Report> {
+    let (key, left_ms, why) = machine.explain_health(now, lease)?;
+    let (name, left) = (&key[prefix_bytes..], Milliseconds(left_ms));
+    let message = match subject {
+        Subject::Lost => why.about(Some(name)).to_string(),
+        _ => format!("the lock {} could not be extended and ends in {left}, unless this changes: {why}", Quoted(name)),
+    };
+    Some(Report { level: Some(Level::Warning), message, resource: name.to_vec(), subject })
+}
