@@ -93,6 +93,11 @@ pub const DRIFT_PPM: u64 = 10_000;
 /// 100 ms later (`hz 10`).
 const REPLICA_ALLOWANCE_MS: u64 = 200;
 
+/// Raises a stall timeout to the node timeout, because a connection must last as long as calls wait for its replies.
+pub(crate) fn stall_timeout_for(node_timeout_ms: u64, stall_timeout_ms: u64) -> u64 {
+    stall_timeout_ms.max(node_timeout_ms)
+}
+
 impl Config {
     /// Makes the grants of each node count only after so many replicas have confirmed them.
     #[must_use]
@@ -101,7 +106,7 @@ impl Config {
             self.min_replicas[..min_replicas.len()].copy_from_slice(min_replicas);
             self.replica_timeout_ms = self.node_timeout_ms.div_ceil(2);
             self.node_timeout_ms += REPLICA_ALLOWANCE_MS;
-            self.stall_timeout_ms = self.stall_timeout_ms.max(self.node_timeout_ms);
+            self.stall_timeout_ms = stall_timeout_for(self.node_timeout_ms, self.stall_timeout_ms);
         }
         self
     }
