@@ -95,3 +95,12 @@ pub fn ruby(interface: &Interface) -> String {
     }
     out + "}.freeze\n"
 }
+
+/// The constants for the package for Node.js.
+pub fn typescript(interface: &Interface) -> String {
+    let mut out = "// The constants of redlock.h. `make header` generates this file: do not edit it.\n".to_owned();
+    for constant in interface.constants() {
+        out += &format!("export const {} = {};\n", constant.name.trim_start_matches("REDLOCK_"), constant.value);
+    }
+    out
+}

@@ -127,6 +127,8 @@ fn files_in_the_tree() -> Vec<File> {
         within("bindings/ruby/lib/redlock/ffi/library.rb", &declarations::ruby(&interface)),
         within("docs/options.md", &markdown::options(&interface)),
         ("bindings/go/internal/capi/generated.go".to_owned(), go::cgo(&interface)),
+        ("bindings/go/internal/capi/constants.go".to_owned(), go::constants(&interface)),
+        ("bindings/node/src/constants.ts".to_owned(), declarations::typescript(&interface)),
         ("include/redlock.json".to_owned(), declarations::json(&interface)),
         (HEADER.to_owned(), header),
     ];

@@ -117,7 +117,7 @@ func (h Handle) Close(release bool, timeoutMs int64) (int32, *Failure) {
 	h.announceTurn()
 	for {
 		h.GiveBack()
-		if status, failure := h.try("redlock_close", h.handle, flag(release), uint64(timeoutMs)); status != interrupted {
+		if status, failure := h.try("redlock_close", h.handle, flag(release), uint64(timeoutMs)); status != Interrupted {
 			return status, failure
 		}
 		h.Leave()
@@ -147,13 +147,13 @@ func (h Handle) WaitReady(canceller Canceller) (int32, *Failure) {
 		}
 		turned := h.turned
 		h.leave()
-		if status != interrupted {
+		if status != Interrupted {
 			return status, failure
 		}
 		select {
 		case <-turned:
 		case <-canceller.cancelled:
-			failure.Status, failure.Message = Cancelled, strings.Replace(failure.Message, StatusText(interrupted), StatusText(Cancelled), 1)
+			failure.Status, failure.Message = Cancelled, strings.Replace(failure.Message, StatusText(Interrupted), StatusText(Cancelled), 1)
 			return Cancelled, failure
 		}
 	}
@@ -179,7 +179,7 @@ func (h Handle) SetCredentials(username, password string, lifetimeMs int64) (int
 			texts[i], _ = h.Pass(text)
 		}
 	}
-	return h.try("redlock_set_credentials", h.handle, i32(allNodes), texts[0], texts[1], uint64(lifetimeMs))
+	return h.try("redlock_set_credentials", h.handle, i32(AllNodes), texts[0], texts[1], uint64(lifetimeMs))
 }
 
 // FailCredentials tells the library why there are no new credentials.
@@ -187,7 +187,7 @@ func (h Handle) FailCredentials(reason string) {
 	h.Enter()
 	defer h.leave()
 	text, _ := h.Pass(reason)
-	h.try("redlock_fail_credentials", h.handle, i32(allNodes), text)
+	h.try("redlock_fail_credentials", h.handle, i32(AllNodes), text)
 }
 
 func i32(number int32) uint64 { return uint64(uint32(number)) }

@@ -15,49 +15,11 @@ import (
 // Backend is the way in which the program has the library.
 const Backend = "wasm"
 
-// Constants of redlock.h.
-const (
-	OK          = 0
-	NotAcquired = -1
-	NoQuorum    = -2
-	Lost        = -3
-	Cancelled   = -4
-	interrupted = -5
-	Invalid     = -6
-	Config      = -7
-	Unknown     = -9
-	Closed      = -10
-	Internal    = -11
+// HeaderNumber is 0, because the module is part of the program and cannot be too old for it.
+const HeaderNumber = 0
 
-	EventDone = 1
-	EventLost = 2
-
-	EventExtended          = 3
-	EventCredentialsWanted = 6
-
-	LevelNone    = 0
-	LevelWarning = 2
-	allNodes     = -1
-
-	NodeDone        = 0
-	NodeHeld        = 1
-	NodeNotMine     = 2
-	NodeNotAwaited  = 3
-	NodeGuarded     = 4
-	NodeRefused     = 5
-	NodePermanent   = 6
-	NodeTimeout     = 7
-	NodeUnreachable = 8
-	NodeProtocol    = 9
-
-	GuardOff    = 0
-	GuardSeen   = 1
-	GuardStrict = 2
-
-	HeaderNumber = 0
-	HandleRetry  = -2
-	BatchSize    = 64
-)
+// BatchSize is the maximum number of events per call.
+const BatchSize = 64
 
 // facts are what the library says without a handle.
 type facts struct {
