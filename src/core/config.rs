@@ -33,7 +33,7 @@ pub struct Config {
     pub restart_guard: RestartGuard,
     /// For each node, how many replicas must confirm a grant or extension. Set by [`Config::with_min_replicas`].
     pub min_replicas: [u64; MAX_NODES],
-    /// How long a node waits for these confirmations.
+    /// How long a node waits for the confirmations of its replicas.
     pub replica_timeout_ms: u64,
     /// Limits of the stored state.
     pub limits: Limits,
@@ -61,17 +61,17 @@ impl Default for Limits {
 /// that length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum RestartGuard {
-    /// With several nodes, like [`RestartGuard::Seen`]. That guard protects a majority from a member that forgets. A
-    /// single node has none: after its restart, this handle stays away only from locks whose holders it has seen, for as
-    /// long as they could still be at work.
+    /// With several nodes, like [`RestartGuard::Seen`], which protects a majority from one node that forgets. After a
+    /// restart of a single node, this handle waits only for the locks whose holders it has seen, for as long as their
+    /// leases could still last.
     #[default]
     Auto,
     /// Every node votes at once.
     Off,
     /// A node that restarts during the lifetime of this handle does not count toward the quorum until it has been
-    /// running for that time.
+    /// running for the longest TTL.
     Seen,
-    /// A node votes only once it has certainly been running for that time. Requires `max_ttl_ms`.
+    /// A node votes only once it has certainly been running for `max_ttl_ms`, which must be set.
     Strict,
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn stall_timeout_for(node_timeout_ms: u64, stall_timeout_ms: u64) -> 
 }
 
 impl Config {
-    /// Makes the grants of each node count only after so many replicas have confirmed them.
+    /// Makes the grants of each node count only after its number of replicas in `min_replicas` have confirmed them.
     #[must_use]
     pub fn with_min_replicas(mut self, min_replicas: &[u64]) -> Config {
         if min_replicas.iter().any(|&replicas| replicas > 0) {

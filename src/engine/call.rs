@@ -18,7 +18,7 @@ use super::state::outcome::Success;
 use super::threads::future::Started;
 use super::threads::owner::Owner;
 
-/// Converts the result of an operation. `None`: it belongs to another kind of operation.
+/// Converts the result of an operation. `None`: the result belongs to another kind of operation.
 type Convert<T> = fn(Success, &Arc<Owner>) -> Option<T>;
 
 /// A call that has started, as a future for any executor. The handle's background thread reads the replies.
@@ -28,7 +28,7 @@ type Convert<T> = fn(Success, &Arc<Owner>) -> Option<T>;
 /// been granted. Releases and extensions go on.
 pub struct Call<T> {
     shared: Arc<Owner>,
-    /// `None`: the result has been fetched.
+    /// The operation in progress; `None` once its result has been fetched.
     started: Option<Started>,
     /// The key, for an error message.
     key: Option<Bytes>,

@@ -45,7 +45,7 @@ impl Canceller {
         Canceller::default()
     }
 
-    /// Ends the operations in progress that carry it, and all later ones, with
+    /// Ends the operations in progress that carry this canceller, and all later ones, with
     /// [`Status::Cancelled`](crate::core::report::Status::Cancelled). Async-signal-safe.
     pub fn cancel(&self) {
         self.0.is_cancelled.store(true, Ordering::SeqCst);

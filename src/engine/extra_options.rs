@@ -27,7 +27,7 @@ pub struct ExtraOptions {
 }
 
 impl ExtraOptions {
-    /// Checks both sets of options together, because a certificate may be a file and its key text.
+    /// Checks both sets of options together, because a certificate may be a file while its key is PEM text.
     pub(crate) fn validate(&self, options: &Options) -> Result<(), String> {
         options.validate_except_tls()?;
         in_range("min_replicas", self.min_replicas, &MIN_REPLICAS_RANGE)?;

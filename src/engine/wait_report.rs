@@ -42,7 +42,8 @@ pub struct WaitReport {
     pub remaining_ms: Option<u64>,
     /// The owner tokens of this handle's leases that are in the way.
     pub own_tokens: Vec<Vec<u8>>,
-    /// The same was reported for another call within the last minute, so it need not be logged.
+    /// The same lock and obstacle were reported for another call within the last minute, so this report need not be
+    /// logged.
     pub is_repeat: bool,
 }
 
@@ -79,7 +80,8 @@ impl WaitReport {
         WaitReport::new(name, WaitReason::Nodes, &format!("but the nodes do not grant it: {failure}"), None)
     }
 
-    /// `holders` are those that the nodes named, with the best known one first.
+    /// Creates the report for a lock that other clients hold or wait for. `holders` are those that the nodes named,
+    /// with the most widely known one first.
     pub(super) fn others(name: &[u8], holders: &[Holder]) -> WaitReport {
         let Some(first) = holders.iter().find(|holder| !holder.is_own).or(holders.first()) else {
             return WaitReport::new(name, WaitReason::Queued, "for which other callers are ahead in the queue", None);

@@ -5,34 +5,34 @@ use crate::core::time::NS_PER_MS;
 use crate::redis::dialect::Dialect;
 use crate::redis::handshake::{Greeting, Steps};
 
-/// How long a command is not sent to a server that refused it, or that closed a connection over it.
+/// How long a command is not sent to a server that refused it, or that closed the connection on receiving it.
 const LEFT_OUT_NS: u64 = 3_600_000 * NS_PER_MS;
 
-/// After this many failed connections in a row, the next ones test again whether the peer closes over an optional
-/// command.
+/// After this many failed connections in a row, the next ones test again whether the peer closes the connection on
+/// receiving an optional command.
 const FAILURES_BETWEEN_TRIALS: u32 = 8;
 
 /// The capabilities of one node.
 #[derive(Default)]
 pub(super) struct Capabilities {
-    /// The server process at the last handshake; empty if the server does not permit the command.
+    /// The server's `run_id` at the last handshake; empty if the server does not permit INFO.
     run_id: String,
-    /// Commands that it has ever answered.
+    /// The handshake commands that the node has ever answered.
     answered: Steps,
     left_out: Steps,
     /// The server refused the command that would replace a script.
     needs_scripts: bool,
-    /// Since when commands are left out.
+    /// When the node's refusals were first recorded, on the wait clock. They are forgotten after [`LEFT_OUT_NS`].
     since_mono_ns: u64,
-    /// Commands that are left out as a test, after connections were closed over them.
+    /// Commands that are left out as a test, because the peer closed connections on receiving them.
     trial: Steps,
-    /// The peer had sent something on one of these connections, so that it exists and dislikes a command.
+    /// The peer sent something on a connection that it then closed. So it is running, and a command caused the close.
     is_proven: bool,
-    /// What to leave out if the next connection, which leaves out nothing more, is closed as well.
+    /// The commands to leave out if the next connection, which sends them once more, is closed as well.
     guess: Option<Steps>,
-    /// The command over which the last connection was closed.
+    /// The command that was unanswered when the peer closed the last connection.
     closed_over: Option<&'static str>,
-    /// A required command over which it closes connections.
+    /// A required command on which the peer closes connections.
     culprit: Option<&'static str>,
     /// The result of looking for another protocol on the port; `None` if this has not been done since the last
     /// successful connection.
@@ -52,10 +52,12 @@ impl Capabilities {
         self.answered
     }
 
-    /// Called when the peer closed the connection over this command, which belongs to the given optional family.
+    /// Decides what follows when the peer closed the connection on receiving `command`. `family`: the optional commands
+    /// to which it belongs. `has_heard`: the peer had sent something.
+    ///
     /// `None`: connect again at once. The first attempt repeats the same handshake, because a server that was just
-    /// restarted also closes connections; the next one leaves the command out. Some: no connection is possible, because
-    /// of this command. `has_heard`: the peer had sent something.
+    /// restarted also closes connections; the next one leaves the command out. `Some`: no connection is possible,
+    /// because of the returned command.
     pub(super) fn closed_over(
         &mut self,
         command: &'static str,
@@ -83,8 +85,9 @@ impl Capabilities {
         None
     }
 
-    /// A handshake succeeded. Returns whether another one must show first that the peer really dislikes what this one left
-    /// out: proxies also accept connections while their server does not run yet, and close them without a byte.
+    /// After a handshake has succeeded without some commands, returns whether another must try them once more. The
+    /// earlier closes may not have been caused by these commands: proxies also close connections without a byte while
+    /// their server is not running yet.
     pub(super) fn must_try_all(&mut self) -> bool {
         let is_guess = !self.trial.is_empty() && !self.is_proven;
         if is_guess {
@@ -93,7 +96,8 @@ impl Capabilities {
         is_guess
     }
 
-    /// A handshake that started at this time succeeded.
+    /// Records what a successful handshake has shown, and applies earlier findings to its `greeting`. `begun_mono_ns`:
+    /// when the handshake started.
     pub(super) fn greeted(&mut self, begun_mono_ns: u64, greeting: &mut Greeting) {
         let run_id = &greeting.info.run_id;
         if *run_id != self.run_id && !self.run_id.is_empty() {

@@ -15,14 +15,14 @@ const OUTGOING_BYTES_MAX: usize = 64 << 20;
 /// Empty buffers of up to this size are always kept.
 const BUFFER_KEPT_BYTES: usize = 64 * 1024;
 
-/// The transfer of data with one server.
+/// The stream to one server, with its buffers for sending and receiving.
 pub(super) struct Channel {
     stream: Stream,
     pub(super) outgoing: Vec<u8>,
     sent: usize,
     /// The kernel did not accept all bytes at the last flush.
     is_blocked: bool,
-    /// The bytes being sent may contain the password: they are wiped.
+    /// The bytes being sent may contain the password, so the buffer is wiped afterwards.
     pub(super) is_secret: bool,
     incoming: Vec<u8>,
     consumed: usize,
@@ -43,16 +43,18 @@ impl Channel {
         }
     }
 
-    /// Whether it has nothing left to send, so that there is only data to read.
+    /// Whether the channel has nothing left to send, so that there is only data to read.
     #[inline]
     pub(super) fn is_flowing(&self) -> bool {
         !self.is_blocked && !self.stream.wants_write()
     }
 
-    /// Sends what the stream has kept of earlier bytes. Returns whether the events to wait for have changed.
+    /// Sends bytes that the stream has buffered, such as TLS records. Returns whether the events to wait for have
+    /// changed.
     pub(super) fn drive(&mut self) -> (bool, Result<(), Fault>) {
         let driven = if self.stream.wants_write() { self.stream.drive() } else { Ok(Progress::Open) };
-        // What was queued since the last flush is not blocked: some thread is about to send it.
+        // Bytes that were queued since the last flush do not count as blocked, because some thread is about to send
+        // them.
         let is_blocked = self.is_blocked && self.sent < self.outgoing.len() || self.stream.wants_write();
         (std::mem::replace(&mut self.is_blocked, is_blocked) != is_blocked, driven.map(|_| ()))
     }
@@ -123,8 +125,8 @@ impl Channel {
         } else if self.outgoing.len() - self.sent > OUTGOING_BYTES_MAX {
             return Err(Fault::new(FaultKind::Unreachable, "does not accept more requests"));
         } else if self.sent >= BUFFER_KEPT_BYTES.max(self.outgoing.len() / 2) {
-            // Otherwise the buffer would grow without limit if the peer always accepts only a little. No more bytes are
-            // moved than were sent since the last time.
+            // Drops the sent bytes, because the buffer would grow without limit if the peer always accepts only a
+            // little. This moves no more bytes than were sent since the last time.
             self.outgoing.drain(..self.sent);
             self.sent = 0;
         }
@@ -160,7 +162,7 @@ impl Channel {
 
     /// Shuts down the write side so that sent bytes are still delivered.
     pub(super) fn finish(&mut self) {
-        // If replies were left unread, the kernel would discard what it has not delivered yet.
+        // Reads first, because the kernel discards unsent data when a socket is closed with unread replies.
         let _ = self.receive();
         self.stream.finish();
     }
@@ -174,7 +176,7 @@ impl Drop for Channel {
     }
 }
 
-/// Empties a buffer. The memory of a large one is kept only while that much is used.
+/// Empties a buffer, and shrinks it if its capacity is far more than was just used.
 fn reset(buffer: &mut Vec<u8>) {
     let wanted = BUFFER_KEPT_BYTES.max(2 * buffer.len());
     buffer.clear();

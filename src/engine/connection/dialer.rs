@@ -22,9 +22,9 @@ use super::route::Route;
 
 mod failure;
 
-/// The current attempt.
+/// The state of the current connection attempt.
 enum Phase {
-    /// There is none until then. `u64::MAX`: for ever, or while a connection exists.
+    /// No attempt is made before this time. `u64::MAX`: a connection exists, or the dialer is closed.
     Resting {
         until_mono_ns: u64,
     },
@@ -52,7 +52,7 @@ enum Phase {
     },
 }
 
-/// Why an attempt failed, and the optional command over which it failed, if any.
+/// Why an attempt failed, and the command that was unanswered at that moment, if any.
 struct Failure {
     fault: Fault,
     command: Option<&'static str>,
@@ -61,7 +61,7 @@ struct Failure {
     has_heard: bool,
 }
 
-/// What has become of an attempt.
+/// What has become of a connection attempt.
 pub(super) enum Dialled {
     /// The attempt has begun.
     Begun,
@@ -93,7 +93,8 @@ pub(super) struct Dialer {
     phase: Phase,
     /// An abandoned connection that may still be open on the server.
     abandoned: Option<Identity>,
-    /// The last one that was abandoned on a server to which a slot was moving. It is closed whenever that server is reached.
+    /// The last connection that was abandoned on a server to which a slot was moving. It is closed whenever that server
+    /// is reached.
     pub(super) abandoned_importer: Option<Identity>,
     pub(super) redial: Redial,
     pub(super) capabilities: Capabilities,
@@ -201,7 +202,8 @@ impl Dialer {
         let has_changed = stream.interest() != interest;
         let has_moved = has_changed || stream.heard_bytes() != heard;
         let progress = match driven {
-            // Time counts whether or not a thread has watched the connection, but what has arrived counts first.
+            // The timeout runs even while no thread watches the connection, but progress that has arrived is handled
+            // first.
             Ok(Progress::Pending) if is_overdue && !has_moved => {
                 let fault = too_slow(connect_timeout_ns, &stream.stage().to_string());
                 return self.fail(now, registration, fault);
@@ -210,7 +212,7 @@ impl Dialer {
             Err(fault) => return self.fail(now, registration, fault),
         };
         if is_overdue {
-            // The previous step has been over for a while, but no thread has noticed it. The next one gets its time.
+            // The previous step finished while no thread was watching, so the next step gets a full timeout.
             *since_mono_ns = now.mono_ns;
         }
         if progress == Progress::Open {
@@ -284,11 +286,11 @@ impl Dialer {
     ) -> Result<Option<Made>, Fault> {
         let has_password = self.route.sentinel_login().unwrap_or(&self.login).password.is_some();
         let Phase::Greeting { channel, handshake, since_mono_ns } = &mut self.phase else { return Ok(None) };
-        // What is not a frame may repeat the password, too.
+        // The error must not quote invalid bytes, because they may repeat the password.
         let without_quotation = |fault: Fault| if has_password { Fault::new(fault.kind, "not RESP") } else { fault };
         while let Some(length) = channel.next_frame().map_err(without_quotation)? {
             if now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns) {
-                // The frame has been there for a while, but no thread has noticed it. The next one may take its time.
+                // The frame arrived while no thread was watching, so the next frame gets a full timeout.
                 *since_mono_ns = now.mono_ns;
                 handshake.frame_has_waited();
             }
@@ -304,7 +306,7 @@ impl Dialer {
                     return Ok(None);
                 }
                 if greeting.info.is_replica {
-                    // A name may stand for a master and its replicas.
+                    // A host name may resolve to a master and its replicas, so another address is tried next.
                     self.endpoint.was_wrong();
                 }
                 self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
@@ -363,13 +365,13 @@ impl Dialer {
         }
     }
 
-    /// The server of the connection that was made says that the node is elsewhere.
+    /// Directs the next connection to `place`, which the connected server has named as the node's new address.
     pub(super) fn send_on(&mut self, place: ServerAddress) {
-        // Only a handshake can be sent on too often.
+        // The limit on redirections is only reported for handshakes.
         let _ = self.route.send_on(place, 0);
     }
 
-    /// Returns a dialer for the server that gets our keys, with the same login.
+    /// Returns a dialer for the server to which our slot is moving, with the same login.
     pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
         let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
         let connect_timeout_ms = self.connect_timeout_ns / NS_PER_MS;
@@ -377,7 +379,8 @@ impl Dialer {
         Dialer { renewal: self.renewal.for_importer(), abandoned_importer: self.abandoned_importer.clone(), ..dialer }
     }
 
-    /// The connection that was made has ended. `identity`: it may still be open on the server.
+    /// Schedules the next attempt after an established connection has ended. `identity` names that connection if it may
+    /// still be open on the server.
     pub(super) fn lost(&mut self, now: Now, identity: Option<Identity>) {
         if identity.is_some() {
             self.abandoned = identity;
@@ -415,8 +418,8 @@ impl Dialer {
     }
 }
 
-/// When the next address is tried, if there is one. What follows takes at least as long as connecting: an address that
-/// has not accepted in half of the time, or a name service that has not answered, comes too late.
+/// When to give up the current address and try the host's next one: after half of the remaining connect timeout,
+/// because the login takes at least as long as connecting. `u64::MAX` if there is no other address.
 fn next_address_mono_ns(now: Now, stream: &Stream, since_mono_ns: u64, connect_timeout_ns: u64) -> u64 {
     let left_ns = since_mono_ns.saturating_add(connect_timeout_ns).saturating_sub(now.mono_ns);
     if stream.has_more_addresses() { now.mono_ns + left_ns / 2 } else { u64::MAX }

@@ -20,7 +20,7 @@ use crate::redis::foreign;
 const CLIENT_HELLO: &[u8] = b"\x16\x03\x01\x00\x31\x01\x00\x00\x2d\x03\x03\
     a second look, for who is there?\x00\x00\x06\xc0\x2f\xc0\x2b\x00\x9c\x01\x00\r\n";
 
-/// One examination of a port.
+/// One attempt to find out whether a port speaks the other protocol, TLS or plain.
 pub(super) struct Probe {
     stream: Stream,
     /// The URL requires TLS, so that the plain protocol is tried here.
@@ -40,7 +40,7 @@ impl Probe {
         if self.wants_tls { b"PING\r\n" } else { CLIENT_HELLO }
     }
 
-    /// Continues. `Some`: the examination has ended, with the finding, if any.
+    /// Advances the probe. `Some`: it has ended, and contains a fault if the port speaks another protocol.
     pub(super) fn advance(&mut self) -> Option<Option<Fault>> {
         match self.step() {
             Ok(false) => None,

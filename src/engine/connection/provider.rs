@@ -10,7 +10,8 @@ use crate::net::sys::Notifier;
 /// How long a connection attempt waits for the provider. Fetching a first token often takes several requests over HTTPS.
 pub(super) const PROVIDER_WAIT_MS: u64 = 5_000;
 
-/// How often credentials are requested whose lifetime is unknown. The shortest tokens in common use last 15 minutes.
+/// How often the provider is asked again for credentials of unknown lifetime. The shortest tokens in common use last 15
+/// minutes.
 const UNKNOWN_LIFETIME_NS: u64 = 300_000 * NS_PER_MS;
 
 /// Credentials with a shorter lifetime are as good as expired: asking again at once would return the same ones.
@@ -27,9 +28,9 @@ pub enum Lifetime {
     /// provider again after five minutes.
     #[default]
     Unknown,
-    /// They expire after this time. The handle asks its provider again after 80 % of it.
+    /// The credentials expire after this time. The handle asks its provider again after 80 % of it.
     Remaining(std::time::Duration),
-    /// They do not expire. The handle asks its provider again only if a login is refused.
+    /// The credentials do not expire. The handle asks its provider again only if a login is refused.
     Unlimited,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct Provider {
 }
 
 impl Provider {
-    /// The first request is open from the start.
+    /// Creates a schedule whose first request is open from the start.
     pub(super) fn new(notifier: Arc<Notifier>) -> Provider {
         Provider { due_ns: 0, is_announced: false, answered_ns: 0, failing_since_ns: None, failure: None, notifier }
     }
@@ -58,7 +59,8 @@ impl Provider {
         self.due_ns
     }
 
-    /// When the event loop must be told about the next request, unless it has been.
+    /// When the event loop must be told about the next request to the provider; `None` if it has been told, or no
+    /// request is planned.
     pub(super) fn unannounced_mono_ns(&self) -> Option<u64> {
         (!self.is_announced && self.due_ns != u64::MAX).then_some(self.due_ns)
     }
@@ -90,7 +92,8 @@ impl Provider {
         self.answered(now, pause_ns(now, since_ns));
     }
 
-    /// The server has been refusing the credentials since this time.
+    /// Brings the next request to the provider forward, because the server has been refusing the credentials since
+    /// `since_ns`.
     pub(super) fn refused(&mut self, now: Now, since_ns: u64) {
         let due_ns = self.answered_ns.saturating_add(pause_ns(now, since_ns));
         if due_ns < self.due_ns && self.failure.is_none() {
@@ -105,7 +108,8 @@ impl Provider {
     }
 }
 
-/// The back-off is half of the time for which the trouble has lasted, so it grows exponentially without a counter.
+/// The back-off before the provider is asked again: half of the time for which logins have been failing, so that it
+/// grows exponentially without a counter.
 fn pause_ns(now: Now, since_ns: u64) -> u64 {
     (now.mono_ns.saturating_sub(since_ns) / 2).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS)
 }

@@ -1,4 +1,4 @@
-//! Which descriptor of a node those who wait for it must watch: threads in `ppoll`, and the event loop's epoll set.
+//! The descriptor of a node that must be watched, by threads in `ppoll` and by the event loop's epoll set.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::net::sys::{Epoll, Interest};
 pub(super) struct Registration {
     /// Increases whenever the descriptor or the events to wait for change.
     generation: u64,
-    /// What the epoll set contains.
+    /// The descriptor and events that are registered in the epoll set.
     current: Option<(Fd, Interest)>,
     epoll: Option<Arc<Epoll>>,
 }
@@ -25,16 +25,17 @@ impl Registration {
         self.generation += 1;
     }
 
-    /// The descriptor is about to be closed. A duplicate in a forked child would keep it in the epoll set.
+    /// Removes the descriptor from the epoll set before it is closed. Otherwise a duplicate in a forked child would
+    /// keep it there.
     pub(super) fn withdraw(&mut self) {
         self.generation += 1;
         if let (Some((fd, _)), Some(epoll)) = (self.current.take(), &self.epoll) {
-            // The only possible failure is that it is not in the set.
+            // The only possible failure is that the descriptor is not in the set.
             let _ = epoll.delete(fd);
         }
     }
 
-    /// Updates the epoll set. Returns false if the kernel had no room: this must be done again.
+    /// Updates the epoll set. Returns false if the kernel had no room: the update must then be repeated.
     pub(super) fn update(&mut self, epoll: &Arc<Epoll>, wanted: Option<(Fd, Interest)>) -> bool {
         if wanted == self.current && self.epoll.is_some() {
             return true;
@@ -65,7 +66,7 @@ mod tests {
         let (epoll, event) = (Arc::new(Epoll::new().unwrap()), EventFd::new().unwrap());
         let wanted = Some((event.fd(), Interest::READ));
         let mut registration = Registration::default();
-        // The kernel refuses it for another reason than a full set.
+        // The descriptor is added beforehand, so that the kernel refuses the registration although the set is not full.
         epoll.add(event.fd(), Interest::READ).unwrap();
         assert!(!registration.update(&epoll, wanted) && !registration.update(&epoll, wanted));
         epoll.delete(event.fd()).unwrap();

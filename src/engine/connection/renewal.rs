@@ -42,7 +42,8 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// `notifier` is given if the application has a credential provider.
+    /// Creates the state for a node with this login. `notifier` wakes the credential provider, if the application has
+    /// one.
     pub(super) fn new(login: &Login, file: Option<PathBuf>, notifier: Option<Arc<Notifier>>) -> Renewal {
         Renewal {
             configured: (login.username.clone(), login.password.clone()),
@@ -52,7 +53,8 @@ impl Renewal {
         }
     }
 
-    /// Returns the renewal for a second connection of the same node. The first connection talks to the provider.
+    /// Returns the state for a connection to the server that takes over the node's slot. It shares the password file,
+    /// but only the main connection asks the provider.
     pub(super) fn for_importer(&self) -> Renewal {
         Renewal { file: self.file().cloned(), ..Renewal::default() }
     }
@@ -98,7 +100,7 @@ impl Renewal {
         is_due
     }
 
-    /// The server does not know the new password in the file yet.
+    /// Delays the next check of the password file, because the server does not accept the file's new password yet.
     pub(super) fn file_is_ahead(&mut self, now: Now) {
         self.next_file_check_ns = now.mono_after_ms(FILE_RETRY_MS);
     }
@@ -115,7 +117,8 @@ impl Renewal {
         let is_temporary = match &mut self.provider {
             Some(provider) => {
                 provider.refused(now, since_ns);
-                // Only the refusal of a fresh answer shows that the configuration is wrong.
+                // The refusal is permanent only if credentials that the provider supplied after the first refusal are
+                // refused too.
                 is_recent || provider.failure.is_some() || self.set_ns.is_none_or(|set_ns| set_ns <= since_ns)
             }
             None => is_recent && self.is_renewable(),

@@ -14,11 +14,12 @@ use crate::redis::cluster::ServerAddress;
 use crate::redis::handshake::Login;
 use crate::redis::url::SEVERAL;
 
-/// A connection is sent on at most this often. While the servers of a cluster disagree, it would never arrive.
+/// The maximum number of redirections while connecting. Without a limit, servers of a cluster that disagree would
+/// redirect the client forever.
 const HOPS_MAX: u32 = 4;
 
 /// How long an address may lead to the old master after a failover. A replica that is there for longer was put into the
-/// list by mistake. As long may a renewed password reach its file later than the server.
+/// list by mistake. A renewed password may also reach its file this much later than the server.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
 /// An address where connections to a node may begin.
@@ -42,22 +43,22 @@ impl Seed {
 pub(super) struct Route {
     /// The hosts in the URL, which may be Sentinels, and then the other members of a cluster.
     seeds: Vec<Seed>,
-    /// The hosts in the URL.
+    /// The host names in the URL, which TLS also accepts in the certificates of other servers.
     names: Arc<[String]>,
-    /// For servers to which the connection is sent on.
+    /// The TLS settings for servers to which the client is redirected.
     tls: Option<Arc<TlsContext>>,
-    /// The seeds are Sentinels, which require this login.
+    /// The login for the Sentinels, if the seeds are Sentinels.
     sentinels: Option<Login>,
-    /// The seed of the current connection.
+    /// The index of the seed at which the current connection began.
     last: usize,
-    /// The seed that is tried next. If it is a Sentinel, it is another one each time: one that is cut off from the others goes on
-    /// naming the old master.
+    /// The index of the seed that is tried next. Sentinels take turns, because one that is cut off from the others goes
+    /// on naming the old master.
     current: usize,
     /// How many seeds have failed since one has answered.
     failed: usize,
-    /// Where the current connection was sent on to, if it was.
+    /// The host and port to which the current connection was redirected, if it was.
     place: Option<(String, u16)>,
-    /// Where the last connection was sent on to, and how often in a row.
+    /// The target of a redirection that is yet to be followed. `hops` counts the redirections in a row.
     next: Option<Arc<Endpoint>>,
     hops: u32,
     /// For how long the Sentinels have known the next server as the master.
@@ -68,7 +69,7 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// Connections begin at these seeds. Others of its cluster are reached with these TLS settings.
+    /// Creates a route whose connections begin at these seeds. `tls` applies to the other servers of a cluster.
     pub(super) fn through(seeds: Vec<Seed>, tls: Option<Arc<TlsContext>>) -> Route {
         Route {
             names: seeds.iter().map(|seed| seed.host.clone()).collect(),
@@ -87,7 +88,7 @@ impl Route {
         }
     }
 
-    /// The seeds are Sentinels, which know the address.
+    /// Marks the seeds as Sentinels, which are asked for the master's address with this login.
     pub(super) fn watched(self, login: Login) -> Route {
         Route { sentinels: Some(login), ..self }
     }
@@ -109,7 +110,8 @@ impl Route {
         self.sentinels.as_ref().filter(|_| self.place.is_none())
     }
 
-    /// The peer has said that the node is elsewhere: the next connection goes there. `master_for_s`: as Sentinels say.
+    /// Directs the next connection to `place`, which the peer has named as the node's address. `master_for_s`: for how
+    /// long the Sentinels have known that server as the master.
     pub(super) fn send_on(&mut self, place: ServerAddress, master_for_s: u64) -> Result<(), Fault> {
         self.hops += 1;
         if self.hops > HOPS_MAX {
@@ -126,15 +128,15 @@ impl Route {
         Ok(())
     }
 
-    /// Returns the way to another server, and to no other, with the same TLS settings.
+    /// Returns a route that leads only to the server at `place`, with the same TLS settings.
     pub(super) fn for_importer(&self, place: ServerAddress) -> Route {
         let (host, port) = self.address_of(place);
         let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
         Route::through(vec![Seed { host, port, endpoint }], None)
     }
 
-    /// A server that does not name a host means its own. Whoever uses names, perhaps because of certificates, can usually
-    /// resolve those of all members.
+    /// Returns the host and port to dial for an announced address. An empty host means the current server. If the
+    /// client uses host names, perhaps because of certificates, an announced host name is preferred to the IP address.
     fn address_of(&self, place: ServerAddress) -> (String, u16) {
         let current = self.place.as_ref().map_or(&self.seeds[self.last].host, |(host, _)| host);
         let name = place.name.filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
@@ -142,8 +144,8 @@ impl Route {
         (if host.is_empty() { current.clone() } else { host }, place.port)
     }
 
-    /// The server of the current connection is the node, unless its role says otherwise. `members`: those
-    /// of its cluster, if it is in one. A master learns from here for how long it has been one.
+    /// Accepts the server of the current connection as the node, unless its role or the URL rules this out. `members`:
+    /// the other servers of its cluster, if it is in one. Adds to `info` for how long the server has been the master.
     pub(super) fn arrive(
         &mut self,
         now: Now,
@@ -154,7 +156,8 @@ impl Route {
         match members {
             _ if self.sentinels.is_some() => {}
             Some(members) => self.remember(members),
-            // They may be meant as independent nodes, which each lock needs together.
+            // Several hosts that are not a cluster were probably meant as independent nodes, so using only one of them
+            // would be unsafe.
             None if self.names.len() > 1 && self.place.is_none() => {
                 return Err(Fault::new(FaultKind::Permanent, SEVERAL));
             }
@@ -163,7 +166,8 @@ impl Route {
         self.check_role(now, info)
     }
 
-    /// Other members may know where the node is when nobody in the URL answers.
+    /// Adds the members of a cluster to the seeds, because they may know where the node is when no host in the URL
+    /// answers.
     fn remember(&mut self, members: Vec<ServerAddress>) {
         let members: Vec<_> = members.into_iter().map(|member| self.address_of(member)).collect();
         (self.last, self.current, self.failed) = (0, 0, 0);
@@ -194,12 +198,14 @@ impl Route {
         Err(Fault::new(FaultKind::Refused, "is a replica; every node must be an independent master"))
     }
 
-    /// The current connection has failed. Returns whether another seed is tried before this is reported: each one in the URL,
-    /// and then one member. If none can be reached from here, the URL must not wait for all of them.
+    /// Moves to the next seed after a connection has failed, and returns whether it is tried before the failure is
+    /// reported. Each host in the URL is tried, but only one other member, so that unreachable members do not delay the
+    /// return to the URL.
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
         if self.sentinels.is_none() && self.last >= own {
-            // It may also be cut off from the others, and name a dead master.
+            // Another member is asked next time, because this one may be cut off from the others and name a dead
+            // master.
             self.seeds[own..].rotate_left(1);
         }
         if self.place.is_some() {
@@ -285,7 +291,8 @@ mod tests {
             let answer = route.check_role(at(7 + passed_ns), &mut replica);
             assert_eq!(answer.is_err_and(|fault| fault.kind == FaultKind::Refused), is_refused);
         }
-        // The algorithm judges a node that it knows: it may have leases there.
+        // If a master was seen at the address before, the core decides about the replica, because it may have leases
+        // there.
         let mut route = through(1..2);
         route.check_role(at(0), &mut ServerInfo::default()).expect("a master");
         assert_eq!(route.check_role(at(1), &mut replica), Ok(()));
@@ -308,7 +315,7 @@ mod tests {
                 );
             }
         }
-        // The second one answers. If what it says is out of date, the next one may know better.
+        // The second Sentinel answers. The next connection asks another one, in case this answer is out of date.
         assert_eq!(port(&mut route), 2);
         route.send_on(place(7), 61).unwrap();
         assert_eq!(port(&mut route), 7);
@@ -336,7 +343,7 @@ mod tests {
         }
         fail(&mut route, 1, false);
         fail(&mut route, 2, false);
-        // It names a dead master. The next time, another member is asked.
+        // The member names a dead master. The next time, another member is asked.
         assert_eq!(port(&mut route), 5);
         route.send_on(place(9), 0).unwrap();
         fail(&mut route, 9, true);

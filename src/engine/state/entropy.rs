@@ -20,7 +20,7 @@ const KEPT_NS: u64 = NS_PER_MS;
 #[derive(Debug)]
 pub struct SystemEntropy {
     jitter: StdRng,
-    /// What follows the random part of each token.
+    /// The text that follows the random part of each token: `@` and the label, or nothing.
     suffix: Box<[u8]>,
     bytes: [u8; TOKENS_PER_CALL * TOKEN_BYTES],
     /// Number of unused bytes, at the beginning of `bytes`.
@@ -49,7 +49,7 @@ impl SystemEntropy {
         }
     }
 
-    /// Sets the time, by which old random bytes are discarded.
+    /// Sets the current time, which decides whether the stored random bytes are too old to use.
     pub(crate) fn at(&mut self, now: Now) -> &mut SystemEntropy {
         self.now_mono_ns = now.mono_ns;
         self

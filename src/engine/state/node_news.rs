@@ -8,8 +8,8 @@ use crate::core::quorum::{NodeSet, quorum};
 use crate::core::request::{MAX_NODES, NodeId};
 use crate::core::time::{NS_PER_MS, Now};
 
-/// How often the problems are checked again while a node does not vote. In strict mode it may vote earlier than
-/// expected, as soon as the clocks of more nodes are known.
+/// How often the nodes' problems are checked again while the restart guard excludes a node. In strict mode the guard
+/// may end earlier than expected, as soon as the clocks of more nodes are known.
 const GUARD_LOOK_NS: u64 = 1_000 * NS_PER_MS;
 
 /// A change to report, with the node's note.
@@ -21,18 +21,18 @@ pub(crate) enum News {
     Note { node: NodeId, note: Box<str> },
 }
 
-/// What changed, and what was last reported.
+/// The changes of nodes that are yet to be reported, and the state that was last reported.
 #[derive(Debug, Default)]
 pub(crate) struct NodeNews {
     /// Nodes that connected or disconnected since the last report. One entry per node, so that the list stays bounded.
     changed: VecDeque<NodeId>,
     /// Nodes last reported as connected.
     up: NodeSet,
-    /// The problems last reported.
+    /// The problem that was last reported for each node.
     flaws: [Option<Flaw>; MAX_NODES],
-    /// The problems must be compared with the last report.
+    /// The nodes' problems must be compared with the last report.
     is_stale: bool,
-    /// When this must happen again in any case, on the wait clock.
+    /// When the nodes' problems must be checked again in any case, on the wait clock.
     due_mono_ns: Option<u64>,
 }
 

@@ -15,7 +15,7 @@ pub(crate) type Finished = Result<Success, Failure>;
 #[derive(Debug)]
 pub(crate) struct Returned {
     pub(crate) finished: Finished,
-    /// No other thread waits, and the handle has work to finish.
+    /// The handle has unfinished work and no other thread waits, so the caller must wake the driver.
     pub(crate) leaves_work: bool,
 }
 

@@ -13,7 +13,7 @@ pub(crate) struct PollSet {
 }
 
 impl PollSet {
-    /// Whether the descriptor after those of the nodes is readable.
+    /// Whether the wake-up descriptor, which follows those of the nodes, is readable.
     pub(crate) fn is_kicked(&self) -> bool {
         self.fds.get(self.nodes.len()).is_some_and(PollFd::is_readable)
     }

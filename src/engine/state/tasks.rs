@@ -24,7 +24,8 @@ const BATCHES: usize = 4;
 /// A smaller batch is never sent early, because the additional system calls would cost more than they gain.
 const BATCH_MIN: usize = 16;
 
-/// When a task has yielded in vain, one in this many of the expected tasks is given up.
+/// When a task has yielded and no other has joined its batch, the number of expected tasks is reduced by one in this
+/// many.
 const GIVE_UP_ONE_IN: usize = 16;
 
 /// Where a future finds its result, without taking the state mutex.
@@ -38,19 +39,19 @@ struct Kept {
 }
 
 impl Promise {
-    /// Returns the result. If there is none yet, `waker` replaces the waker that its arrival wakes.
+    /// Returns the result. If there is none yet, stores `waker`, to be woken when the result arrives.
     pub(crate) fn take(&self, waker: &Waker) -> Option<Finished> {
         let waker = Some(waker.clone());
         let mut kept = self.lock();
         let finished = kept.finished.take();
         let unused = if finished.is_none() { std::mem::replace(&mut kept.waker, waker) } else { waker };
-        // Dropping a waker may drop a task, and with it other futures.
+        // The mutex is released first, because dropping a waker may drop a task, and with it other futures.
         drop(kept);
         drop(unused);
         finished
     }
 
-    /// Nobody is to be woken any more.
+    /// Removes the waker, so that the result wakes no task.
     pub(crate) fn forget_waker(&self) {
         let waker = self.lock().waker.take();
         drop(waker);
@@ -74,28 +75,28 @@ impl Promise {
 pub(crate) enum Sender {
     /// The task itself, at once.
     Now,
-    /// The task itself, after it has let the others queue theirs.
+    /// The task itself, after it has let other tasks queue their requests.
     AfterYield,
-    /// Another task, which has yielded.
+    /// Another task, which has yielded in order to send a batch.
     Another,
 }
 
 /// The futures of one handle; part of its state.
 #[derive(Debug, Default)]
 pub(crate) struct Tasks {
-    /// The number of their operations in progress.
+    /// The number of operations for which futures wait.
     count: usize,
-    /// Until when the driver reads although there are none, on the wait clock.
+    /// Until when the driver goes on reading although no future waits, on the wait clock.
     linger_until_mono_ns: u64,
-    /// What [`Tasks::attend`] last returned.
+    /// Until when the driver has undertaken to read for tasks: the last result of [`Tasks::attend`].
     attended_until_mono_ns: Option<u64>,
     /// The number of tasks that have just received their results and may start their next operations soon.
     returning: usize,
-    /// While a task gathers their requests, the number of those that have joined it.
+    /// While a task gathers a batch of requests, the number of other tasks that have joined the batch.
     joined: Option<usize>,
     /// The results in which leases were handed out, so that a close finds those that were not fetched.
     granted: SecondaryMap<LeaseId, Weak<Promise>>,
-    /// To be woken once the mutex is free, because a waker may run any code.
+    /// The wakers to call once the mutex is free, because a waker may run any code.
     woken: Vec<Waker>,
     /// An event loop has read from the sockets since the driver last looked.
     pub(crate) has_loop_read: bool,
@@ -123,10 +124,10 @@ impl Tasks {
         }
     }
 
-    /// The driver looks. Returns `None` if it need not read for tasks, and otherwise when it looks again at the latest,
-    /// on the wait clock.
+    /// Called by the driver at each turn. Returns `None` if it need not read for tasks, and otherwise the latest time
+    /// for its next turn, on the wait clock.
     pub(crate) fn attend(&mut self, now: Now) -> Option<u64> {
-        // What is still queued is now left to the driver or the event loop.
+        // Any batch ends here: the driver or the event loop sends the requests that are still queued.
         self.joined = None;
         let lingering = Some(self.linger_until_mono_ns).filter(|&until| until > now.mono_ns);
         self.attended_until_mono_ns = lingering.or((self.count > 0).then_some(u64::MAX));
@@ -157,8 +158,9 @@ impl Tasks {
         self.joined.is_some()
     }
 
-    /// What is queued is being sent. If no other task has come in the meantime, fewer are expected. They are not all given
-    /// up, because they may be in the queue of another worker thread, and would then each send for themselves.
+    /// Ends a batch, whose requests are being sent. If no other task has joined it, fewer tasks are expected from now
+    /// on. Some still are, because they may be in the queue of another worker thread, and would otherwise each send
+    /// alone.
     pub(crate) fn end_gathering(&mut self) {
         if self.joined.take() == Some(0) {
             self.returning -= self.returning.div_ceil(GIVE_UP_ONE_IN);
@@ -251,7 +253,7 @@ mod tests {
         while request(&mut tasks) == Sender::AfterYield {
             tasks.end_gathering();
             yields += 1;
-            // Its result arrives.
+            // The task's result arrives.
             (tasks.count, tasks.returning) = (0, tasks.returning + 1);
             assert!(yields < 200, "{} tasks are still expected", tasks.returning);
         }

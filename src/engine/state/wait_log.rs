@@ -37,7 +37,7 @@ const SIGHTINGS_MAX: usize = 256;
 pub(super) struct WaitLog {
     /// The last obstacle that was reported for each call.
     reported: SecondaryMap<OpId, Discriminant<Obstacle>>,
-    /// When a lock was last reported with an obstacle, on the wait clock.
+    /// When each lock was last reported with each kind of obstacle, on the wait clock.
     told: HashMap<(Claim, Discriminant<Obstacle>), u64, RandomState>,
     /// The inspections by key; `None` while one is in progress.
     sightings: HashMap<Bytes, Option<Sighting>, RandomState>,
@@ -75,7 +75,8 @@ impl State {
         for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
             let (log, kind) = (&self.wait_log, discriminant(&obstacle));
             let is_repeat = log.told.contains_key(&(claim.clone(), kind));
-            // Any of the calls that wait for an own lease may be waiting for itself.
+            // An obstacle in this handle is reported for every call, because any of them may be waiting for its own
+            // lease.
             if log.reported.get(op) == Some(&kind) || is_repeat && !matches!(obstacle, Obstacle::Own { .. }) {
                 continue;
             }
@@ -108,7 +109,7 @@ impl State {
         self.machine.waits(until_ns).filter_map(wait).collect()
     }
 
-    /// `None`: the nodes have not said yet who holds the lock.
+    /// Builds the report for a waiting call. `None`: the nodes have not said yet who holds the lock.
     fn describe(
         &mut self,
         now: Now,
@@ -131,7 +132,8 @@ impl State {
         Some(WaitReport { tag: self.waiters.tag(op)?, ..report })
     }
 
-    /// Describes the first of these keys that is held.
+    /// Builds the report about the first of these keys that is held, and starts the inspections that it needs. `None`:
+    /// an inspection is still in progress.
     fn describe_holder(&mut self, now: Now, keys: &[&Bytes], prefix_bytes: usize) -> Option<WaitReport> {
         for &key in keys {
             if !self.wait_log.sightings.contains_key(key) && self.wait_log.sightings.len() < SIGHTINGS_MAX {

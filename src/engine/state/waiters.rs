@@ -38,18 +38,18 @@ impl Waiter {
 #[derive(Debug)]
 struct Recipient {
     waiter: Waiter,
-    /// Its number in the order of all operations.
+    /// The sequence number of the operation.
     number: u64,
 }
 
-/// The recipients of one handle.
+/// The recipients of the results of all operations in progress on one handle.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     of_ops: SecondaryMap<OpId, Recipient>,
     /// The number of operations so far.
     begun: u64,
-    /// The operations by their tags and numbers. Most programs never ask for operations by tag, so this exists only
-    /// from the first time on. The time to find some does not grow with the number of all operations.
+    /// An index of the operations by tag and sequence number. It is built on first use, because most programs never
+    /// look up operations by tag.
     by_tag: Option<BTreeMap<(u64, u64), OpId>>,
 }
 
@@ -88,7 +88,7 @@ impl Waiters {
     pub(super) fn tagged(&mut self, tag: u64) -> Vec<OpId> {
         let by_tag = self.by_tag.get_or_insert_with(|| {
             let mut all = BTreeMap::new();
-            // Not `collect`, which sorts first: 6 kB of code.
+            // `collect` is avoided because its sort would add 6 kB of code.
             all.extend(self.of_ops.iter().map(|(op, place)| (place.position(), op)));
             all
         });
@@ -97,7 +97,7 @@ impl Waiters {
 }
 
 impl Recipient {
-    /// Its position in [`Waiters::by_tag`].
+    /// The recipient's key in [`Waiters::by_tag`].
     fn position(&self) -> (u64, u64) {
         (self.waiter.tag(), self.number)
     }
@@ -117,7 +117,7 @@ mod tests {
             waiters.insert(op, Waiter::Thread(tag));
         }
         let ends = |place: usize| !(5..55).contains(&place) || place.is_multiple_of(7);
-        // The first time, tags are asked for while some operations have ended and others have not.
+        // The index is first built when some operations have ended and others have not.
         for end_of in [30, 60] {
             for (_, &(op, _)) in begun.iter().enumerate().filter(|(place, _)| *place < end_of && ends(*place)) {
                 waiters.remove(op);

@@ -66,7 +66,7 @@ impl Shared {
             kick.drain();
             let state = self.enter_quietly()?;
             if state.is_closed {
-                // Other threads may be waiting too.
+                // The signal is passed on, because other threads may be waiting for credential requests too.
                 kick.signal();
                 return Err(closed());
             }

@@ -23,9 +23,11 @@ use crate::engine::state::tasks::{Promise, Sender};
 pub(crate) struct Started {
     op: OpId,
     promise: Arc<Promise>,
-    /// Abandoning it cancels it. Other operations go on, because they end within the node timeout anyway.
+    /// The operation is a wait, which is cancelled if its future is dropped. Other operations go on, because they end
+    /// within the node timeout anyway.
     is_wait: bool,
-    /// It waits for the end of a lease. That seldom needs a request, so it neither joins a batch nor ends one.
+    /// The operation waits for the end of a lease. That seldom needs a request, so it neither joins a batch nor ends
+    /// one.
     is_watch: bool,
     sender: Sender,
     has_yielded: bool,
@@ -118,8 +120,8 @@ impl Shared {
     }
 }
 
-/// Belongs to the driver. If that ends after a panic in any thread, this fails the futures. Nothing else would wake them, and
-/// work that waits for the loss of its lock would go on without the lock.
+/// Fails all futures when the driver ends after a panic in any thread. Nothing else would wake them, and work that
+/// waits for the loss of its lock would go on without the lock.
 pub(super) struct LastWake<'s>(pub(super) &'s Shared);
 
 impl Drop for LastWake<'_> {

@@ -21,17 +21,18 @@ use crate::redis::handshake::Identity;
 use crate::redis::pack::pack;
 use crate::redis::reply::{Incoming, farewell};
 
-/// The commands of a connection to a server in a cluster, and the connection to the one that takes over the slot.
+/// The state for following ASK redirections: the commands in flight on the old server, and the connection to the server
+/// that takes over the slot.
 #[derive(Default)]
 pub(super) struct AskRedirect {
     /// The commands that the old server has not answered yet, as they were sent.
     sent: Vec<u8>,
     answered: usize,
-    /// The command that is repeated.
+    /// The command that is being repeated on the new server.
     command: Vec<u8>,
     stage: Stage,
     other: Option<Other>,
-    /// A connection to the new server was made, of which the restart guard has not heard yet.
+    /// The handshake information of a new connection to the new server, until the restart guard has received it.
     pub(super) met: Option<ServerInfo>,
     unconfirmed: Unconfirmed,
     /// While `WAIT` is repeated: how many replicas of the old server have confirmed.
@@ -52,7 +53,7 @@ enum Stage {
     /// The command has been sent. The answer to ASKING comes first.
     Asking,
     Awaited,
-    /// The command cannot be sent.
+    /// The command cannot be sent, because no connection to the new server could be made.
     Failed(Fault),
 }
 
@@ -61,20 +62,20 @@ enum Stage {
 enum Unconfirmed {
     #[default]
     None,
-    /// All were sent on the current connection to the new server.
+    /// All were sent on the current connection to the new server, where a `WAIT` can confirm them.
     Reachable,
     /// Some were sent on a connection that has ended, so that nothing can confirm them.
     Lost,
 }
 
-/// The new server.
+/// The connection to the server that takes over the slot.
 struct Other {
     place: ServerAddress,
     dialer: Dialer,
-    /// `None`: the dialer makes one.
+    /// The established connection; `None` while the dialer makes one.
     channel: Option<Channel>,
     identity: Option<Identity>,
-    /// Why it could not be read while the dialer made it.
+    /// A read error during the login, which is kept until the handshake continues.
     fault: Option<Fault>,
 }
 
@@ -84,12 +85,12 @@ impl AskRedirect {
         self.stage != Stage::Idle
     }
 
-    /// Commands were sent to the old server.
+    /// Records commands that were sent to the old server, so that they can be repeated.
     pub(super) fn note(&mut self, commands: &[u8]) {
         self.sent.extend_from_slice(commands);
     }
 
-    /// The old server has answered its oldest command. Returns it.
+    /// Removes and returns the oldest command, which the old server has answered.
     pub(super) fn answered(&mut self) -> Result<&[u8], Fault> {
         if self.answered > self.sent.len() / 2 {
             self.sent.drain(..std::mem::take(&mut self.answered));
@@ -99,17 +100,18 @@ impl AskRedirect {
         Ok(&self.sent[begin..self.answered])
     }
 
-    /// The server that has executed commands since the last `WAIT`, if any.
+    /// The address of the new server, if it has executed redirected commands since the last `WAIT`.
     pub(super) fn unconfirmed_place(&self) -> Option<ServerAddress> {
         self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None).map(|other| other.place.clone())
     }
 
-    /// The command that is repeated next is `WAIT`, which so many replicas of the old server have confirmed.
+    /// Records that the next command to repeat is `WAIT`, and how many replicas of the old server have confirmed it.
     pub(super) fn confirms_beside(&mut self, old_replicas: u64) {
         self.old_replicas = Some(old_replicas);
     }
 
-    /// The old server has answered its oldest command with ASK. `dial`: prepares connections to the new one.
+    /// Starts to repeat the oldest command at `place`, after the old server has answered it with ASK. `dial` creates
+    /// the dialer for the new server.
     pub(super) fn begin(
         &mut self,
         now: Now,
@@ -118,7 +120,7 @@ impl AskRedirect {
         dial: impl FnOnce(&ServerAddress) -> Dialer,
     ) -> Result<(), Fault> {
         self.command = self.answered()?.to_vec();
-        // The old server's descriptor is not watched meanwhile.
+        // The old server's descriptor is not watched while the command is repeated.
         registration.withdraw();
         if std::mem::take(&mut self.has_old_login) {
             self.other = None;
@@ -200,7 +202,7 @@ impl AskRedirect {
     ) -> Result<Option<Incoming>, Fault> {
         self.log_in(now, registration)?;
         if let Stage::Failed(fault) = &self.stage {
-            // It was never sent.
+            // The command was never sent, so the failure is definite.
             let answer = Incoming::Reply(Reply::Refused(fault.clone()));
             return Ok(Some(self.end(registration, answer)));
         }
@@ -274,7 +276,7 @@ impl AskRedirect {
         }
     }
 
-    /// Closes the connection. Returns its identity, because it may still be open on the new server.
+    /// Closes the connection to the new server. Returns its identity, because it may still be open there.
     pub(super) fn abandon(&mut self) -> Option<Identity> {
         let Some(Other { channel: Some(channel), identity, .. }) = &mut self.other else { return None };
         channel.abandon();

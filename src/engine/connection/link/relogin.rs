@@ -17,12 +17,12 @@ pub(super) struct Relogin {
     /// The number of requests that were queued and that were answered.
     pub(super) asked: u64,
     pub(super) answered: u64,
-    /// The number of requests before the AUTH whose marker is unanswered.
+    /// While an AUTH or its marker is unanswered: the number of requests that were queued before the AUTH.
     awaited_at: Option<u64>,
     /// The AUTH itself has been answered.
     has_verdict: bool,
-    /// Its password, if it is from the file. New connections use it only once the server has accepted it, because the file
-    /// may change before the server does.
+    /// The password of the AUTH, if it is from the password file. New connections use it only once the server has
+    /// accepted it, because the file may change before the server does.
     from_file: Option<Secret>,
     /// The connection uses RESP3, which the marker must not change.
     is_resp3: bool,
@@ -58,7 +58,8 @@ impl Link {
         was_failing
     }
 
-    /// The provider has failed for this reason. Returns whether the node has no valid login, so that its error changes.
+    /// Records that the credential provider has failed. Returns whether the node has no valid login, in which case the
+    /// reason becomes part of its error.
     pub(crate) fn provider_failed(&mut self, now: Now, reason: &str) -> bool {
         self.dialer.provider_failed(now, reason);
         let is_failing = self.dialer.renewal.is_failing();
@@ -68,17 +69,17 @@ impl Link {
         is_failing
     }
 
-    /// When this node wants credentials from the provider, or began to; `u64::MAX`: never.
+    /// When this node's next request to the credential provider opens, or when the open one did; `u64::MAX`: never.
     pub(crate) fn wants_credentials_mono_ns(&self) -> u64 {
         self.dialer.renewal.provider.as_ref().map_or(u64::MAX, |provider| provider.due_mono_ns())
     }
 
-    /// The same time, unless the event loop has been told.
+    /// When this node's request to the credential provider opens, unless the event loop has already been told about it.
     pub(crate) fn unannounced_mono_ns(&self) -> Option<u64> {
         self.dialer.renewal.provider.as_ref()?.unannounced_mono_ns()
     }
 
-    /// Returns true once for each request to the provider.
+    /// Returns true once for each open request to the credential provider, so that the event loop is told once.
     pub(crate) fn announce_request(&mut self, now: Now) -> bool {
         self.dialer.renewal.provider.as_mut().is_some_and(|provider| provider.announce(now))
     }
@@ -126,7 +127,8 @@ impl Link {
         }
     }
 
-    /// The server has answered AUTH or its marker. Its text is never shown, because it may quote the password.
+    /// Handles the server's answer to AUTH or its marker. The text of the answer is never shown, because it may quote
+    /// the password.
     pub(super) fn auth_answered(&mut self, now: Now, is_accepted: bool, is_marker: bool) {
         let Some(Connection { channel, relogin, .. }) = &mut self.connection else { return };
         let had_verdict = std::mem::replace(&mut relogin.has_verdict, true);
