@@ -120,12 +120,17 @@ def test_the_master_of_uwsgi_keeps_no_thread_and_each_worker_starts_its_own(plac
         fd, port = listener.fileno(), listener.getsockname()[1]
         command = [uwsgi, "--master", "--die-on-term", "--http-socket", f"fd://{fd}", "--module", "served", *threads]
         master = subprocess.Popen(command, pass_fds=[fd], **place)
+
+        def worker():
+            pid, rest = urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60).read().decode().split(" ", 1)
+            assert rest == "1 ['redlock-credentials', 'redlock-watch']"
+            return int(pid)
+
         try:
-            for _ in range(2):
-                pid, rest = urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60).read().decode().split(" ", 1)
-                assert rest == "1 ['redlock-credentials', 'redlock-watch']"
-                os.kill(int(pid), signal.SIGKILL)
-                until(lambda pid=pid: not Path(f"/proc/{pid}").exists())
+            first = worker()
+            os.kill(first, signal.SIGKILL)
+            until(lambda: not Path(f"/proc/{first}").exists())
+            assert worker() != first
         finally:
             master.terminate()
             master.wait(120)
