@@ -8,6 +8,7 @@ from libredlock import Client, LockLostError, Observer
 
 WAITED = Histogram("lock_wait_seconds", "How long it took to get the lock", ["lock"])
 HELD = Histogram("lock_held_seconds", "How long the lock was held", ["lock"], buckets=(0.1, 1, 10, 60, 600, 3600))
+MISSED = Counter("lock_not_acquired", "Calls that were skipped, timed out or failed", ["lock"])
 LOST = Counter("lock_lost", "Locks that ended before the work under them", ["lock"])
 
 
@@ -19,6 +20,9 @@ def kind(name: str) -> str:
 class Metrics(Observer):
     def acquired(self, name: str, waited: float) -> None:
         WAITED.labels(kind(name)).observe(waited)
+
+    def not_acquired(self, name: str, waited: float, why: str) -> None:
+        MISSED.labels(kind(name)).inc()
 
     def released(self, name: str, held: float) -> None:
         HELD.labels(kind(name)).observe(held)

@@ -7,10 +7,11 @@ from typing import Dict, NoReturn, Optional
 from ._arguments import now
 from ._block import Block
 from ._closing import finish_close
-from ._errors import ClosedError, LockLostError
+from ._errors import ClosedError, LockLostError, RedlockError
+from ._handle import Handle
 from ._lease import SWEEP, Lease
 from ._native import lib
-from ._observer import Observer, Report
+from ._observer import Observer, Report, report_failure
 from ._owner import current_job
 from ._request import Request
 from ._watch import watcher
@@ -85,6 +86,20 @@ class Holder:
                 lease.report.lost(str(lease.why_lost()))
         if not lease.has_events and (extends_itself or self._observer is not None):
             watcher.add(lease)
+
+    def _on_failure(self, failure: BaseException, handle: Handle, lease: Optional[Lease], begin: float) -> None:
+        """Cleans up after a call that has failed, and raises an error of the library in the form that the application gets.
+
+        :param lease: what the call may have acquired just before.
+        """
+        if lease is not None:
+            self._undo(lease)
+        if isinstance(failure, RedlockError):
+            failure = handle.explained(failure)
+        if lease is None or lease.report is None:
+            report_failure(self._observer, self.name, now() - begin, failure)
+        if isinstance(failure, RedlockError):
+            raise failure from failure.__cause__
 
     def _block_without_lease(self, owner: Optional[object]) -> Optional[Block]:
         """Returns the block in which the owner has released or lost this lock, and is now acquiring it again."""

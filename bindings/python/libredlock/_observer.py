@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Callable, Optional
 
 from ._arguments import Names, as_keys, now
-from ._errors import log
+from ._errors import ClosedError, InvalidError, log
 
 
 class Observer:
@@ -25,37 +25,50 @@ class Observer:
     def lost(self, name: str, why: str) -> None:
         """A lock ended without having been released."""
 
+    def not_acquired(self, name: str, waited: float, why: str) -> None:
+        """A call ended without the lock after ``waited`` seconds: it was skipped, timed out, failed or was cancelled."""
+
+
+def report_failure(observer: Optional[Observer], name: Names, waited: float, failure: BaseException) -> None:
+    """Tells an observer that a call has ended without the lock, unless the call itself was a mistake."""
+    if observer is not None and not isinstance(failure, (InvalidError, ClosedError, TypeError)):
+        _tell(lambda: observer.not_acquired(_joined(name), waited, str(failure) or type(failure).__name__))
+
+
+def _joined(name: Names) -> str:
+    return ", ".join(key.decode(errors="replace") for key in as_keys(name))
+
+
+def _tell(call: Callable[[], None]) -> None:
+    try:
+        call()
+    except Exception:
+        log.exception("the observer has failed")
+
 
 class Report:
     """What an observer is told about one lease."""
 
     def __init__(self, observer: Observer, name: Names, waited: float) -> None:
         self._observer: Optional[Observer] = observer
-        self._name = ", ".join(key.decode(errors="replace") for key in as_keys(name))
+        self._name = _joined(name)
         self._since = now()
-        self._tell(lambda: observer.acquired(self._name, waited))
+        _tell(lambda: observer.acquired(self._name, waited))
 
     def released(self) -> None:
         """The lease was released."""
         observer = self._end()
         if observer is not None:
             held = now() - self._since
-            self._tell(lambda: observer.released(self._name, held))
+            _tell(lambda: observer.released(self._name, held))
 
     def lost(self, why: str) -> None:
         """The lease has ended otherwise."""
         observer = self._end()
         if observer is not None:
-            self._tell(lambda: observer.lost(self._name, why))
+            _tell(lambda: observer.lost(self._name, why))
 
     def _end(self) -> Optional[Observer]:
         """Several threads may notice the end. One of them tells it."""
         observer: Optional[Observer] = vars(self).pop("_observer", None)
         return observer
-
-    @staticmethod
-    def _tell(call: Callable[[], None]) -> None:
-        try:
-            call()
-        except Exception:
-            log.exception("the observer has failed")

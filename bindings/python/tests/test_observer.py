@@ -5,9 +5,9 @@ import threading
 import time
 
 import pytest
-from conftest import until
+from conftest import NOWHERE, in_thread, until
 
-from libredlock import AsyncClient, Client, LockLostError, Observer, testing
+from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostError, NoQuorumError, Observer, testing
 
 
 class Recorder(Observer):
@@ -22,6 +22,9 @@ class Recorder(Observer):
 
     def lost(self, name, why):
         self.told.append(("lost", name, why))
+
+    def not_acquired(self, name, waited, why):
+        self.told.append(("not_acquired", name, waited, why))
 
 
 def test_it_is_told_of_locks_and_how_long_they_took(urls, client, name):
@@ -98,3 +101,26 @@ def test_one_that_fails_disturbs_no_lock(urls, name, caplog):
     assert "no collector" in caplog.text
     with pytest.raises(TypeError, match="must be a libredlock.Observer, not function"):
         Client(urls, observer=lambda: None)
+
+
+def test_it_is_told_once_of_each_call_that_ends_without_the_lock(urls, name):
+    seen = Recorder()
+
+    async def cancelled():
+        async with AsyncClient(urls[0], observer=seen) as other:
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(other.lock(name).acquire(), 0.1)
+
+    with Client(urls[0], observer=seen, max_ttl=60) as watched, watched.rlock(name) as held:
+        assert not watched.lock([name, "other"]).acquire(timeout=0.2)
+        assert in_thread(lambda: held.acquire(timeout=0)) is False
+        asyncio.run(cancelled())
+        with pytest.raises(NoQuorumError):
+            Client(NOWHERE, observer=seen).lock(name).acquire(timeout=0)
+        with pytest.raises(InvalidError):
+            watched.lock(name, ttl=61).acquire()
+    with pytest.raises(ClosedError):
+        watched.lock(name).acquire()
+    waited, turn, cancellation, outage = (told[1:] for told in seen.told if told[0] == "not_acquired")
+    assert waited[0] == f"{name}, other" and waited[1] >= 0.19 and "is held" in waited[2]
+    assert "another thread" in turn[2] and cancellation[2] == "CancelledError" and "refused" in outage[2]

@@ -40,7 +40,7 @@ RSpec.describe "A client" do
     let(:observer) do
       told = self.told
       Object.new.tap do |inner|
-        %i[acquired released lost].each { |call| inner.define_singleton_method(call) { |*words| told << [call, *words] } }
+        %i[acquired released lost not_acquired].each { |call| inner.define_singleton_method(call) { |*words| told << [call, *words] } }
       end
     end
 
@@ -64,6 +64,17 @@ RSpec.describe "A client" do
       expect { lease.unlock }.to raise_error(Redlock::FFI::LostError)
       expect { client.lock!(name, ttl: 30) { |mine| client.unlock_token(name, mine.token) } }.to raise_error(Redlock::FFI::LostError)
       expect(told.map(&:first)).to eq %i[acquired lost acquired lost]
+    end
+
+    it "tells it once of each call that ends without the lock" do
+      client = connect(observer: observer)
+      connect.lock!(name, ttl: 30)
+      expect(client.lock(name, wait: 0.2)).to be_nil
+      expect { Timeout.timeout(0.1) { client.synchronize(name) { nil } } }.to raise_error(Timeout::Error)
+      expect { connect(NOWHERE, observer: observer).try_lock(name) }.to raise_error(Redlock::FFI::NoQuorumError)
+      expect { client.try_lock(name, ttl: 0) }.to raise_error(Redlock::FFI::InvalidError)
+      expect(told).to match [[:not_acquired, name, a_value >= 0.19, /is held/], [:not_acquired, name, anything, /expired|interrupted/],
+                             [:not_acquired, name, anything, /refused/]]
     end
 
     it "goes on if the observer fails, and refuses what is none" do

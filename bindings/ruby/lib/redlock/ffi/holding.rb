@@ -84,15 +84,20 @@ module Redlock
 
       def acquire(wait_ms, observer, must)
         @start_ms = Seconds.now
-        request_lock(wait_ms)
-        if observer
-          @report = Report.new(@resources)
-          # The report rescues the observer's errors, and must not mistake one from another thread for them.
-          @handle.undisturbed { @report.acquired(observer, Seconds.now - @start_ms) }
-        end
+        observer ? request_observed(wait_ms, observer) : request_lock(wait_ms)
         true
       rescue NotAcquiredError => e
         raise if must || e.late?
+      end
+
+      # A report rescues the observer's errors, and must not mistake one from another thread for them.
+      def request_observed(wait_ms, observer)
+        request_lock(wait_ms)
+        @handle.undisturbed { (@report = Report.new(@resources)).acquired(observer, Seconds.now - @start_ms) }
+      rescue Exception => e # rubocop:disable Lint/RescueException
+        raise
+      ensure
+        @handle.undisturbed { Report.new(@resources).not_acquired(observer, Seconds.now - @start_ms, e) } unless @report
       end
 
       # A close either finds this block, or has happened before the check.

@@ -4,7 +4,7 @@ module Redlock
   module FFI
     # What the observer of a client is told about one lease. Not part of the public interface.
     class Report
-      CALLS = %i[acquired released lost].freeze
+      CALLS = %i[acquired released lost not_acquired].freeze
 
       def self.check(observer)
         return if observer.nil? || CALLS.any? { |call| observer.respond_to?(call) }
@@ -21,6 +21,13 @@ module Redlock
         tell(@observer = observer, :acquired, waited_ms / 1000.0)
       end
 
+      # +error+ is nil if Thread#kill or `throw` has ended the call.
+      def not_acquired(observer, waited_ms, error)
+        return if error.is_a?(InvalidError) || error.is_a?(ClosedError) || error.is_a?(ArgumentError) || error.is_a?(TypeError)
+
+        tell(observer, :not_acquired, waited_ms / 1000.0, error ? error.message : "the wait was interrupted")
+      end
+
       # Several threads may notice the end. One of them tells it.
       def released = tell(finish, :released, (Seconds.now - @since_ms.to_i) / 1000.0)
       def lost(why) = tell(finish, :lost, why)
@@ -31,8 +38,8 @@ module Redlock
         Thread.handle_interrupt(Object => :never) { @observer.tap { @observer = nil } }
       end
 
-      def tell(observer, call, detail)
-        observer.public_send(call, @name, detail) if observer.respond_to?(call)
+      def tell(observer, call, *details)
+        observer.public_send(call, @name, *details) if observer.respond_to?(call)
       rescue StandardError => e
         FFI.logger.error("the observer has failed: #{e.full_message(highlight: false)}")
       end
