@@ -193,7 +193,8 @@ fn a_lock_whose_ttl_can_never_suffice_is_not_waited_for() {
     }
 }
 
-/// Its TTL is too short for the network. Then another caller of the handle waits for the lock, which others hold.
+/// The lock's TTL is too short for the network. Meanwhile another caller of the handle waits for the lock, which other
+/// clients hold.
 #[test]
 fn a_grant_that_came_too_late_is_reported_with_the_time_that_it_took() {
     let mut script = Scripted::connected(Config { wake: false, ..Config::new(3) });

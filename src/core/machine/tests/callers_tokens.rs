@@ -75,7 +75,7 @@ fn a_cancelled_attempt_leaves_no_key_although_a_lock_of_another_kind_has_its_tok
     }
 }
 
-/// Each name's list of holders has the token with the next name.
+/// A reader's entry in the set of each name consists of its token and its next name, so only equal entries conflict.
 #[test]
 fn a_cancelled_attempt_to_share_names_spares_only_a_lock_with_the_same_entries() {
     let shared = |names: &[&str]| {
@@ -110,7 +110,7 @@ fn a_token_gets_another_slot_only_after_the_release_of_its_first() {
     script.lease(third);
 }
 
-/// Returns a script in which the only node has not answered the release of a lock, which is being asked for again.
+/// Returns a script in which a lock is requested again while the only node has not answered its release.
 fn asked_again(first: &Claim, second: &Claim) -> (Scripted, OpId) {
     let mut script = Scripted::connected(Config::new(1));
     let op = script.submit(lock_with_token(first));
@@ -190,7 +190,7 @@ fn an_attempt_deletes_no_keys_that_were_left_with_its_token() {
     assert_eq!(releasing(&script), [0]);
 }
 
-/// Its holder may still be at work.
+/// The holder of the lost lease may still be running, and relies on the keys.
 #[test]
 fn an_attempt_deletes_no_keys_of_a_lost_lease_with_its_token() {
     let mut script = Scripted::connected(Config::new(1));

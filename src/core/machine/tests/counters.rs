@@ -49,7 +49,7 @@ fn each_end_of_an_operation_is_counted_and_nothing_is_remembered() {
     assert_eq!(script.failure(op).status, Status::NoQuorum);
 
     assert_eq!(script.machine.census(), Census::default());
-    // Both failures were decided before the last node answered, where the key had to be released.
+    // Both failed attempts were decided before the last node answered, so that node also got their releases.
     let node = |requests| NodeStats {
         requests,
         replies: requests,

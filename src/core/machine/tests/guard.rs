@@ -204,7 +204,8 @@ fn a_process_that_was_a_replica_in_the_meantime_is_guarded_like_another() {
     }
 }
 
-/// Its process may be as old as that of the master whose last leases it lacks. That master may have gone on for a while.
+/// A promoted replica may have run as long as its master, and still lack that master's last leases. The old master may
+/// also have gone on for a while.
 #[test]
 fn a_strict_handle_counts_the_age_of_a_master_from_its_promotion() {
     const LAG_S: u64 = 12;

@@ -109,7 +109,7 @@ fn a_question_about_the_holder_that_is_refused_ends_the_attempt_all_the_same() {
     }
 }
 
-/// The time for the connection to the third node was limited, and would be over now.
+/// The timer that limits the wait for the third node's connection would expire now.
 #[test]
 fn an_attempt_is_not_repeated_while_the_holder_is_asked_for() {
     let mut script = Scripted::connected(Config::new(3));

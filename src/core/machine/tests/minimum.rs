@@ -1,4 +1,4 @@
-//! Locks with a minimum time.
+//! Locks with a minimum hold time.
 
 use super::claims::{TTL_MS, all, claim, job, lock};
 use super::scripted::{Scripted, one_attempt};
@@ -86,7 +86,7 @@ fn a_release_by_token_leaves_the_minimum_to_the_node_unless_the_lease_is_known()
     }
 }
 
-/// Other locks must not wait longer because of it.
+/// Locks without a minimum hold time must not wait longer because another lock has one.
 #[test]
 fn the_restart_guard_covers_the_minimum_for_those_who_ask_for_one() {
     let mut script = Scripted::connected(Config { max_ttl_ms: Some(TTL_MS), ..Config::new(3) });
@@ -108,7 +108,7 @@ fn the_restart_guard_covers_the_minimum_for_those_who_ask_for_one() {
     script.lease(op);
 }
 
-/// The application starts before its servers. The first two, which are as new, give it the lock.
+/// The application starts before its servers. The first two, which are no older than the handle, grant the lock.
 #[test]
 fn a_lock_with_a_minimum_is_not_lost_when_an_older_node_votes_late() {
     let mut script = Scripted::new(Config { max_ttl_ms: Some(TTL_MS), ..Config::new(3) });
@@ -124,7 +124,7 @@ fn a_lock_with_a_minimum_is_not_lost_when_an_older_node_votes_late() {
     assert_eq!(script.views.last().map(|(_, view)| view.state), Some(LeaseState::Held));
 }
 
-/// Node 2 refuses at first.
+/// Acquires a lock with this minimum hold time on nodes 0 and 1, while node 2 refuses.
 fn job_on_two_nodes(script: &mut Scripted, min_hold_ms: u64) -> LeaseId {
     let op = lock(script, job(min_hold_ms), Some(0));
     (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));

@@ -20,7 +20,7 @@ fn crowded(mut script: Scripted) -> Scripted {
     script
 }
 
-/// Smaller than usual, so that the tests are quick.
+/// Limits that are smaller than usual, so that the tests are quick.
 fn limits() -> Limits {
     Limits { in_flight: 50, releases: 100 }
 }

@@ -27,7 +27,7 @@ fn a_busy_loop_gets_no_lock_that_it_could_not_use() {
     let waiting = begin(&mut script, b"not asked", 100);
     script.pass_ms(1_000);
     assert!(script.completed.is_empty() && script.asked.iter().all(|asked| asked.is_empty()));
-    // Threads do.
+    // A lock call from a thread still gets its lock.
     let of_thread = script.lock(TTL_MS);
     grant(&mut script);
     script.lease(of_thread);

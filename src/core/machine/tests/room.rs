@@ -8,7 +8,8 @@ use crate::core::operation::{Input, OpId};
 use crate::core::report::Status;
 use crate::core::request::{Fault, FaultKind, How, Remaining, Reply, Request};
 
-/// Even for a caller who does not wait. Votes for different slots never count together.
+/// The other slot is tried at once, even for a caller that does not wait. Votes for different slots never count
+/// together.
 #[test]
 fn whoever_finds_a_slot_taken_asks_all_nodes_for_one_that_is_free_on_most_of_them() {
     let mut script = Scripted::connected(Config::new(3));
@@ -29,7 +30,7 @@ fn whoever_finds_a_slot_taken_asks_all_nodes_for_one_that_is_free_on_most_of_the
     script.lease(op);
 }
 
-/// The node that has neither of them free may be the one that matters least.
+/// A slot is worth trying although one node has reported it as taken, because the others may form a quorum.
 #[test]
 fn a_slot_that_a_majority_may_have_free_is_tried() {
     let mut script = Scripted::connected(Config::new(3));
@@ -57,7 +58,7 @@ fn a_slot_is_tried_if_it_is_taken_on_no_more_than_a_minority() {
     }
 }
 
-/// Each node has another slot free, until they all have the last one free.
+/// At first each node reports a different slot as free, until finally all have the last one free.
 #[test]
 fn a_waiter_tries_all_slots_again_after_each_pause() {
     let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };

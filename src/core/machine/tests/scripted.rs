@@ -66,7 +66,7 @@ impl Scripted {
     /// Creates a machine without connections.
     pub fn new(config: Config) -> Scripted {
         let asked = vec![VecDeque::new(); config.node_count];
-        // Later than any uptime in these tests.
+        // The clocks start at a time that is later than any uptime in these tests.
         let now = Now { mono_ns: 1_000_000_000 * NS_PER_MS, lease_ns: 1_000_000_000 * NS_PER_MS };
         let machine = Machine::new(config);
         let entropy = Chance { tokens: 0, is_high: false };
@@ -131,7 +131,7 @@ impl Scripted {
         }
     }
 
-    /// Time passes until something is due, but not longer than this. Returns how many milliseconds have passed.
+    /// Time passes until something is due, but not longer than `most_ms`. Returns how many milliseconds have passed.
     pub fn pass_until_due(&mut self, most_ms: u64) -> u64 {
         let due_ns = self.machine.next_deadline().map_or(u64::MAX, |due| due.saturating_sub(self.now.mono_ns));
         let ms = due_ns.div_ceil(NS_PER_MS).clamp(1, most_ms);
@@ -139,7 +139,7 @@ impl Scripted {
         ms
     }
 
-    /// Does this now, and whenever something was due in this time.
+    /// Lets `ms` pass, and calls `act` at the start and after each deadline in that time.
     pub fn attend_for_ms(&mut self, ms: u64, mut act: impl FnMut(&mut Scripted)) {
         let mut passed_ms = 0;
         act(self);
