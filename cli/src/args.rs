@@ -71,7 +71,7 @@ pub struct Connection {
     #[arg(long, value_name = "MODE", global = true)]
     pub restart_guard: Option<GuardMode>,
     /// Count a lock or an extension on a node only after this many of its replicas have confirmed it, so that the lock
-    /// survives a failover. All clients of the lock must set it [default: 0]
+    /// survives a failover. All clients of the lock must set it [default: $REDLOCK_MIN_REPLICAS, or 0]
     #[arg(long, value_name = "NUMBER", global = true)]
     pub min_replicas: Option<u64>,
     /// Print results as JSON
@@ -147,7 +147,7 @@ pub enum Command {
 #[command(after_long_help = format!("{TIMES}\n\nThe exit status is the job's. `redlock --help` lists the statuses of redlock itself."))]
 pub struct Run {
     /// How long the lock stays held if this machine crashes. The job may take longer, because the lock is extended
-    /// automatically [default: 30s]
+    /// automatically [default: $REDLOCK_TTL, or 30s]
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
     /// How long to wait while another client holds the lock [default: no limit]
@@ -256,7 +256,7 @@ pub enum KillMode {
 /// `redlock lock`.
 #[derive(Debug, Args)]
 pub struct Lock {
-    /// How long the lock lasts [default: 30s]
+    /// How long the lock lasts [default: $REDLOCK_TTL, or 30s]
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
     /// How long to wait while another client holds the lock [default: one attempt]
@@ -287,7 +287,7 @@ pub struct Unlock {
 /// `redlock extend`.
 #[derive(Debug, Args)]
 pub struct Extend {
-    /// How long the lock lasts from now. An extension never shortens it [default: 30s]
+    /// How long the lock lasts from now. An extension never shortens it [default: $REDLOCK_TTL, or 30s]
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
     /// Name of the lock. Any name of a multi-lock extends all of its names
@@ -320,7 +320,7 @@ pub struct Wait {
 /// `redlock doctor`.
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// The TTL that your clients use, to check that it is long enough for the round trip [default: 30s]
+    /// The TTL that your clients use, to check that it is long enough for the round trip [default: $REDLOCK_TTL, or 30s]
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
     /// The nodes to check, as with --server

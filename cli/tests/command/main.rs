@@ -2,6 +2,7 @@
 
 mod descendants;
 mod doctor;
+mod environment;
 mod kinds;
 mod list;
 mod losses;
@@ -48,6 +49,8 @@ fn bare(arguments: &[&str]) -> Command {
     command.args(arguments).stdin(Stdio::null());
     command
         .env_remove("REDLOCK_CONFIG")
+        .env_remove("REDLOCK_MIN_REPLICAS")
+        .env_remove("REDLOCK_TTL")
         .env_remove("REDLOCK_PASSWORD")
         .env_remove("REDLOCK_SERVERS")
         .env_remove("REDIS_URL");
