@@ -20,7 +20,7 @@ pub struct Census {
     pub parked: usize,
     /// Unanswered requests.
     pub in_flight: usize,
-    /// Pending releases.
+    /// Pending releases, and those that no replica has confirmed.
     pub pending_releases: usize,
 }
 
@@ -37,7 +37,11 @@ impl Machine {
             timers: self.timers.len(),
             parked: self.nodes.iter().map(|node| node.parked.len()).sum(),
             in_flight: self.nodes.iter().map(|node| node.in_flight.len()).sum(),
-            pending_releases: self.nodes.iter().map(|node| node.releases.pending().len()).sum(),
+            pending_releases: self
+                .nodes
+                .iter()
+                .map(|node| node.releases.pending().len() + node.answered_releases.unfinished())
+                .sum(),
         }
     }
 }

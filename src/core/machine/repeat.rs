@@ -1,5 +1,5 @@
-//! Repeats requests that a node has certainly not executed, within the same call: it has refused their form, or has said
-//! that another server of its cluster has the keys now.
+//! Repeats requests that a node has certainly not executed, within the same call: it has refused their form, has become a
+//! replica, or has said that another server of its cluster has the keys now.
 
 use super::{Context, Machine};
 use crate::core::operation::OpId;
@@ -12,15 +12,13 @@ use crate::core::time::Now;
 impl Machine {
     /// The node's oldest request was redirected, and the later ones will be. Removes those for which calls wait, so that they
     /// can be repeated on the next connection. A lock call makes a new attempt instead, because the first command of a fenced
-    /// request may have been executed. Servers that send each other's clients in a circle get one connect timeout.
+    /// request may have been executed.
     #[cold]
     pub(super) fn take_redirected(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
-        let patience_ns = self.connect_timeout_ns();
         let (judged, answered) = (self.nodes[node].judged, self.nodes[node].confirmations.answers());
         let mut redirected = Vec::new();
         for (at, pending) in (judged..).zip(self.nodes[node].in_flight.split_off(judged)) {
-            let round = call_of(&pending.reply_to).and_then(|op| self.ops.get_mut(op)?.round());
-            let is_awaited = round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns));
+            let is_awaited = self.is_awaited(now, &pending.reply_to);
             // A call must not find its key gone: after its own release, whose answer was waiting for the replicas, or after
             // a later one, which would overtake it as a pending release.
             let is_repeated = match pending.kind {
@@ -34,6 +32,14 @@ impl Machine {
             }
         }
         redirected
+    }
+
+    /// Whether a call waits for this answer, and may still look for another master. It does so for one connect timeout, because
+    /// servers may send each other's clients in a circle.
+    pub(super) fn is_awaited(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
+        let patience_ns = self.connect_timeout_ns();
+        let round = call_of(reply_to).and_then(|op| self.ops.get_mut(op)?.round());
+        round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns))
     }
 
     /// Sends a request again if it matters to a call or to other clients. Otherwise its recipient gets the fault. A waiter

@@ -21,7 +21,7 @@ use crate::core::time::Now;
 const PUSHES_HELD_MAX: usize = 65_536;
 
 impl Machine {
-    /// Grants were sent to these nodes: their replicas must confirm them.
+    /// Asks the replicas of these nodes to confirm the requests that were sent so far.
     #[inline(never)]
     pub(super) fn ask_replicas(&mut self, now: Now, nodes: NodeSet) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
@@ -51,6 +51,7 @@ impl Machine {
             }
             heard => self.process(cx, from, heard),
         }
+        self.repeat_releases(cx.now, from);
     }
 
     fn on_confirmation(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply) {
@@ -63,6 +64,8 @@ impl Machine {
         confirmations.is_asked = false;
         if confirmations.is_needed_again {
             self.ask_replicas(cx.now, NodeSet::of(from));
+            // The answers that are held back wait for this request, however long the host took to send it.
+            self.nodes[from].restart_timeouts(cx.now);
         }
     }
 
@@ -93,7 +96,10 @@ impl Machine {
 
     fn process(&mut self, cx: &mut Context<'_>, node: NodeId, heard: Heard) {
         match heard {
-            Heard::Reply(reply) => self.answered(cx, node, |machine, cx| machine.node_replied(cx, node, &reply)),
+            Heard::Reply(reply) => {
+                self.track_releases(cx.now, node, &reply);
+                self.answered(cx, node, |machine, cx| machine.node_replied(cx, node, &reply));
+            }
             Heard::Retry(fault) => self.answered(cx, node, |machine, cx| machine.send_again(cx, node, fault)),
             Heard::Push(push) => self.on_push(cx, node, push),
         }

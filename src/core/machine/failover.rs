@@ -1,0 +1,81 @@
+//! Leaves a server that may no longer be the master, and looks for the one that is.
+//!
+//! A server that has become a replica answers READONLY, and keeps its connections. One that was replaced without knowing it
+//! only lacks its replicas or its cluster. Either way the next connection starts at the URL again, and may lead elsewhere.
+//!
+//! The old connection still works, so it is left in order: new requests wait for the next connection, while those in flight get
+//! their answers. Dropping it at once would discard the releases that are queued behind a `WAIT`, and fail calls that the server
+//! is about to answer.
+//!
+//! READONLY says that this one command was not executed, so a call repeats it on the next connection. The address of a hosted
+//! service may lead to the old master for another moment, so connections are tried for one connect timeout. A lock call makes a
+//! new attempt instead of repeating a request, because an earlier command of the attempt may have been executed.
+
+use super::{Context, Machine};
+use crate::core::operation::Output;
+use crate::core::quorum::NodeSet;
+use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply};
+use crate::core::state::lease::Trace;
+use crate::core::state::node::{LinkState, Pending, ReplyTo};
+use crate::core::time::Now;
+
+impl Machine {
+    /// The node has answered a request with an error. Begins to leave the connection if the master may be elsewhere.
+    /// `is_late`: the request had timed out. Returns true if the request is repeated, so that its recipient gets no answer yet.
+    #[cold]
+    pub(super) fn follows_master(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        pending: &Pending,
+        reply: &Reply,
+        is_late: bool,
+    ) -> bool {
+        let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return false };
+        let is_replica = fault.cause == Cause::ReadOnly;
+        // An unconfirmed grant has the same cause. The answer to its `WAIT` follows, behind the release of the attempt.
+        let is_alone =
+            matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
+        let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
+        let (node_timeout_ns, connect_timeout_ns) = (self.node_timeout_ns(), self.connect_timeout_ns());
+        let node = &mut self.nodes[from];
+        // Otherwise a release that every new connection refuses would end one connection after the other.
+        let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
+        if node.link == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
+            node.leave(cx.now, node_timeout_ns);
+        }
+        if !is_replica || node.link != LinkState::Leaving {
+            return false;
+        }
+        node.search.insist(cx.now, connect_timeout_ns);
+        // A release without a call keeps its place too. As a pending release, it would overtake a call with the same token.
+        if !is_awaited && !matches!(pending.reply_to, ReplyTo::Release { op: None, .. }) {
+            return false;
+        }
+        node.counters.errors += 1;
+        if let (Reply::Unclear(_), ReplyTo::Extension { lease, .. }) = (reply, &pending.reply_to)
+            && let Some(lease) = self.leases.get_mut(*lease).filter(|lease| lease.may_hold().contains(from))
+        {
+            lease.leave(NodeSet::of(from), Trace::LostExtension);
+        }
+        self.repeat(cx, from, pending.clone(), fault.clone());
+        true
+    }
+
+    /// Drops a connection that is being left.
+    #[cold]
+    pub(super) fn finish_leaving(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        self.emit(|| Output::Reset { node });
+        self.node_down(cx, node, self.nodes[node].why_down());
+    }
+
+    /// Whether the requests that wait for a connection go on waiting although one has just ended or failed with this fault.
+    pub(super) fn goes_on_searching(&self, now: Now, node: NodeId, fault: &Fault) -> bool {
+        let node = &self.nodes[node];
+        match node.link {
+            LinkState::Leaving => true,
+            LinkState::Connecting => fault.kind != FaultKind::Permanent && node.search.insists(now),
+            LinkState::Up | LinkState::Down | LinkState::BackingOff => false,
+        }
+    }
+}

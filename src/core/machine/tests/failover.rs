@@ -1,0 +1,248 @@
+//! One master with replicas: leaving it for a new one, and the releases that the new one may lack.
+
+use super::scripted::{Scripted, one_attempt};
+use crate::core::config::Config;
+use crate::core::machine::closing::Closing;
+use crate::core::operation::{Input, LeaseId, LockParams, Operation};
+use crate::core::report::Status;
+use crate::core::request::{Cause, Fault, FaultKind, How, Reply, Request, RequestKind};
+
+const TTL_MS: u64 = 60_000;
+const CONFIRMED: Reply = Reply::Count(1);
+const UNCONFIRMED: Reply = Reply::Count(0);
+
+fn read_only() -> Reply {
+    Reply::Refused(Fault::new(FaultKind::Refused, "READONLY").because(Cause::ReadOnly))
+}
+
+fn replicated() -> Scripted {
+    Scripted::connected(Config::new(1).with_min_replicas(&[1]))
+}
+
+impl Scripted {
+    fn kinds(&self) -> Vec<RequestKind> {
+        self.asked[0].iter().map(Request::kind).collect()
+    }
+
+    fn confirmed_lock(&mut self, params: LockParams) -> LeaseId {
+        let op = self.submit(Operation::Lock(params));
+        self.reply(0, Reply::Done);
+        self.reply(0, CONFIRMED);
+        self.lease(op)
+    }
+
+    /// Locks "r" and releases it. The master has answered the release.
+    fn lock_and_release(&mut self) {
+        let lease = self.confirmed_lock(one_attempt(TTL_MS));
+        let unlock = self.submit(Operation::Unlock { lease });
+        self.reply(0, Reply::Done);
+        assert!(matches!(self.result(unlock), Some(Ok(_))), "the caller does not wait for the replicas");
+        self.forget(lease);
+    }
+
+    fn address_leads_to_replica(&mut self) {
+        self.handle(Input::Dialing { node: 0 });
+        self.handle(Input::Down { node: 0, fault: Fault::new(FaultKind::Refused, "is a replica") });
+    }
+
+    fn closes(&mut self, closing: &mut Closing) -> bool {
+        let waits = self.machine.is_worth_waiting(self.now, closing);
+        self.collect();
+        !waits
+    }
+}
+
+fn named(name: &str) -> LockParams {
+    LockParams { claim: name.as_bytes().into(), ..one_attempt(TTL_MS) }
+}
+
+#[test]
+fn a_release_that_a_replica_refuses_looks_for_the_master_for_one_connect_timeout() {
+    for is_found in [true, false] {
+        let mut script = Scripted::connected(Config::new(1));
+        let op = script.lock(TTL_MS);
+        script.reply(0, Reply::Done);
+        let lease = script.lease(op);
+        let unlock = script.submit(Operation::Unlock { lease });
+        script.reply(0, read_only());
+        script.pass_ms(499);
+        script.address_leads_to_replica();
+        assert!(script.result(unlock).is_none());
+        if !is_found {
+            script.pass_ms(1);
+            assert_eq!(script.failure(unlock).status, Status::NoQuorum);
+        }
+        script.up(0, "promoted", 86_400, 0);
+        assert!(matches!(script.reply(0, Reply::Done), Request::Release { .. }), "it is sent in either case");
+        assert_eq!(script.result(unlock).is_some_and(|result| result.is_ok()), is_found);
+    }
+}
+
+#[test]
+fn a_server_that_refuses_a_release_on_every_connection_is_left_only_once_a_second() {
+    let mut script = Scripted::connected(Config::new(1));
+    let op = script.lock(TTL_MS);
+    script.handle(Input::Cancel { op, status: Status::Cancelled });
+    script.reply(0, Reply::Done);
+    script.reply(0, read_only());
+    script.up(0, "process 0", 86_400, 0);
+    script.reply(0, read_only());
+    assert!(script.machine.is_connected(0) && script.asked[0].is_empty());
+    script.pass_ms(1_000);
+    script.reply(0, read_only());
+    assert!(!script.machine.is_connected(0));
+}
+
+#[test]
+fn after_a_refused_wait_the_attempt_is_released_and_a_new_one_is_made() {
+    let mut script = replicated();
+    let op = script.lock(TTL_MS);
+    let Request::Grant { token: first, .. } = script.reply(0, Reply::Done) else { panic!("no grant") };
+    script.reply(0, read_only());
+    script.pass_ms(0);
+    script.up(0, "promoted", 86_400, 0);
+    assert!(matches!(script.reply(0, Reply::Done), Request::Release { token, .. } if token == first));
+    assert!(matches!(script.reply(0, Reply::Done), Request::Grant { token, .. } if token != first));
+    script.reply(0, CONFIRMED);
+    script.lease(op);
+}
+
+#[test]
+fn requests_in_flight_are_answered_before_a_lonely_master_is_left() {
+    let mut script = replicated();
+    let lease = script.confirmed_lock(named("held"));
+    let failing = script.lock(TTL_MS);
+    let unlock = script.submit(Operation::Unlock { lease });
+    script.reply(0, Reply::Done);
+    script.reply(0, UNCONFIRMED);
+    assert_eq!(script.failure(failing).status, Status::NoQuorum);
+    script.submit(Operation::Lock(named("later")));
+    assert_eq!(script.kinds(), [RequestKind::Release; 2], "that of the call, and that of the attempt");
+    script.reply(0, Reply::Done);
+    assert!(matches!(script.result(unlock), Some(Ok(_))) && script.machine.is_connected(0));
+    script.reply(0, Reply::Done);
+    assert!(!script.machine.is_connected(0));
+    script.up(0, "process 0", 86_400, 0);
+    assert!(matches!(script.asked[0].front(), Some(Request::Grant { how: How::Lock, .. })), "the later call");
+}
+
+#[test]
+fn a_connection_that_is_being_left_is_dropped_when_a_request_times_out() {
+    let mut script = replicated();
+    script.lock(TTL_MS);
+    script.reply(0, Reply::Done);
+    script.reply(0, UNCONFIRMED);
+    script.pass_ms(299);
+    assert!(script.machine.is_connected(0));
+    script.pass_ms(1);
+    script.up(0, "process 0", 86_400, 0);
+    assert_eq!(script.kinds(), [RequestKind::Release]);
+}
+
+#[test]
+fn the_timeout_of_a_confirmation_counts_from_its_wait() {
+    let mut script = replicated();
+    let [_, second] = ["a", "b"].map(|name| script.submit(Operation::Lock(named(name))));
+    // The host is busy, and reads the answers late.
+    script.now.mono_ns += 1_000_000_000;
+    script.now.lease_ns += 1_000_000_000;
+    for reply in [Reply::Done, CONFIRMED, Reply::Done] {
+        script.reply(0, reply);
+    }
+    script.pass_ms(299);
+    script.reply(0, CONFIRMED);
+    script.lease(second);
+}
+
+#[test]
+fn a_release_shares_the_wait_of_the_next_grant_or_gets_its_own() {
+    let mut script = replicated();
+    script.lock_and_release();
+    assert!(script.machine.has_unfinished_work());
+    script.lock_and_release();
+    script.pass_ms(19);
+    assert!(script.asked[0].is_empty());
+    script.pass_ms(1);
+    assert_eq!(script.kinds(), [RequestKind::Confirm]);
+    script.reply(0, CONFIRMED);
+    assert!(!script.machine.has_unfinished_work());
+    assert_eq!(script.machine.next_deadline(), None);
+}
+
+#[test]
+fn an_uncovered_release_needs_a_write_on_a_new_connection_and_is_repeated_on_a_new_master() {
+    let mut script = replicated();
+    script.lock_and_release();
+    script.pass_ms(20);
+    script.reply(0, UNCONFIRMED);
+    script.up(0, "process 0", 86_400, 0);
+    assert!(script.asked[0].is_empty(), "the same master has it");
+    script.pass_ms(1_000);
+    let Request::Grant { claim, ttl_ms: 1, .. } = script.reply(0, Reply::Done) else { panic!("no write") };
+    assert_eq!(&**claim.key(), b"r:redlock-queue:replicas-checked");
+    script.reply(0, UNCONFIRMED);
+    script.up(0, "promoted", 86_400, 0);
+    assert_eq!(script.kinds(), [RequestKind::Release]);
+}
+
+#[test]
+fn nobody_works_for_an_uncovered_release_after_its_key_has_expired() {
+    let mut script = replicated();
+    script.lock_and_release();
+    script.down(0);
+    script.attend_for_ms(TTL_MS, |script| assert!(script.machine.has_unfinished_work()));
+    script.attend_for_ms(2_000, |_| {});
+    assert!(!script.machine.has_unfinished_work());
+    assert_eq!(script.machine.next_deadline(), None);
+}
+
+#[test]
+fn a_new_master_gets_a_limited_number_of_covered_releases_in_batches() {
+    let mut script = replicated();
+    (0..5_000).for_each(|_| script.lock_and_release());
+    script.down(0);
+    script.up(0, "promoted", 86_400, 0);
+    let mut repeated = 0;
+    while !script.asked[0].is_empty() {
+        assert!(script.asked[0].len() <= 256);
+        script.reply(0, Reply::Not);
+        repeated += 1;
+    }
+    assert_eq!(repeated, 4_096 + 1, "the latest covered ones, and the uncovered one");
+}
+
+#[test]
+fn a_release_with_a_callers_token_is_never_repeated() {
+    let mut script = replicated();
+    let lease = script.confirmed_lock(LockParams { token: Some(b"mine"[..].into()), ..one_attempt(TTL_MS) });
+    script.submit(Operation::Unlock { lease });
+    script.submit(Operation::UnlockToken { key: b"other"[..].into(), token: b"theirs"[..].into() });
+    script.reply(0, Reply::Done);
+    script.reply(0, Reply::Done);
+    assert!(!script.machine.has_unfinished_work());
+    script.down(0);
+    script.up(0, "promoted", 86_400, 0);
+    assert!(script.asked[0].is_empty());
+}
+
+#[test]
+fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
+    for (answer, next_master) in [(CONFIRMED, None), (UNCONFIRMED, Some("process 0")), (UNCONFIRMED, Some("promoted"))]
+    {
+        let mut script = replicated();
+        script.lock_and_release();
+        let mut closing = Closing::new(script.now);
+        assert!(!script.closes(&mut closing));
+        assert_eq!(script.reply(0, answer).kind(), RequestKind::Confirm);
+        if let Some(run_id) = next_master {
+            assert!(!script.closes(&mut closing));
+            script.up(0, run_id, 86_400, 0);
+        }
+        if next_master == Some("promoted") {
+            assert!(!script.closes(&mut closing));
+            assert_eq!(script.reply(0, Reply::Done).kind(), RequestKind::Release);
+        }
+        assert!(script.closes(&mut closing) && script.asked[0].is_empty());
+        assert_eq!(script.machine.locks_left(script.now), 0);
+    }
+}

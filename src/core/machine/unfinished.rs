@@ -1,0 +1,104 @@
+//! The work that a handle has started and must finish without another call: releases, and the keys of leases that were acquired
+//! or extended without some nodes. [`Machine::unfinished_at`] is the only place that finds it. The driver thread and a close
+//! (`closing.rs`) differ only in how much of it they wait for.
+
+use super::Machine;
+use crate::core::operation::LeaseId;
+use crate::core::request::RequestKind;
+use crate::core::state::node::{Node, ReplyTo};
+use crate::core::state::releases::{NEVER, PendingRelease};
+
+/// The unfinished work on one node.
+#[derive(Debug, Default)]
+pub(super) struct Unfinished {
+    /// Releases wait for a connection that is likely to be ready soon.
+    pub has_releases_to_send: bool,
+    /// Since when the newest request that sets or extends a key has been waiting for a connection, on the wait clock.
+    pub key_parked_mono_ns: Option<u64>,
+    /// A request that sets or extends a key is in flight, and has not timed out.
+    pub has_grant_in_flight: bool,
+    /// An answer is to come that may say that a key is missing, or that a failed attempt has set one.
+    pub may_need_more: bool,
+    pub has_release_in_flight: bool,
+    /// The node or its replicas may still have keys that were released. Keys that should have expired do not count, even if it
+    /// is unknown whether they have, because the node may never come back.
+    pub keeps_released_keys: bool,
+}
+
+impl Machine {
+    /// Whether the handle has started something that it must finish without another call: a release that a quorum has not
+    /// confirmed, a request that waits for a connection which is likely to be ready soon, or one whose answer may call for
+    /// another request. With `min_replicas`, the replicas must have confirmed a release too.
+    #[must_use]
+    pub fn has_unfinished_work(&self) -> bool {
+        let mut keeping = 0;
+        for node in self.nodes.iter().filter(|node| !node.is_idle()) {
+            let work = self.unfinished_at(node);
+            if work.has_releases_to_send || work.key_parked_mono_ns.is_some() || work.may_need_more {
+                return true;
+            }
+            keeping += usize::from(work.keeps_released_keys);
+        }
+        self.rules_out_quorum(keeping)
+    }
+
+    /// The former name of [`Machine::has_unfinished_work`].
+    #[deprecated(since = "0.4.0", note = "use `has_unfinished_work`")]
+    #[must_use]
+    pub fn has_requests_to_send(&self) -> bool {
+        self.has_unfinished_work()
+    }
+
+    /// Returns the unfinished work on this node.
+    pub(super) fn unfinished_at(&self, node: &Node) -> Unfinished {
+        let is_live = |release: &PendingRelease| release.expiry_mono_ns != NEVER;
+        let (pending, unreplicated) = (node.releases.pending(), node.answered_releases.unfinished());
+        let mut work = Unfinished {
+            has_releases_to_send: node.is_reconnecting() && pending.len() + unreplicated > 0,
+            keeps_released_keys: unreplicated > 0 || pending.iter().rev().any(|release| is_live(release)),
+            ..Unfinished::default()
+        };
+        for (at, sent) in node.in_flight.iter().enumerate() {
+            work.has_grant_in_flight |= sent.kind.gives_life() && at >= node.judged;
+            work.may_need_more |=
+                matches!(sent.reply_to, ReplyTo::Extension { .. } | ReplyTo::Renewal { .. } | ReplyTo::Abandoned(_));
+            if let Some(release) = sent.reply_to.release() {
+                work.has_release_in_flight = true;
+                work.keeps_released_keys |= is_live(release);
+            }
+        }
+        for parked in &node.parked {
+            let kind = parked.request.kind();
+            work.has_releases_to_send |= kind == RequestKind::Release;
+            if kind.gives_life() && self.is_still_wanted(&parked.reply_to) {
+                work.key_parked_mono_ns = work.key_parked_mono_ns.max(Some(parked.since.mono_ns));
+            }
+        }
+        work
+    }
+
+    /// Whether a connection is being made that is likely to be ready soon.
+    #[must_use]
+    pub fn is_connecting(&self) -> bool {
+        self.nodes.iter().any(Node::expects_connection)
+    }
+
+    /// The owner of a held lease is about to free it without a release. Its keys are still set on the nodes that are
+    /// being connected.
+    pub(super) fn leave_keys(&mut self, left: LeaseId) {
+        for node in 0..self.nodes.len() {
+            for at in 0..self.nodes[node].parked.len() {
+                let reply_to = &self.nodes[node].parked[at].reply_to;
+                let is_its = match *reply_to {
+                    ReplyTo::Vote { lease, .. } => lease == left,
+                    // An extension in progress still needs the answer.
+                    ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
+                    _ => false,
+                };
+                if is_its && self.is_still_wanted(reply_to) {
+                    self.nodes[node].parked[at].reply_to = ReplyTo::Nobody;
+                }
+            }
+        }
+    }
+}
