@@ -3,10 +3,12 @@
 use keyspace::Keyspace;
 use redlock::core::operation::Input;
 use redlock::core::report::Status;
+use redlock::core::request::Push;
 use redlock::core::time::NS_PER_MS;
 
 use crate::client::Client;
 use crate::knobs::{Fault, Guarding};
+use crate::liveness;
 use crate::net::{Conn, Message};
 use crate::node::{Boot, Former, Key, Mood, Remains, key_of};
 use crate::rng::TokenId;
@@ -51,6 +53,7 @@ impl World {
             }
             Fault::ReplicaLag => self.lag(node),
             Fault::SlotMove => self.move_slot(node),
+            Fault::Handover => self.hand_over(node),
             Fault::Flush => {
                 tell!(self, "n{node} is flushed");
                 self.expose_all(node);
@@ -240,10 +243,9 @@ impl World {
             .collect();
         while !waiting.is_empty() {
             let conn = waiting.swap_remove(self.rng.index(waiting.len()));
-            while let Some(item) = self.conns[conn].server_buffer.pop_front() {
-                self.execute(conn, item);
-            }
+            self.execute_buffered(conn);
         }
+        self.check_waits(node);
     }
 
     fn stop_node(&mut self, node: usize, remains: Remains) {
@@ -253,7 +255,11 @@ impl World {
         let for_ns = self.fault_ns();
         let is_silent = self.rng.one_in(3);
         tell!(self, "n{node} goes down for {:.3} ms; of its data remains: {remains:?}", ms(for_ns));
+        if remains == Remains::Replica && !is_silent {
+            self.choose_second_replica(node);
+        }
         let stopped = &mut self.nodes[node];
+        stopped.second_replica = None;
         stopped.is_up = false;
         stopped.is_paused = false;
         stopped.is_silent = is_silent;
@@ -306,7 +312,7 @@ impl World {
         if !replaced.is_up || replaced.is_paused || replaced.former.is_some() {
             return;
         }
-        replaced.remains = Remains::Replica;
+        (replaced.remains, replaced.second_replica) = (Remains::Replica, None);
         let data = replaced.data.clone();
         let lag_ns = self.rng.spread(100, LAG_MAX_MS) * NS_PER_MS;
         tell!(self, "n{node} is replaced, but goes on for {:.3} ms", ms(lag_ns));
@@ -320,20 +326,31 @@ impl World {
         self.promote_replica(node);
         self.nodes[node].take_over(self.now, self.now, Some(86_400));
         self.nodes[node].former = Some(Former { data, is_covered });
-        let is_open = |conn: &&mut Conn| conn.server == node && conn.is_server_open;
+        let is_open = |conn: &&mut Conn| conn.server == node && conn.is_server_open && !conn.is_to_replica;
         self.conns.iter_mut().filter(is_open).for_each(|conn| conn.is_to_former = true);
         self.at(self.now + lag_ns, Event::Demote(node as u8));
     }
 
-    /// A master that was replaced closes its connections.
+    /// A master that was replaced becomes a replica. It closes its connections, or keeps them.
     pub fn demote(&mut self, node: usize) {
         if self.nodes[node].former.take().is_none() {
             return;
         }
-        tell!(self, "the former n{node} has noticed that it was replaced");
+        let keeps_connections = self.rng.one_in(2);
+        tell!(
+            self,
+            "the former n{node} has noticed that it was replaced; it keeps its connections: {keeps_connections}"
+        );
         for conn in 0..self.conns.len() {
             let of = &self.conns[conn];
-            if of.server == node && of.is_to_former && of.is_server_open {
+            if of.server != node || !of.is_to_former || !of.is_server_open {
+                continue;
+            }
+            if keeps_connections {
+                // It loads the data of its successor.
+                self.answer(conn, Message::Push(Push::Flush));
+                self.lead_to_replica(conn);
+            } else {
                 self.conns[conn].forget_at_server();
                 self.answer(conn, Message::End);
             }
@@ -408,6 +425,7 @@ impl World {
             self.nodes[node].lags_until_ns = 0;
             self.nodes[node].replica_until_ns = 0;
             self.nodes[node].is_evicting = false;
+            self.check_waits(node);
         }
         for conn in 0..self.conns.len() {
             if self.conns[conn].server != self.conns[conn].node || self.conns[conn].is_redirected {
@@ -423,13 +441,26 @@ impl World {
         }
         for client in 0..self.clients.len() {
             let of = &mut self.clients[client];
-            of.knobs.is_blocking = false;
+            // Whether the library finishes its work without another call shows only until the check of liveness.
+            of.knobs.is_blocking &= self.knobs.has_long_ttls;
             of.workers.iter_mut().for_each(|worker| worker.rounds_left = worker.rounds_left.min(1));
             of.paused_until_ns = of.paused_until_ns.min(self.now);
             of.busy_until_ns = 0;
         }
         for client in 0..self.clients.len() {
             if self.clients[client].is_alive {
+                self.resume(client);
+            }
+        }
+        if self.knobs.has_long_ttls {
+            self.at(self.now + liveness::CHECKED_AFTER_NS, Event::Liveness);
+        }
+    }
+
+    /// From now on, every client reads from its sockets, so that it comes to rest.
+    pub fn attend_always(&mut self) {
+        for client in 0..self.clients.len() {
+            if std::mem::take(&mut self.clients[client].knobs.is_blocking) && self.clients[client].is_alive {
                 self.resume(client);
             }
         }

@@ -3,10 +3,9 @@
 use redlock::core::machine::Context;
 use redlock::core::operation::{Completion, Input, OpId, Operation, Output};
 use redlock::core::report::Failure;
-use redlock::core::request::{Fault, FaultKind, Reply, Request, RequestKind, ServerInfo};
+use redlock::core::request::{Fault, FaultKind, Push, Reply, Request, RequestKind, ServerInfo};
 use redlock::core::time::NS_PER_MS;
 
-use crate::checks::MASTERS;
 use crate::client::Phase;
 use crate::net::{Conn, ConnId, Item, Message};
 use crate::rng::TokenId;
@@ -94,7 +93,7 @@ impl World {
     }
 
     fn give_up(&mut self, client: usize, node: usize) {
-        self.clients[client].missed |= u16::from(self.clients[client].met[node].is_none()) << node;
+        self.clients[client].missed |= !self.clients[client].accepted & (1 << node);
         let now = self.clients[client].now(self.now);
         if let Some(conn) = self.clients[client].links[node].give_up(now) {
             self.clients[client].fates.iter_mut().for_each(|fate| fate.may_stay |= fate.is_chosen);
@@ -163,22 +162,24 @@ impl World {
                     {
                         self.hear(conn, resource, token, &reply);
                     }
-                    // Behind an unconfirmed grant, the machine sees a reply only later.
-                    let is_demoted = kind.gives_life() && is_from_replica(&reply) && !self.knobs.confirms;
+                    self.conns[conn].unanswered -= 1;
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
-                    self.check_search(conn, kind, &reply);
-                    if is_demoted && self.clients[client].links[node].conn() == Some(conn) {
-                        return self.fail(MASTERS, format!("c{client} stays with n{node}"));
+                    self.note_search(conn, kind, &reply);
+                    // After a flush, an answer that makes no sense ends the connection at once.
+                    if self.clients[client].links[node].conn() != Some(conn) && !self.conns[conn].was_flushed {
+                        self.check_orderly_leave(conn);
                     }
                 }
                 Message::NoScript(kind) => {
                     tell!(self, "c{client} <- n{node} {kind:?}: no such script");
                     self.clients[client].links[node].redial.was_of_use();
+                    self.conns[conn].unanswered -= 1;
                     let fault = Fault::new(FaultKind::Refused, "NOSCRIPT");
                     self.handle(client, Input::Rephrase { node, fault });
                 }
                 Message::Push(push) => {
                     tell!(self, "c{client} <- n{node} {push:?}");
+                    self.conns[conn].was_flushed |= push == Push::Flush;
                     self.handle(client, Input::Push { node, push });
                 }
                 Message::Moved => self.redirected(client, node),
@@ -282,6 +283,8 @@ impl World {
                 tell!(self, "c{client} -> n{node} {}", describe(&request));
                 self.check_ownership(client, node, &request);
                 self.note_question(client, &request);
+                self.check_nothing_new(conn, &request);
+                self.conns[conn].unanswered += 1;
                 self.clients[client].unsent.push((conn, Item::Request(request)));
             }
             _ => self.fail("asks connected nodes only", format!("c{client} asks n{node}: {request:?}")),
@@ -336,8 +339,4 @@ impl World {
             self.at(due, Event::Wake(client as u8));
         }
     }
-}
-
-fn is_from_replica(reply: &Reply) -> bool {
-    matches!(reply, Reply::Refused(fault) if fault.text.starts_with("READONLY"))
 }

@@ -52,6 +52,16 @@ pub struct Conn {
     pub is_to_former: bool,
     /// The slot has left the server to which the connection leads.
     pub is_redirected: bool,
+    /// The server to which the connection leads has become a replica of the node's master.
+    pub is_to_replica: bool,
+    /// The client has learned that the master may be elsewhere, and must send nothing new.
+    pub is_being_left: bool,
+    /// The server is blocked in `WAIT` until this time at the latest, and executes nothing else of this connection.
+    pub blocked_until_ns: Option<u64>,
+    /// The number of requests whose answers the client has not read.
+    pub unanswered: usize,
+    /// The client has read that a database was flushed.
+    pub was_flushed: bool,
     /// It has changed data that no replica has confirmed to it yet.
     pub has_written: bool,
     /// Messages in flight, with their time of arrival.
@@ -59,7 +69,7 @@ pub struct Conn {
     pub to_client: VecDeque<(u64, Message)>,
     pub last_to_server: u64,
     pub last_to_client: u64,
-    /// Arrived at a stopped server, which will execute them when it continues.
+    /// Arrived at a stopped or blocked server, which will execute them when it continues.
     pub server_buffer: VecDeque<Item>,
     /// Arrived at a client that is not reading.
     pub client_buffer: VecDeque<Message>,
@@ -82,6 +92,11 @@ impl Conn {
             is_server_open: false,
             is_to_former: false,
             is_redirected: false,
+            is_to_replica: false,
+            is_being_left: false,
+            blocked_until_ns: None,
+            unanswered: 0,
+            was_flushed: false,
             has_written: false,
             to_server: VecDeque::new(),
             to_client: VecDeque::new(),
@@ -101,6 +116,7 @@ impl Conn {
         self.steady_ns = u64::MAX;
         self.to_server.clear();
         self.server_buffer.clear();
+        self.blocked_until_ns = None;
         self.watched.clear();
     }
 }

@@ -86,6 +86,8 @@ pub struct Node {
     zero_ns: u64,
     /// The data of its replica, if it has one: its own data at some earlier moment.
     pub replica: Option<Keyspace>,
+    /// The data of a second replica that lacks only the last write, which was the release of this token.
+    pub second_replica: Option<(Keyspace, TokenId)>,
     /// Until then the replica receives nothing.
     pub lags_until_ns: u64,
     /// Who will answer after it has failed.
@@ -130,6 +132,7 @@ impl Node {
             data: Keyspace::default(),
             zero_ns: clock.at(0) - skew_ns,
             replica: None,
+            second_replica: None,
             lags_until_ns: 0,
             remains: Remains::All,
             former: None,
@@ -271,11 +274,9 @@ impl Node {
 
     /// Executes a command. Returns the reply, and the change.
     pub fn execute(&mut self, now_ns: u64, request: &Request, rng: &mut Rng) -> (Reply, Option<Change>) {
-        let refuse = |error: &str| server::read(request.kind(), format!("-{error}\r\n").as_bytes());
+        let refuse = |error: &str| refusal(request, error);
         match self.mood_at(now_ns) {
-            Mood::Demoted if !request.kind().is_harmless() => {
-                (refuse("READONLY You can't write against a read only replica."), None)
-            }
+            Mood::Demoted if !request.kind().is_harmless() => (refuse(READ_ONLY), None),
             Mood::Obliging | Mood::Demoted => self.apply(now_ns, request, rng),
             Mood::Full => {
                 self.data.fill(true);
@@ -295,6 +296,19 @@ impl Node {
                 (refuse("ERR something happened"), change)
             }
         }
+    }
+
+    /// Answers as a replica of this server does. A script is refused only when it comes to its first write. Also returns the keys
+    /// that were read.
+    pub fn execute_on_replica(&self, now_ns: u64, request: &Request) -> (Reply, Vec<Bytes>) {
+        if let Request::Confirm { .. } = request {
+            return (refusal(request, "ERR WAIT cannot be used with replica instances."), Vec::new());
+        }
+        let mut copy = self.data.clone();
+        copy.take_changed();
+        let reply = server::execute(&mut copy, self.time_us(now_ns), request);
+        let writes = copy.has_changed() || matches!(request, Request::Grant { how: How::Lock, .. });
+        (if writes { refusal(request, READ_ONLY) } else { reply }, copy.take_read())
     }
 
     fn apply(&mut self, now_ns: u64, request: &Request, rng: &mut Rng) -> (Reply, Option<Change>) {
@@ -379,9 +393,18 @@ pub fn locks_in(data: &Keyspace) -> impl Iterator<Item = (u8, TokenId, bool, u64
     })
 }
 
+const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
+
+/// How the library understands this error in answer to the request.
+pub fn refusal(request: &Request, error: &str) -> Reply {
+    server::read(request.kind(), format!("-{error}\r\n").as_bytes())
+}
+
 /// The resource and the token of a request that has both.
 pub fn about(request: &Request) -> Option<(u8, TokenId)> {
     match request {
+        // The key that a client sets only to give `WAIT` a write to wait for.
+        Request::Grant { claim, .. } if claim.key().ends_with(b":replicas-checked") => None,
         Request::Grant { claim, token, .. } | Request::Release { claim, token } => {
             Some((resource_of(claim.key()), TokenId::of(token)))
         }

@@ -1,5 +1,6 @@
 //! Replicas that confirm writes or lag behind, slots that move, and what clients owe their callers when the master changes.
 
+use redlock::core::operation::LeaseState;
 use redlock::core::report::{Failure, Outcome, Status};
 use redlock::core::request::{Cause, Fault, FaultKind, How, Reply, Request, RequestKind};
 use redlock::core::time::NS_PER_MS;
@@ -7,9 +8,10 @@ use redlock::core::time::NS_PER_MS;
 use crate::client::{Asked, Pending};
 use crate::knobs::{Fault as Injected, Guarding};
 use crate::net::{ConnId, Message};
+use crate::node::{about, refusal};
 use crate::rng::TokenId;
-use crate::trace::named;
-use crate::world::{World, tell};
+use crate::trace::{describe, named, short};
+use crate::world::{Event, World, tell};
 
 /// Only a server that says so has lost a key.
 const EVIDENCE: &str = "silence ends no lease";
@@ -17,6 +19,10 @@ const EVIDENCE: &str = "silence ends no lease";
 const PATIENCE: &str = "a new master extends its own leases";
 /// A request that a cluster has redirected is repeated within the call.
 const REDIRECTION: &str = "a redirection fails no call";
+/// So is a request that a former master has refused.
+const DEMOTION: &str = "a planned failover fails no call";
+/// Requests in flight are answered before a working connection is dropped.
+const ORDER: &str = "a connection is left in order";
 /// A master without its replicas or its cluster may have been replaced.
 const SEARCH: &str = "a lonely master is left";
 /// Only the time is above the tokens that a server may have forgotten.
@@ -41,20 +47,102 @@ impl World {
         }
     }
 
-    /// Answers `WAIT`. The replica of a master that was replaced follows it no longer. Like Redis 8, the server waits for
-    /// nothing if the connection has written nothing.
+    /// Begins a `WAIT`, which blocks the connection. Like Redis 8, the server waits for nothing if the connection has written
+    /// nothing.
     pub fn wait_for_replica(&mut self, conn: ConnId, timeout_ms: u64) {
+        let until_ns = self.now + timeout_ms * NS_PER_MS;
+        self.conns[conn].blocked_until_ns = Some(until_ns);
+        if !self.conns[conn].has_written {
+            return self.end_wait(conn);
+        }
+        let lags_until_ns = self.nodes[self.conns[conn].server].lags_until_ns;
+        let confirmed_ns = lags_until_ns.max(self.now + self.rng.below(self.knobs.delay_ns));
+        self.at(confirmed_ns.min(until_ns), Event::Unblock(conn as u32));
+    }
+
+    /// Answers the `WAIT` of this connection if the replica has confirmed or the time is over. The replica of a master that was
+    /// replaced follows it no longer.
+    pub fn end_wait(&mut self, conn: ConnId) {
         let on = &mut self.conns[conn];
         let node = &mut self.nodes[on.server];
+        let Some(until_ns) = on.blocked_until_ns.filter(|_| !node.is_paused) else { return };
         if on.has_written && !on.is_to_former && self.now >= node.lags_until_ns {
             node.replicate();
             on.has_written = false;
         }
-        if on.has_written {
-            on.last_to_client = on.last_to_client.max(self.now + timeout_ms * NS_PER_MS);
+        if on.has_written && self.now < until_ns {
+            return self.at(until_ns, Event::Unblock(conn as u32));
         }
+        on.blocked_until_ns = None;
         let replicas = u64::from(!on.has_written);
         self.answer(conn, Message::Reply(RequestKind::Confirm, Reply::Count(replicas), None));
+        self.execute_buffered(conn);
+    }
+
+    /// The server continues, or its replica has caught up.
+    pub fn check_waits(&mut self, node: usize) {
+        for conn in 0..self.conns.len() {
+            if self.conns[conn].server == node && self.conns[conn].blocked_until_ns.is_some() {
+                self.at(self.now, Event::Unblock(conn as u32));
+            }
+        }
+    }
+
+    /// A planned failover: the replica receives everything and takes over. The old master keeps its connections, and the address
+    /// may lead to it for a moment longer.
+    pub fn hand_over(&mut self, node: usize) {
+        let old = &self.nodes[node];
+        if !old.is_up || old.is_paused || old.former.is_some() || self.knobs.has_twins {
+            return;
+        }
+        let stale_ns = if self.rng.one_in(2) { 0 } else { self.fault_ns() };
+        tell!(self, "n{node} hands over to its replica, whose address follows in {:.3} ms", stale_ns as f64 / 1e6);
+        self.nodes[node].replicate();
+        self.nodes[node].take_over(self.now, self.now + stale_ns, Some(86_400));
+        for conn in 0..self.conns.len() {
+            if self.conns[conn].server == node && self.conns[conn].is_server_open && !self.conns[conn].is_redirected {
+                self.lead_to_replica(conn);
+            }
+        }
+    }
+
+    /// The server of this connection becomes a replica. If the connection is blocked, the server closes it.
+    pub fn lead_to_replica(&mut self, conn: ConnId) {
+        let on = &mut self.conns[conn];
+        (on.is_to_replica, on.is_to_former) = (true, false);
+        if on.blocked_until_ns.is_some() {
+            on.forget_at_server();
+            let unblocked = refusal(&Request::Confirm { replicas: 1, timeout_ms: 1 }, "UNBLOCKED force unblock");
+            self.answer(conn, Message::Reply(RequestKind::Confirm, unblocked, None));
+            self.answer(conn, Message::End);
+        }
+    }
+
+    /// A server that has become a replica answers a request.
+    pub fn execute_on_replica(&mut self, conn: ConnId, request: &Request) {
+        let node = self.conns[conn].server;
+        self.expire(node);
+        let (reply, read) = self.nodes[node].execute_on_replica(self.now, request);
+        tell!(self, "    the replica of n{node} answers {}: {}", describe(request), short(&reply));
+        let on = &mut self.conns[conn];
+        if std::mem::replace(&mut on.tracks_next, matches!(request, Request::Track)) {
+            on.watched.extend(read);
+            self.expire_later(node);
+        }
+        self.answer(conn, Message::Reply(request.kind(), reply, about(request)));
+    }
+
+    /// The master fails. With two replicas, the one that is promoted may lack a release that the other one has confirmed. Its
+    /// client repeats the release when it finds the new master, which an idle client does only at its next call.
+    pub fn choose_second_replica(&mut self, node: usize) {
+        let Some((data, token)) = self.nodes[node].second_replica.take() else { return };
+        let of = &self.clients[token.client];
+        let is_connected = of.links[node].conn().is_some_and(|conn| self.conns[conn].is_server_open);
+        let is_owner = of.claims.iter().any(|claim| claim.token == token && claim.state == LeaseState::Released);
+        if self.knobs.has_long_ttls && !of.knobs.is_blocking && is_connected && is_owner {
+            tell!(self, "the replica of n{node} that takes over lacks the release of {}", named(token));
+            self.nodes[node].replica = Some(data);
+        }
     }
 
     /// The keys move to another server of the cluster. The old one redirects all further requests.
@@ -104,6 +192,7 @@ impl World {
         let has = |is_meant: fn(&Fault) -> bool| {
             failure.nodes.iter().any(|report| matches!(&report.outcome, Outcome::Failed(fault) if is_meant(fault)))
         };
+        self.check_demotion(client, pending, failure);
         let (Asked::Extend { claim, .. } | Asked::Unlock { claim }) = pending.asked else { return };
         let claim = self.clients[client].claims[claim];
         // The clocks of the simulator differ by a few percent.
@@ -128,20 +217,62 @@ impl World {
         }
     }
 
-    /// The client has processed this reply from a connection. The first sign that the master is alone must end it.
-    pub fn check_search(&mut self, conn: ConnId, kind: RequestKind, reply: &Reply) {
+    /// A call has failed. Until a connect timeout has passed, it must look for the master that READONLY has announced.
+    fn check_demotion(&mut self, client: usize, pending: &Pending, failure: &Failure) {
+        let of = &self.clients[client];
+        let Some(Outcome::Failed(fault)) = failure.nodes.first().map(|report| &report.outcome) else { return };
+        // The clocks of the simulator differ by a few percent. An answer that is late is not repeated.
+        let took_ms = (self.now - pending.submitted_ns) * 11 / 10 / NS_PER_MS;
+        if failure.status != Status::NoQuorum || self.nodes.len() > 1 || took_ms >= of.knobs.config.node_timeout_ms {
+            return;
+        }
+        // Only the first attempt of a lock call is made again for this reason.
+        let is_lock = matches!(pending.asked, Asked::Lock { .. });
+        let is_repeatable = !is_lock || of.machine.stats().attempts == pending.attempts_before + 1;
+        let is_announced = of.links[0].read_only_ns > pending.submitted_ns;
+        if is_repeatable && fault.cause == Cause::ReadOnly || is_announced && &*fault.text == "has become a replica" {
+            self.fail(DEMOTION, format!("{:?} failed with {failure}", pending.asked));
+        }
+    }
+
+    /// The client has processed this reply from a connection. After a grant that a replica has refused, and after the first sign
+    /// that the master is alone, it must leave the connection.
+    pub fn note_search(&mut self, conn: ConnId, kind: RequestKind, reply: &Reply) {
         let (client, node) = (self.conns[conn].client, self.conns[conn].node);
-        let is_lonely = match reply {
-            Reply::Count(0) => kind == RequestKind::Confirm,
-            // Behind an unconfirmed grant, the machine has not seen it yet.
-            Reply::Refused(fault) => kind.gives_life() && fault.cause == Cause::ClusterDown,
-            _ => false,
+        let cause = match reply {
+            Reply::Count(0) if kind == RequestKind::Confirm => Cause::NoReplicas,
+            Reply::Refused(fault) => fault.cause,
+            _ => Cause::Other,
         };
         let link = &mut self.clients[client].links[node];
+        let is_lonely = matches!(cause, Cause::NoReplicas | Cause::ClusterDown | Cause::ReadOnly);
         let is_first = is_lonely && !std::mem::replace(&mut link.was_lonely, true);
-        let is_seen = kind == RequestKind::Confirm || !self.knobs.confirms;
-        if is_first && is_seen && link.conn() == Some(conn) {
+        let is_demoted = kind.gives_life() && cause == Cause::ReadOnly;
+        // Behind an unconfirmed grant, the machine sees a reply only later.
+        if kind == RequestKind::Confirm || !self.knobs.confirms {
+            self.conns[conn].is_being_left |= is_first || is_demoted;
+            link.read_only_ns = if is_demoted { self.now } else { link.read_only_ns };
+        }
+        if self.conns[conn].is_being_left
+            && link.conn() == Some(conn)
+            && self.clients[client].machine.awaited(node).is_none()
+        {
             self.fail(SEARCH, format!("c{client} stays with n{node}"));
+        }
+    }
+
+    /// The client queues a request. On a connection that is being left, only the `WAIT` of earlier grants may follow.
+    pub fn check_nothing_new(&mut self, conn: ConnId, request: &Request) {
+        if self.conns[conn].is_being_left && request.kind() != RequestKind::Confirm {
+            self.fail(SEARCH, format!("c{} still sends {}", self.conns[conn].client, describe(request)));
+        }
+    }
+
+    /// The client drops a connection on reading a reply. That must not cost the answers to other requests.
+    pub fn check_orderly_leave(&mut self, conn: ConnId) {
+        let on = &self.conns[conn];
+        if on.unanswered > 0 {
+            self.fail(ORDER, format!("c{} leaves n{} with {} requests in flight", on.client, on.node, on.unanswered));
         }
     }
 

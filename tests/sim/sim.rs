@@ -13,6 +13,7 @@ mod faults;
 mod host;
 mod kinds;
 mod knobs;
+mod liveness;
 mod mixed;
 mod model;
 mod net;

@@ -34,8 +34,12 @@ pub enum Event {
     Expire(u8),
     /// A master that was replaced stops taking writes.
     Demote(u8),
+    /// A `WAIT` on this connection may be over.
+    Unblock(u32),
     /// The faults end.
     Calm,
+    /// Locks that nobody holds must be free by now.
+    Liveness,
 }
 
 /// Why a schedule failed.
@@ -253,7 +257,12 @@ impl World {
             Event::NodeResume(node) => self.resume_node(node as usize),
             Event::Expire(node) => self.expire(node as usize),
             Event::Demote(node) => self.demote(node as usize),
+            Event::Unblock(conn) => self.end_wait(conn as usize),
             Event::Calm => self.calm(),
+            Event::Liveness => {
+                self.check_liveness();
+                self.attend_always();
+            }
         }
     }
 
