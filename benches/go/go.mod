@@ -6,7 +6,6 @@ require (
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/libredlock/libredlock/bindings/go v0.0.0
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redis/rueidis v1.0.79
 )
 
 require (

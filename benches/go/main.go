@@ -1,239 +1,141 @@
-// Compares the Go package with the C library, redsync and rueidislock, on the same servers in interleaved rounds. `make
-// bench-go` starts it. Each round of each contestant runs in its own process, so that its threads can be counted.
-//
-//	bench-go [-rounds 7] [-seconds 1] [-scenario one] [-contestants redlock,redsync] [-c in_c]
+// The Go contestants of benches/languages, which describes the protocol: bench-go CONTESTANT
 package main
 
 import (
-	"cmp"
-	"flag"
+	"bufio"
+	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
-	"os/exec"
-	"slices"
-	"strconv"
+	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/go-redsync/redsync/v4"
+	redsyncredis "github.com/go-redsync/redsync/v4/redis"
+	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	redlock "github.com/libredlock/libredlock/bindings/go"
+	goredislib "github.com/redis/go-redis/v9"
 )
 
-type scenario struct {
-	name, title       string
-	goroutines, locks int
-	hold              time.Duration
-}
-
-var scenarios = []scenario{
-	{"one", "1 goroutine, a lock of its own", 1, 1, 0},
-	{"many", "64 goroutines, each a lock of its own", 64, 64, 0},
-	{"waiters", "1000 goroutines, 100 locks, held for 5 ms", 1000, 100, 5 * time.Millisecond},
-}
+// holdFunc waits for the lock with this name, runs the work, and releases the lock.
+type holdFunc func(name string, work func())
 
 func main() {
 	log.SetFlags(0)
-	rounds := flag.Int("rounds", 7, "rounds of each contestant")
-	seconds := flag.Float64("seconds", 1, "length of a round")
-	inC := flag.String("c", "", "the program benches/peers/in_c.c, for the C library")
-	only := flag.String("scenario", "", "one, many or waiters")
-	against := flag.String("contestants", "", "only these beside the C library, separated by commas")
-	play := flag.String("play", "", "contestant/scenario: one round in this process")
-	served := flag.String("serve", "", "do or redsync: a contestant of benches/languages")
-	flag.Parse()
-	if *served != "" {
-		if err := serve(*served); err != nil {
-			log.Fatal(err)
-		}
-		return
+	open := map[string]func() (string, holdFunc){"do": openRedlock, "redsync": openRedsync}[os.Args[len(os.Args)-1]]
+	if open == nil {
+		log.Fatal("usage: bench-go do|redsync")
 	}
-	if *play != "" {
-		who, where, _ := strings.Cut(*play, "/")
-		for _, c := range contestants {
-			for _, s := range scenarios {
-				if c.name == who && s.name == where {
-					fmt.Printf("%s (Go)\t%s\n", c.name, round(c, s, *seconds))
-				}
+	description, hold := open()
+	fmt.Println(description)
+	for requests := bufio.NewScanner(os.Stdin); requests.Scan(); {
+		var kind, name string
+		var number, seconds float64
+		_, err := fmt.Sscan(requests.Text(), &kind, &name, &number, &seconds)
+		check(err)
+		if kind == "free" {
+			fmt.Println(free(hold, name, int(number), duration(seconds)))
+		} else {
+			fmt.Println(contended(hold, name, duration(number), duration(seconds))...)
+		}
+	}
+}
+
+func free(hold holdFunc, prefix string, callers int, length time.Duration) (locks int64, seconds float64) {
+	var all sync.WaitGroup
+	var total atomic.Int64
+	begun := time.Now()
+	for caller := range callers {
+		all.Go(func() {
+			name := fmt.Sprint(prefix, "/", caller)
+			var locks int64
+			for ; locks == 0 || time.Since(begun) < length; locks++ {
+				hold(name, runtime.Gosched)
 			}
-		}
-		return
-	}
-	if *against != "" {
-		contestants = slices.DeleteFunc(contestants, func(c contestant) bool {
-			return !slices.Contains(strings.Split(*against, ","), c.name)
+			total.Add(locks)
 		})
 	}
-	for _, s := range scenarios {
-		if *only == "" || *only == s.name {
-			compare(s, *rounds, *seconds, *inC)
-		}
-	}
-}
-
-// figures are the results of one round.
-type figures struct {
-	pairs, p50, p99 float64 // pairs of lock and unlock per second; microseconds for a pair
-	cpu             float64 // microseconds of this process per pair
-	threads         int
-}
-
-func (f figures) String() string {
-	return fmt.Sprintf("%.1f\t%.1f\t%.1f\t%.1f\t%d", f.pairs, f.p50, f.p99, f.cpu, f.threads)
-}
-
-// round runs the goroutines of a scenario for the given number of seconds.
-func round(c contestant, s scenario, seconds float64) figures {
-	urls := strings.Split(os.Getenv("REDLOCK_NODES"), ",")
-	newLock, err := c.open(urls)
-	if err != nil {
-		log.Fatal(c.name, ": ", err)
-	}
-	samples := make([][]time.Duration, s.goroutines)
-	begin, warm := make(chan struct{}), sync.WaitGroup{}
-	var end time.Time
-	var all sync.WaitGroup
-	for i := range s.goroutines {
-		lock := newLock(fmt.Sprintf("bench/%s/%s/%04d", c.name, s.name, i%s.locks))
-		pair := func() {
-			unlock, err := lock()
-			if err == nil {
-				if s.hold > 0 {
-					time.Sleep(s.hold)
-				}
-				err = unlock()
-			}
-			if err != nil {
-				log.Fatal(c.name, ": ", err)
-			}
-		}
-		warm.Add(1)
-		all.Add(1)
-		go func() {
-			defer all.Done()
-			for range max(20/s.goroutines, 1) {
-				pair()
-			}
-			warm.Done()
-			<-begin
-			for now := time.Now(); now.Before(end); {
-				pair()
-				after := time.Now()
-				samples[i] = append(samples[i], after.Sub(now))
-				now = after
-			}
-		}()
-	}
-	warm.Wait()
-	began, cpu := time.Now(), cpuTime()
-	end = began.Add(time.Duration(seconds * float64(time.Second)))
-	close(begin)
-	stop := make(chan struct{})
-	most := make(chan int)
-	go func() {
-		threads := 0
-		for {
-			threads = max(threads, countThreads())
-			select {
-			case <-stop:
-				most <- threads
-				return
-			case <-time.After(20 * time.Millisecond):
-			}
-		}
-	}()
 	all.Wait()
-	took := time.Since(began)
-	cpu = cpuTime() - cpu
-	close(stop)
-	sorted := slices.Concat(samples...)
-	slices.Sort(sorted)
-	us := func(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-	return figures{float64(len(sorted)) / took.Seconds(), us(sorted[len(sorted)/2]), us(sorted[(len(sorted)-1)*99/100]),
-		us(cpu) / float64(len(sorted)), <-most}
+	return total.Load(), time.Since(begun).Seconds()
 }
 
-// compare runs all contestants of a scenario in turn and prints a table.
-func compare(s scenario, rounds int, seconds float64, inC string) {
-	var names []string
-	if inC != "" && s.hold == 0 {
-		names = append(names, "C library")
+func contended(hold holdFunc, name string, pause, length time.Duration) (times []any) {
+	for begun := time.Now(); times == nil || time.Since(begun) < length; time.Sleep(pause) {
+		times = append(times, time.Since(begun).Seconds())
+		hold(name, func() {
+			times = append(times, time.Since(begun).Seconds())
+			time.Sleep(pause)
+		})
 	}
-	for _, c := range contestants {
-		names = append(names, c.name)
+	return times
+}
+
+func openRedlock() (string, holdFunc) {
+	// Without cgo and with an empty cache, the first rounds would measure the interpreter.
+	if err := redlock.Precompile(); err != nil {
+		log.Print(err)
 	}
-	all := map[string][]figures{}
-	for range rounds {
-		for _, name := range names {
-			all[name] = append(all[name], played(name, s, seconds, inC))
-		}
-	}
-	fmt.Printf("\n%s; medians of %d rounds of %g s\n\n", s.title, rounds, seconds)
-	fmt.Println("| | pairs/s | p50 | p99 | client CPU per pair | threads | p50 to the C library's |")
-	fmt.Println("|---|---|---|---|---|---|---|")
-	for _, name := range names {
-		of := func(one func(figures) float64) float64 {
-			var values []float64
-			for _, f := range all[name] {
-				values = append(values, one(f))
-			}
-			return quantile(values, 0.5)
-		}
-		ratio := ""
-		if reference := all["C library"]; reference != nil && name != "C library" {
-			var ratios []float64
-			for i, f := range all[name] {
-				ratios = append(ratios, f.p50/reference[i].p50)
-			}
-			ratio = fmt.Sprintf("%.2f [%.2f .. %.2f]", quantile(ratios, 0.5), quantile(ratios, 0.25), quantile(ratios, 0.75))
-		}
-		unknown := func(text string) string {
-			if name == "C library" {
-				return ""
-			}
-			return text
-		}
-		fmt.Printf("| %s | %.0f | %s | %s | %s | %s | %s |\n", name, of(func(f figures) float64 { return f.pairs }),
-			duration(of(func(f figures) float64 { return f.p50 })), duration(of(func(f figures) float64 { return f.p99 })),
-			unknown(duration(of(func(f figures) float64 { return f.cpu }))),
-			unknown(fmt.Sprint(of(func(f figures) float64 { return float64(f.threads) }))), ratio)
+	client, err := redlock.New(nil)
+	check(err)
+	return "libredlock", func(name string, work func()) {
+		check(client.Do(context.Background(), name, func(context.Context) error {
+			work()
+			return nil
+		}))
 	}
 }
 
-func duration(us float64) string {
-	if us >= 10_000 {
-		return fmt.Sprintf("%.0f ms", us/1000)
+func openRedsync() (string, holdFunc) {
+	var pools []redsyncredis.Pool
+	for url := range strings.SplitSeq(os.Getenv("REDLOCK_NODES"), ",") {
+		options, err := goredislib.ParseURL(url)
+		check(err)
+		pools = append(pools, goredis.NewPool(goredislib.NewClient(options)))
 	}
-	return fmt.Sprintf("%.0f µs", us)
+	locks := redsync.New(pools...)
+	return "redsync " + versionOf("github.com/go-redsync/redsync/v4") + " with go-redis", func(name string, work func()) {
+		mutex := locks.NewMutex(name, redsync.WithExpiry(10*time.Second))
+		err := mutex.Lock()
+		for hasGivenUp(err) {
+			err = mutex.Lock()
+		}
+		check(err)
+		work()
+		if isReleased, err := mutex.Unlock(); !isReleased {
+			log.Fatal("not released: ", err)
+		}
+	}
 }
 
-// played runs one round in its own process.
-func played(name string, s scenario, seconds float64, inC string) figures {
-	command := exec.Command(os.Args[0], "-play", name+"/"+s.name, "-seconds", fmt.Sprint(seconds))
-	if name == "C library" {
-		command = exec.Command(inC, "library", strconv.Itoa(s.goroutines))
-		command.Env = append(os.Environ(), fmt.Sprint("PEER_SECONDS=", seconds))
+func hasGivenUp(err error) bool {
+	if err == nil {
+		return false
 	}
-	command.Stderr = os.Stderr
-	output, err := command.Output()
+	var taken *redsync.ErrTaken
+	var partlyTaken *redsync.ErrNodeTaken
+	return errors.Is(err, redsync.ErrFailed) || errors.As(err, &taken) || errors.As(err, &partlyTaken)
+}
+
+func versionOf(module string) string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, dependency := range info.Deps {
+			if dependency.Path == module {
+				return strings.TrimPrefix(dependency.Version, "v")
+			}
+		}
+	}
+	return "(unknown version)"
+}
+
+func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
+
+func check(err error) {
 	if err != nil {
-		log.Fatal(name, ": ", err)
+		log.Fatal(err)
 	}
-	fields := strings.Split(strings.TrimSpace(string(output)), "\t")[1:] // without the name
-	var f figures
-	for i, into := range []*float64{&f.pairs, &f.p50, &f.p99, &f.cpu} {
-		if i < len(fields) {
-			*into, err = strconv.ParseFloat(fields[i], 64)
-		}
-		if err != nil {
-			log.Fatal(name, ": ", err)
-		}
-	}
-	if len(fields) > 4 {
-		f.threads, _ = strconv.Atoi(fields[4])
-	}
-	return f
-}
-
-func quantile[T cmp.Ordered](values []T, part float64) T {
-	sorted := slices.Sorted(slices.Values(values))
-	return sorted[int(float64(len(sorted)-1)*part+0.5)]
 }

@@ -2,56 +2,99 @@
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
+import { setImmediate, setTimeout } from "node:timers/promises";
 
 import { Redis } from "ioredis";
 
 import { Client } from "libredlock";
 
-/** The work looks at its signal, so that both contestants have to create one.
- * @param {AbortSignal} signal */
-const work = async (signal) => signal.throwIfAborted();
-
-/** Returns the description of a contestant, and a function that locks and unlocks a name.
+/** Returns the description of a contestant, and a function that waits for a lock, runs the work, and releases the lock.
  * @param {string | undefined} which
- * @returns {[string, (name: string) => Promise<unknown>]} */
+ * @returns {[string, (name: string, work: (signal: AbortSignal) => Promise<void>) => Promise<unknown>]} */
 function contestant(which) {
   if (which === "using") {
     const client = new Client();
-    return ["libredlock", (name) => client.using(name, work)];
+    return ["libredlock", (name, work) => client.using(name, work)];
   }
   if (which === "redlock") {
     // Not by its literal name: the types of this package cannot be found through its `exports`.
-    const { default: Redlock } = createRequire(import.meta.url)(String("redlock"));
+    const { default: Redlock, ExecutionError } = createRequire(import.meta.url)(String("redlock"));
     const { version } = JSON.parse(readFileSync(new URL("node_modules/redlock/package.json", import.meta.url), "utf8"));
     const urls = String(process.env["REDLOCK_NODES"]).split(",");
     const redlock = new Redlock(urls.map((url) => new Redis(url)));
-    return [`redlock ${version.replace(/^v/, "")} with ioredis`, (name) => redlock.using([name], 10_000, work)];
+    return [
+      `redlock ${version.replace(/^v/, "")} with ioredis`,
+      async (name, work) => {
+        let hasLocked = false;
+        while (!hasLocked) {
+          try {
+            await redlock.using([name], 10_000, (/** @type {AbortSignal} */ signal) => {
+              hasLocked = true;
+              return work(signal);
+            });
+          } catch (error) {
+            if (hasLocked || !(error instanceof ExecutionError)) throw error;
+          }
+        }
+      },
+    ];
   }
   throw new Error(`no contestant is named ${which}`);
 }
 
-const [description, pair] = contestant(process.argv[2]);
+const [description, hold] = contestant(process.argv[2]);
 
-/** Returns the pairs per second.
+/** It looks at its signal, so that both contestants have to create one.
+ * @param {AbortSignal} signal */
+async function yieldOnce(signal) {
+  await setImmediate();
+  signal.throwIfAborted();
+}
+
+/** Returns a function that tells the seconds since this call. */
+function stopwatch() {
+  const begun = performance.now();
+  return () => (performance.now() - begun) / 1000;
+}
+
+/** @param {string} prefix
  * @param {number} callers
  * @param {number} seconds */
-async function round(callers, seconds) {
-  const begun = performance.now();
-  let pairs = 0;
+async function free(prefix, callers, seconds) {
+  const elapsed = stopwatch();
+  let locks = 0;
   const repeat = async (/** @type {string} */ name) => {
     do {
-      await pair(name);
-      pairs++;
-    } while (performance.now() < begun + seconds * 1000);
+      await hold(name, yieldOnce);
+      locks++;
+    } while (elapsed() < seconds);
   };
-  await Promise.all(Array.from({ length: callers }, (_, caller) => repeat(`bench/${process.pid}/${caller}`)));
-  return (pairs * 1000) / (performance.now() - begun);
+  await Promise.all(Array.from({ length: callers }, (_, caller) => repeat(`${prefix}/${caller}`)));
+  return [locks, elapsed()];
+}
+
+/** @param {string} name
+ * @param {number} pause
+ * @param {number} seconds */
+async function contended(name, pause, seconds) {
+  const elapsed = stopwatch();
+  /** @type {number[]} */
+  const times = [];
+  do {
+    times.push(elapsed());
+    await hold(name, async () => {
+      times.push(elapsed());
+      await setTimeout(pause * 1000);
+    });
+    await setTimeout(pause * 1000);
+  } while (elapsed() < seconds);
+  return times;
 }
 
 console.log(description);
 for await (const line of createInterface(process.stdin)) {
-  const [callers, seconds] = line.split(" ");
-  console.log(String(await round(Number(callers), Number(seconds))));
+  const [kind, name, number, seconds] = line.split(" ");
+  console.log((await (kind === "free" ? free : contended)(String(name), Number(number), Number(seconds))).join(" "));
 }
 // The connections of ioredis would keep the process alive.
 process.exit();

@@ -50,57 +50,84 @@ def contestant(name: str, is_async: bool) -> Tuple[str, Locker]:
     sys.exit(f"no contestant is named {name!r}")
 
 
-def rounds() -> Iterator[Tuple[List[str], float]]:
-    """Yields the lock name of each caller, and the length of the round."""
+def requests() -> Iterator[Tuple[str, str, float, float]]:
     for line in sys.stdin:
-        callers, seconds = line.split()
-        yield [f"bench/{os.getpid()}/{caller}" for caller in range(int(callers))], float(seconds)
+        kind, name, number, seconds = line.split()
+        yield kind, name, float(number), float(seconds)
 
 
-def with_threads(locker: Locker, names: List[str], seconds: float) -> float:
-    """Returns the pairs per second. The first caller is the main thread, and the round begins when all threads run."""
+def free_threads(locker: Locker, prefix: str, callers: float, seconds: float) -> List[float]:
+    """The first caller is the main thread, and the round begins when all threads run."""
+    names = [f"{prefix}/{caller}" for caller in range(int(callers))]
     begun: List[float] = []
     barrier = threading.Barrier(len(names), lambda: begun.append(time.perf_counter()))
 
     def repeat(name: str) -> int:
         barrier.wait()
-        pairs, end = 0, begun[0] + seconds
-        while not pairs or time.perf_counter() < end:
+        locks, end = 0, begun[0] + seconds
+        while not locks or time.perf_counter() < end:
             with locker(name):
-                pairs += 1
-        return pairs
+                # Not sleep(0), which sets a timer in some versions.
+                os.sched_yield()
+            locks += 1
+        return locks
 
     with ThreadPoolExecutor(len(names)) as pool:
         others = pool.map(repeat, names[1:])
-        return (repeat(names[0]) + sum(others)) / (time.perf_counter() - begun[0])
+        return [repeat(names[0]) + sum(others), time.perf_counter() - begun[0]]
 
 
-async def with_tasks(locker: Locker, names: List[str], seconds: float) -> float:
-    """Returns the pairs per second."""
+def contended_thread(locker: Locker, name: str, pause: float, seconds: float) -> List[float]:
+    begun = time.perf_counter()
+    times: List[float] = []
+    while not times or time.perf_counter() < begun + seconds:
+        times.append(time.perf_counter() - begun)
+        with locker(name):
+            times.append(time.perf_counter() - begun)
+            time.sleep(pause)
+        time.sleep(pause)
+    return times
+
+
+async def free_tasks(locker: Locker, prefix: str, callers: float, seconds: float) -> List[float]:
     begun = time.perf_counter()
 
     async def repeat(name: str) -> int:
-        pairs, end = 0, begun + seconds
-        while not pairs or time.perf_counter() < end:
+        locks, end = 0, begun + seconds
+        while not locks or time.perf_counter() < end:
             async with locker(name):
-                pairs += 1
-        return pairs
+                await asyncio.sleep(0)
+            locks += 1
+        return locks
 
-    return sum(await asyncio.gather(*map(repeat, names))) / (time.perf_counter() - begun)
+    locks = await asyncio.gather(*(repeat(f"{prefix}/{caller}") for caller in range(int(callers))))
+    return [sum(locks), time.perf_counter() - begun]
 
 
-def serve_threads(name: str) -> None:
-    description, locker = contestant(name, is_async=False)
+async def contended_task(locker: Locker, name: str, pause: float, seconds: float) -> List[float]:
+    begun = time.perf_counter()
+    times: List[float] = []
+    while not times or time.perf_counter() < begun + seconds:
+        times.append(time.perf_counter() - begun)
+        async with locker(name):
+            times.append(time.perf_counter() - begun)
+            await asyncio.sleep(pause)
+        await asyncio.sleep(pause)
+    return times
+
+
+def serve_threads(which: str) -> None:
+    description, locker = contestant(which, is_async=False)
     print(description, flush=True)
-    for names, seconds in rounds():
-        print(with_threads(locker, names, seconds), flush=True)
+    for kind, name, number, seconds in requests():
+        print(*{"free": free_threads, "contended": contended_thread}[kind](locker, name, number, seconds), flush=True)
 
 
-async def serve_tasks(name: str) -> None:
-    description, locker = contestant(name, is_async=True)
+async def serve_tasks(which: str) -> None:
+    description, locker = contestant(which, is_async=True)
     print(description, flush=True)
-    for names, seconds in rounds():
-        print(await with_tasks(locker, names, seconds), flush=True)
+    for kind, name, number, seconds in requests():
+        print(*await {"free": free_tasks, "contended": contended_task}[kind](locker, name, number, seconds), flush=True)
 
 
 if __name__ == "__main__":

@@ -3,19 +3,25 @@
 # The Ruby contestants of benches/languages, which describes the protocol: benchmark.rb CONTESTANT
 
 RELEASE = 'if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) end'
+# The default pause of redlock-rb between two attempts, in seconds.
+RETRY_DELAY = 0.2..0.25
 
 def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
-# Returns a function that locks and unlocks a name on one server after the other. That is the least that redlock-rb does, and
+# Returns a function that holds a lock for its block, on one server after the other. That is the least that redlock-rb does, and
 # Debian has no package of it. Each caller gets its own connections, as from a pool.
 def by_hand(name)
   nodes = ENV.fetch("REDLOCK_NODES").split(",").map { |url| Redis.new(url: url) }
   digest = nodes.map { |node| node.script(:load, RELEASE) }.first
-  lambda do
+  release = ->(token) { nodes.each { |node| node.evalsha(digest, keys: [name], argv: [token]) } }
+  lambda do |&work|
     token = SecureRandom.uuid
-    raise "not acquired" unless nodes.count { |node| node.set(name, token, nx: true, px: 10_000) } > nodes.size / 2
-
-    nodes.each { |node| node.evalsha(digest, keys: [name], argv: [token]) }
+    until nodes.count { |node| node.set(name, token, nx: true, px: 10_000) } > nodes.size / 2
+      release.call(token)
+      sleep rand(RETRY_DELAY)
+    end
+    work.call
+    release.call(token)
   end
 end
 
@@ -29,36 +35,52 @@ def contestant(which)
   require "redlock/ffi"
   client = Redlock::FFI::Client.new
   case which
-  when "synchronize" then ["libredlock", ->(name) { -> { client.synchronize(name) {} } }]
-  when "lock!" then ["libredlock", ->(name) { -> { client.lock!(name, ttl: 10, wait: 5) {} } }]
+  when "synchronize" then ["libredlock", ->(name) { ->(&work) { client.synchronize(name, &work) } }]
+  when "lock!" then ["libredlock", ->(name) { ->(&work) { client.lock!(name, ttl: 10, wait: 60, &work) } }]
   else abort "no contestant is named #{which.inspect}"
   end
 end
 
-def repeat(pair, deadline)
-  pairs = 0
-  while pairs.zero? || now < deadline
-    pair.call
-    pairs += 1
+def repeat(hold, deadline)
+  locks = 0
+  while locks.zero? || now < deadline
+    hold.call { Thread.pass }
+    locks += 1
   end
-  pairs
+  locks
 end
 
-# Returns the pairs per second. The first caller is the main thread, and the round begins when all threads exist.
-def round(callers, seconds)
+# The first caller is the main thread, and the round begins when all threads exist.
+def free(callers, seconds)
   deadlines = Queue.new
-  others = callers.drop(1).map { |pair| Thread.new { repeat(pair, deadlines.pop) } }
+  others = callers.drop(1).map { |hold| Thread.new { repeat(hold, deadlines.pop) } }
   Thread.pass until deadlines.num_waiting == others.size
   begun = now
   others.each { deadlines << (begun + seconds) }
-  (repeat(callers.first, begun + seconds) + others.sum(&:value)) / (now - begun)
+  [repeat(callers.first, begun + seconds) + others.sum(&:value), now - begun]
+end
+
+def contended(hold, pause, seconds)
+  begun = now
+  times = []
+  while times.empty? || now < begun + seconds
+    times << (now - begun)
+    hold.call do
+      times << (now - begun)
+      sleep pause
+    end
+    sleep pause
+  end
+  times
 end
 
 $stdout.sync = true
 description, new_caller = contestant(ARGV.fetch(0))
-callers = Hash.new { |known, number| known[number] = new_caller.call("bench/#{Process.pid}/#{number}") }
+callers = Hash.new { |known, name| known[name] = new_caller.call(name) }
 puts description
 $stdin.each_line do |line|
-  count, seconds = line.split
-  puts round(Array.new(Integer(count), &callers), Float(seconds))
+  case line.split
+  in ["free", name, count, seconds] then puts free(Array.new(Integer(count)) { callers["#{name}/#{_1}"] }, Float(seconds)).join(" ")
+  in ["contended", name, pause, seconds] then puts contended(callers[name], Float(pause), Float(seconds)).join(" ")
+  end
 end

@@ -2,12 +2,12 @@
 
 use std::env::{args, var};
 use std::io::stdin;
-use std::process;
 use std::time::{Duration, Instant};
 
 use libredlock::Client;
-use rslock::LockManager;
+use rslock::{LockError, LockManager};
 use tokio::runtime::Runtime;
+use tokio::time::sleep;
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -30,30 +30,55 @@ impl Contestant {
         }
     }
 
-    /// Locks and unlocks the name until `end`, at least once. Returns how often.
-    async fn repeat(self, name: String, end: Instant) -> u64 {
-        let mut pairs = 0;
-        while pairs == 0 || Instant::now() < end {
-            match &self {
-                Contestant::Ours(locks) => locks.lock(&name).run(async {}).await.expect("a free lock"),
-                Contestant::Rslock(locks) => {
-                    locks.unlock(&locks.lock(name.as_str(), TTL).await.expect("a free lock")).await;
-                }
+    /// Waits for the lock, runs the work, and releases the lock.
+    async fn hold(&self, name: &str, work: impl Future<Output = ()>) {
+        match self {
+            Contestant::Ours(locks) => locks.lock(name).run(work).await.expect("a lock"),
+            Contestant::Rslock(locks) => {
+                let lock = loop {
+                    match locks.lock(name, TTL).await {
+                        Err(LockError::Unavailable) => {}
+                        locked => break locked.expect("a lock"),
+                    }
+                };
+                work.await;
+                locks.unlock(&lock).await;
             }
-            pairs += 1;
         }
-        pairs
     }
 
-    /// Returns the pairs per second of all callers together.
-    async fn round(&self, callers: usize, length: Duration) -> f64 {
-        let (begun, id) = (Instant::now(), process::id());
-        let spawn = |caller| tokio::spawn(self.clone().repeat(format!("bench/{id}/{caller}"), begun + length));
-        let mut pairs = 0;
-        for task in (0..callers).map(spawn).collect::<Vec<_>>() {
-            pairs += task.await.expect("no failure");
+    async fn free(self, prefix: String, callers: usize, length: Duration) -> Vec<f64> {
+        let begun = Instant::now();
+        let repeat = |caller| {
+            let (contestant, name) = (self.clone(), format!("{prefix}/{caller}"));
+            tokio::spawn(async move {
+                let mut locks = 0_u32;
+                while locks == 0 || begun.elapsed() < length {
+                    contestant.hold(&name, tokio::task::yield_now()).await;
+                    locks += 1;
+                }
+                locks
+            })
+        };
+        let mut locks = 0;
+        for task in (0..callers).map(repeat).collect::<Vec<_>>() {
+            locks += task.await.expect("no failure");
         }
-        pairs as f64 / begun.elapsed().as_secs_f64()
+        vec![locks.into(), begun.elapsed().as_secs_f64()]
+    }
+
+    async fn contended(self, name: String, pause: Duration, length: Duration) -> Vec<f64> {
+        let (begun, mut times) = (Instant::now(), Vec::new());
+        while times.is_empty() || begun.elapsed() < length {
+            times.push(begun.elapsed().as_secs_f64());
+            let work = async {
+                times.push(begun.elapsed().as_secs_f64());
+                sleep(pause).await;
+            };
+            self.hold(&name, work).await;
+            sleep(pause).await;
+        }
+        times
     }
 }
 
@@ -62,10 +87,19 @@ fn main() {
     let _context = runtime.enter();
     let (contestant, description) = Contestant::named(&args().nth(1).expect("the name of a contestant"));
     println!("{description}");
+    let duration = |seconds: &str| Duration::from_secs_f64(seconds.parse().expect("a number of seconds"));
     for line in stdin().lines() {
-        let line = line.expect("a request");
-        let (callers, seconds) = line.split_once(' ').expect("callers and seconds");
-        let length = Duration::from_secs_f64(seconds.parse().expect("a number of seconds"));
-        println!("{}", runtime.block_on(contestant.round(callers.parse().expect("a number of callers"), length)));
+        let (line, contestant) = (line.expect("a request"), contestant.clone());
+        let round = match line.split(' ').collect::<Vec<_>>()[..] {
+            ["free", name, callers, seconds] => {
+                runtime.spawn(contestant.free(name.into(), callers.parse().expect("a number"), duration(seconds)))
+            }
+            ["contended", name, pause, seconds] => {
+                runtime.spawn(contestant.contended(name.into(), duration(pause), duration(seconds)))
+            }
+            _ => panic!("unknown request {line:?}"),
+        };
+        let numbers = runtime.block_on(round).expect("no failure");
+        println!("{}", numbers.iter().map(f64::to_string).collect::<Vec<_>>().join(" "));
     }
 }
