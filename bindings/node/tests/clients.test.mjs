@@ -11,7 +11,7 @@ import { Client, testing } from "libredlock";
 import Redlock from "libredlock/compat/redlock";
 
 import { describeAll } from "../lib/servers.js";
-import { lockOnce, newName, patient, ROOT, run, sharedTable, warningsDuring } from "./support.mjs";
+import { loadFurther, lockOnce, newName, patient, ROOT, run, sharedTable, warningsDuring } from "./support.mjs";
 
 /** @typedef {Record<string, any>} Settings */
 
@@ -81,6 +81,12 @@ const libraries = {
   "node-redis 5 pool": withNodeRedis(redis, 5, "createClientPool"),
   "node-redis 6": withNodeRedis(load(String("node-redis-6")), 6),
   "node-redis 6 pool": withNodeRedis(load(String("node-redis-6")), 6, "createClientPool"),
+  ...(loadFurther && {
+    "ioredis 4.28": withIoredis({ Redis: loadFurther("ioredis-4"), Cluster: loadFurther("ioredis-4").Cluster }),
+    "node-redis 4.1": withNodeRedis(loadFurther("node-redis-4.1"), 4),
+    "node-redis 5.0": withNodeRedis(loadFurther("node-redis-5.0"), 5),
+    "node-redis 5.0 pool": withNodeRedis(loadFurther("node-redis-5.0"), 5, "createClientPool"),
+  }),
 };
 /** @type {Record<string, RegExp>} */
 const NAMES = { address_map: /natMap|nodeAddressMap/, role: /role/ };
@@ -115,12 +121,28 @@ async function check(theirs, expect) {
   }
 }
 
+/** Clients change their settings while they connect. @param {any} theirs @param {Settings} expect */
+async function checkAfterUse(theirs, expect) {
+  theirs.on("error", () => undefined);
+  await theirs.connect();
+  try {
+    await theirs.get("any");
+    await check(theirs, expect);
+  } finally {
+    await (theirs.destroy ?? theirs.disconnect).call(theirs);
+  }
+}
+
 for (const [library, build] of Object.entries(libraries)) {
   describe(library, () => {
     for (const { name, settings, expect, differences = {} } of cases) {
       const theirs = build(settings);
+      const expected = (differences[String(library.split(" ")[0])] ?? differences.node)?.expect ?? expect;
       if (theirs !== undefined) {
-        test(name, () => check(theirs, (differences[String(library.split(" ")[0])] ?? differences.node)?.expect ?? expect));
+        test(name, () => check(theirs, expected));
+      }
+      if (theirs !== undefined && process.env["THOROUGH"] && expected.result === "locks" && !expected.warning) {
+        test(`${name}, after use`, { timeout: 60_000 }, () => checkAfterUse(build(settings), expected));
       }
     }
   });
@@ -139,6 +161,39 @@ test("cluster_members_may_be_urls_and_ports", async () => {
     await check(theirs, { server: "cluster", key_prefix: "k:" });
   }
   await check(redis.createCluster({ rootNodes: [{ url: `redis://127.0.0.1:${port}` }], defaults: { password } }), { server: "cluster" });
+});
+
+test("tls_is_used_if_any_setting_asks_for_it", async () => {
+  const [plain, asking] = ["redis", "rediss"].map((scheme) => `${scheme}://127.0.0.1:${secure.port}`);
+  const socket = { tls: true, ca };
+  await check(load(String("node-redis-4")).createClient({ url: plain, socket }), { server: "open" });
+  for (const theirs of [
+    redis.createCluster({ rootNodes: [{ url: plain }], defaults: { socket } }),
+    redis.createCluster({ rootNodes: [{ url: plain }, { url: asking }] }),
+    new ioredis.Cluster([plain, asking], { lazyConnect: true }),
+    new ioredis.Cluster([asking], { lazyConnect: true, redisOptions: { tls: false } }),
+  ]) {
+    assert.deepEqual(describeAll(theirs).urls, [`${asking}/0`]);
+  }
+  assert.match((await warningsDuring(() => describeAll(lazy({ path: values["open.path"], tls: { ca } })))).join(), /not used on a Unix socket/);
+});
+
+test("min_replicas_in_the_url_of_a_client_is_honoured", async () => {
+  const query = "?min_replicas=1";
+  const url = `redis://127.0.0.1:${values["open.port"]}${query}`;
+  await assert.rejects(lockOnce(new ioredis.Redis(url, { lazyConnect: true }), {}, 0), { code: "NO_QUORUM" });
+  for (const theirs of [
+    new ioredis.Redis(values["open.path"] + query, { lazyConnect: true }),
+    new ioredis.Redis(url, { lazyConnect: true, sentinels: [secured], name: "main" }),
+    new ioredis.Cluster([secured, url], { lazyConnect: true }),
+    redis.createClient({ url }),
+    redis.createClientPool({ url }),
+    redis.createCluster({ rootNodes: [{ socket: secured }, { url }] }),
+    load(String("node-redis-6")).createClient({ url: `unix://${encodeURI(values["open.path"])}${query}` }),
+  ]) {
+    assert.match(describeAll(theirs).urls.join(), /[?&]min_replicas=1$/);
+  }
+  assert.throws(() => new Client(redis.createClient({ url: `${url}x` })), { code: "CONFIG", message: /min_replicas/ });
 });
 
 test("connected_clients_and_their_proxies_have_the_same_settings", async () => {

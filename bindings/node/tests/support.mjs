@@ -2,6 +2,7 @@
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
@@ -15,7 +16,7 @@ export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 export const urls = (process.env["REDLOCK_NODES"] ?? "").split(",");
 if (urls[0] === "") {
-  throw new Error("start the tests with make test-node: they need servers");
+  throw new Error("start the tests with bindings/node/tests/run: they need servers");
 }
 
 /** A machine that runs other tests answers late. */
@@ -25,6 +26,9 @@ export const patientUrls = urls.map((url) => `${url}?timeout=2s&connect_timeout=
 
 /** The suite runs with each value of REDLOCK_BACKEND. */
 export const { backend } = new Client();
+
+/** Loads the packages that `THOROUGH=1 tests/run` installs. Undefined without them. */
+export const loadFurther = process.env["REDLOCK_TEST_PACKAGES"] ? createRequire(`${process.env["REDLOCK_TEST_PACKAGES"]}/`) : undefined;
 
 /** Makes a folder that ends with this process. Returns a function for the paths in it. */
 export function temporary() {

@@ -18,6 +18,9 @@ export function allTlsOf({ tls, sentinels }: Connection): Tls[] {
 
 export function unsupportedTls(connection: Connection): Connection["unsupported"] {
   const hosts = [...connection.addresses, ...(connection.sentinels?.addresses ?? [])].map(({ host }) => host);
+  if (connection.path !== undefined) {
+    return present(connection, ["tls"], "TLS is not used on a Unix socket");
+  }
   return allTlsOf(connection).flatMap((tls) => {
     const servername = !hosts.includes(tls["servername"] as string) && tls["servername"];
     return [

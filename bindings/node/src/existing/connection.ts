@@ -1,4 +1,6 @@
 // How an existing Redis client connects, in terms that do not depend on its package.
+import { URLSearchParams } from "node:url";
+
 import type { CredentialsProvider } from "../credentials";
 
 export interface Address {
@@ -26,6 +28,8 @@ export interface Connection extends Access {
   sentinels?: (Access & { master: string }) | undefined;
   keyPrefix?: string | Uint8Array | undefined;
   provider?: CredentialsProvider | undefined;
+  /** The parameter `min_replicas` of the client's URL. The library checks it. */
+  minReplicas?: string | undefined;
   /** The settings that cannot be honoured, each with what happens instead. */
   unsupported: [setting: string, instead: string][];
   /** Programs written for version 0.3 may lock successfully with such a client, so its unsupported settings only cause warnings. */
@@ -60,16 +64,22 @@ export function parseUrl(text: string): Address & { username?: string | undefine
   return defined({ host, port: url.port || undefined, username, password, database });
 }
 
+/** Returns the parameter `min_replicas` of a URL of any scheme. */
+export function minReplicasIn(url: string | undefined): string | undefined {
+  return new URLSearchParams(/\?[^#]*/.exec(url ?? "")?.[0]).get("min_replicas") || undefined;
+}
+
 /** Returns the URL for the library. Certificates in memory are not part of it. */
 export function urlOf(connection: Connection): string {
-  const { username, password, path, sentinels, tls } = connection;
+  const { username, password, path, sentinels, tls, minReplicas } = connection;
   const database = connection.database || 0;
   if (path !== undefined) {
-    return `unix://${path.split("/").map(encodeURIComponent).join("/")}${query({ db: String(database), user: username, pass: password })}`;
+    const parameters = { db: String(database), user: username, pass: password, min_replicas: minReplicas };
+    return `unix://${path.split("/").map(encodeURIComponent).join("/")}${query(parameters)}`;
   }
   const login = password || username ? `${encodeURIComponent(username ?? "")}:${encodeURIComponent(password ?? "")}@` : "";
   const scheme = tls ? "rediss" : "redis";
-  const parameters = { ssl_cert_reqs: isInsecure(tls) ? "none" : undefined };
+  const parameters = { ssl_cert_reqs: isInsecure(tls) ? "none" : undefined, min_replicas: minReplicas };
   if (sentinels === undefined) {
     return `${scheme}://${login}${hostsOf(connection, 6379)}/${database}${query(parameters)}`;
   }

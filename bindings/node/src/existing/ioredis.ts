@@ -1,7 +1,9 @@
 // Reads the clients of ioredis 4 to 6, and of node-redis 3, whose options have the same shape.
 import { lookup } from "node:dns";
 
-import { ANNOUNCED_ADDRESSES, defined, parseUrl, present, SYSTEM_RESOLVER, type Address, type Connection, type Tls } from "./connection";
+import { isObject } from "../options";
+import { ANNOUNCED_ADDRESSES, defined, minReplicasIn, parseUrl, present, SYSTEM_RESOLVER } from "./connection";
+import type { Address, Connection, Tls } from "./connection";
 
 interface Options extends Address {
   path?: string | null;
@@ -21,6 +23,8 @@ interface Options extends Address {
   enableTLSForSentinelMode?: boolean;
   /** What node-redis 3 calls the user name. */
   user?: string;
+  /** The client turns every parameter of its URL into an option. */
+  min_replicas?: string | number | undefined;
 }
 
 interface ClusterOptions {
@@ -56,6 +60,7 @@ function readPlain(options: Options): Connection {
     database: options.db,
     tls,
     keyPrefix: options.keyPrefix,
+    minReplicas: options.min_replicas?.toString(),
     unsupported: [
       ...present(options, ["Connector"], "locks use the client's host and port"),
       ...present(options, ["prefix"], "set the option keyPrefix in all processes at once if the keys of locks need one"),
@@ -84,9 +89,11 @@ function readSentinels(options: Options, addresses: Address[]): Connection {
 /** A cluster counts as one server. Any of its members knows the others. */
 function readCluster(members: Options[], options: ClusterOptions): Connection {
   const [shared, first] = [options.redisOptions ?? {}, defined(members[0] ?? {})];
-  const tls = (typeof first.tls === "object" ? first.tls : shared.tls) ?? first.tls ?? null;
+  const all = [first, shared, ...members];
+  const tls = all.find(({ tls }) => isObject(tls))?.tls ?? all.some(({ tls }) => tls);
+  const min_replicas = all.find(({ min_replicas }) => min_replicas)?.min_replicas;
   return {
-    ...readPlain({ ...shared, ...first, tls, db: 0, keyPrefix: options.keyPrefix }),
+    ...readPlain({ ...shared, ...first, tls, min_replicas, db: 0, keyPrefix: options.keyPrefix }),
     addresses: members,
     unsupported: [
       ...present(options, ["natMap"], ANNOUNCED_ADDRESSES),
@@ -105,7 +112,7 @@ function memberOf(node: Options | string | number): Options {
     return { port: text };
   }
   const member = parseUrl(text.includes("://") ? text : `redis://${text.replace(/^\/\//, "")}`);
-  return text.startsWith("rediss://") ? { ...member, tls: true } : member;
+  return { ...member, tls: /^rediss:/i.test(text), min_replicas: minReplicasIn(text) };
 }
 
 /** AWS tells its users to set a `dnsLookup` that returns the name itself, which changes nothing for locks. */

@@ -1,6 +1,6 @@
 // Reads the clients of node-redis 4 to 6. Pools, clusters and Sentinel clients need version 5.
 import { isProvider } from "../credentials";
-import { ANNOUNCED_ADDRESSES, parseUrl, present, SYSTEM_RESOLVER, type Address, type Connection } from "./connection";
+import { ANNOUNCED_ADDRESSES, minReplicasIn, parseUrl, present, SYSTEM_RESOLVER, type Address, type Connection } from "./connection";
 import { readPrivate } from "./private";
 
 interface Options {
@@ -42,6 +42,11 @@ export function readNodeRedis(client: NodeRedis): Connection | undefined {
   if (client._options?.rootNodes !== undefined) {
     return readCluster(client._options as ClusterOptions);
   }
+  if (client._self !== undefined && "getSlotMaster" in client) {
+    // The first releases of version 5 keep them private.
+    const options = readPrivate(client._self, "#options") as ClusterOptions | undefined;
+    return options && readCluster(options);
+  }
   if (client._self !== undefined && "getSentinelNode" in client) {
     const options = readPrivate(client._self, "#options") as SentinelOptions | undefined;
     return options && readSentinels(options);
@@ -64,12 +69,13 @@ function readPlain(given: Options): Connection {
     tls: socket?.tls === true ? { ...socket } : undefined,
     keyPrefix,
     provider: isProvider(credentialsProvider) && !isFixedLogin(credentialsProvider) ? credentialsProvider : undefined,
+    minReplicas: minReplicasIn(given.url),
     unsupported: [...present(socket, ["lookup"], SYSTEM_RESOLVER), ...present(socket, ["localAddress"], "the system chooses it")],
     wasAccepted: false,
   };
 }
 
-/** The URL overrides the other options. */
+/** The URL overrides the other options, but does not turn TLS off: up to version 5.5, `socket.tls` wins over `redis://`. */
 function withUrl(options: Options): Options {
   const { url, socket } = options;
   // A plain client has resolved a `unix:` URL already.
@@ -81,7 +87,8 @@ function withUrl(options: Options): Options {
   }
   const { host, port = socket?.port, ...login } = parseUrl(url);
   const credentialsProvider = login.username || login.password ? undefined : options.credentialsProvider;
-  return { ...options, ...login, credentialsProvider, socket: { ...socket, host, port, tls: /^rediss:/i.test(url) } };
+  const tls = socket?.tls === true || /^rediss:/i.test(url);
+  return { ...options, ...login, credentialsProvider, socket: { ...socket, host, port, tls } };
 }
 
 /** node-redis wraps a fixed password in a provider of its own. One that is not recognised here still works, as a provider. */
@@ -94,9 +101,12 @@ function readCluster(options: ClusterOptions): Connection {
   const { rootNodes, defaults, keyPrefix } = options;
   const members = rootNodes.map((node) => readPlain({ ...defaults, ...node, socket: { ...defaults?.socket, ...node.socket } }));
   const first = members[0] ?? readPlain({});
+  const all = [...members, readPlain(defaults ?? {})];
   return {
     ...first,
     addresses: members.flatMap(({ addresses }) => addresses),
+    tls: all.find(({ tls }) => tls)?.tls,
+    minReplicas: all.find(({ minReplicas }) => minReplicas)?.minReplicas,
     keyPrefix,
     unsupported: [...first.unsupported, ...present(options, ["nodeAddressMap"], ANNOUNCED_ADDRESSES)],
   };
