@@ -95,6 +95,15 @@ for (const [what, Class] of packages) {
       assert.equal(await redlock.using([], 5_000, async () => redlock.using([], 5_000, async () => "done")), "done");
     }));
 
+  test(`${what}: a_number_or_an_id_object_is_a_name`, () =>
+    withRedlock(Class, async (redlock, name, clients) => {
+      for (const id of [process.pid, { toString: () => name }]) {
+        const lock = await redlock.acquire([/** @type {any} */ (id)], 60_000);
+        assert.ok((await Promise.all(clients.map((client) => client.get(String(id))))).includes(lock.value));
+        await (await lock.extend(60_000)).release();
+      }
+    }));
+
   test(`${what}: a_routine_runs_with_a_lock_that_extends_itself`, () =>
     withRedlock(Class, async (redlock, name, clients) => {
       const result = await redlock.using([name], 3_000, { automaticExtensionThreshold: 2_500 }, async (signal) => {
@@ -141,6 +150,25 @@ test("version_4_has_callbacks_and_extends_a_lock_in_place", async () => {
   await new Redlock4.Lock(redlock, name, lock.value, lock.expiration).unlock();
   await redlock.lockWithOptions(name, 5_000, { retryCount: 0 }).then((lock) => redlock.release(lock));
   await new Promise((resolve) => void redlock.quit(resolve));
+});
+
+test("version_4_takes_a_time_as_text_and_refuses_what_is_no_name", async () => {
+  const redlock = /** @type {any} */ (new Redlock4(patientUrls));
+  const lock = await redlock.lock(-process.pid, "20000");
+  assert.ok((await lock.extend("60000")).expiration > Date.now() + 30_000);
+  await new Redlock4.Lock(redlock, lock.resource, lock.value, lock.expiration).unlock();
+  await assert.rejects(redlock.lock(newName(), "soon"), /integer value in milliseconds/);
+  for (const wrong of [undefined, null, {}]) {
+    await assert.rejects(redlock.lock(wrong, 5_000), TypeError);
+  }
+  await redlock.quit();
+});
+
+test("es_modules_and_commonjs_export_the_same_names", async () => {
+  for (const name of ["libredlock", "libredlock/compat/redlock", "libredlock/compat/redlock4"]) {
+    const module = await import(name);
+    assert.deepEqual(Object.entries(require(name)).filter(([key, value]) => module[key] !== value), []);
+  }
 });
 
 test("both_packages_exclude_each_other", () =>

@@ -46,7 +46,7 @@ class Redlock extends EventEmitter {
 
   lockWithOptions(resource: string | string[], ttl: number, options: Partial<Settings>, callback?: Callback<Lock>): Promise<Lock> {
     return answer(callback, async () => {
-      const held = await this.#redlock.lock(resource, ttl, options);
+      const held = await this.#redlock.lock(resource, timeOf(ttl), options);
       return this.#keep(new Lock(this, held.resources, held.value, held.expiration), held);
     });
   }
@@ -66,7 +66,7 @@ class Redlock extends EventEmitter {
 
   extend(lock: Lock, ttl: number, callback?: Callback<Lock>): Promise<Lock> {
     return answer(callback, async () => {
-      const held = await this.#find(lock).extend(ttl);
+      const held = await this.#find(lock).extend(timeOf(ttl));
       lock.expiration = held.expiration;
       return this.#keep(lock, held);
     });
@@ -85,6 +85,11 @@ class Redlock extends EventEmitter {
   #find(lock: Lock): Lock5 {
     return this.#locks.get(lock) ?? new Lock5(this.#redlock, [lock.resource].flat(), lock.value, [], lock.expiration);
   }
+}
+
+/** Version 4 hands the time to the server unchecked, so the text of an environment variable works too. */
+function timeOf(ttl: number | string): number {
+  return typeof ttl === "string" ? Number(ttl) : ttl;
 }
 
 /** Answers with a promise, and with the callback if there is one. */
