@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -91,4 +92,54 @@ func TestTheErrorOfAProviderReachesTheCallerAndTheLog(t *testing.T) {
 	is(t, err, denied)
 	works.Store(true)
 	isFree(t, c)
+}
+
+type login interface{ BasicAuth() (string, string) }
+
+type listener interface {
+	OnNext(login)
+	OnError(error)
+}
+
+type token string
+
+func (t token) BasicAuth() (string, string) { return "app", string(t) }
+
+// silentStream is a streaming provider that has given up: it sends no tokens, but a new subscriber gets a valid one.
+type silentStream struct {
+	valid     atomic.Value
+	listeners sync.Map
+}
+
+func (s *silentStream) Subscribe(l listener) (login, func() error, error) {
+	s.listeners.Store(l, true)
+	return s.valid.Load().(token), func() error { s.listeners.Delete(l); return nil }, nil
+}
+
+func (s *silentStream) subscribers() (all []listener) {
+	for l := range s.listeners.Range {
+		all = append(all, l.(listener))
+	}
+	return all
+}
+
+func TestAStreamThatHasGivenUpIsAskedAfterEachRefusedLogin(t *testing.T) {
+	t.Parallel()
+	server, provider := newServer(t), &silentStream{}
+	replace := func(next token) {
+		provider.valid.Store(next)
+		commandTo(t, server.url(), "ACL SETUSER app on resetpass ~* &* +@all", ">"+string(next))
+		commandTo(t, server.url(), "CLIENT KILL USER app")
+	}
+	replace("first")
+	c, err := connect(t, []string{server.url()}, redlock.WithLogger(nil), redlock.WithStreamingCredentials(provider))
+	is(t, err, nil)
+	provider.subscribers()[0].OnError(errors.New("the identity service is down"))
+	for _, next := range []token{"second", "third", "fourth"} {
+		replace(next)
+		isFree(t, c)
+	}
+	eventually(t, "one subscription is left", func() bool { return len(provider.subscribers()) == 1 })
+	is(t, c.Close(), nil)
+	eventually(t, "no subscription is left", func() bool { return len(provider.subscribers()) == 0 })
 }
