@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"testing"
+	"time"
 
 	redlock "github.com/libredlock/libredlock/bindings/go"
 )
@@ -26,4 +27,17 @@ func TestTheContextOfALeaseEndsWithTheCallersOnlyOnRequest(t *testing.T) {
 	bound = lock(t, c, t.Name(), redlock.WithCallerContext())
 	is(t, bound.Unlock(), nil)
 	is(t, context.Cause(bound.Context()), redlock.ErrReleased)
+}
+
+func TestAReleaseByTokenIsSentAlthoughItsContextHasEnded(t *testing.T) {
+	c := client(t)
+	lease := lock(t, c, t.Name(), redlock.WithTTL(time.Hour))
+	lease.Detach()
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	if err := c.UnlockToken(ctx, t.Name(), lease.Token()); err != nil {
+		is(t, err, redlock.ErrCanceled, context.Canceled)
+	}
+	is(t, c.Close(), nil)
+	isFree(t, client(t))
 }

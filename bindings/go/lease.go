@@ -126,12 +126,7 @@ func (s *leaseState) unlock(ctx context.Context) error {
 		}
 		return err
 	}
-	r, ok := s.engine.waitWhile(ctx, o)
-	if !ok {
-		s.engine.forget(o)
-		return contextError(ctx, "unlock", s.resource, capi.Cancelled, nil)
-	}
-	return r.err("unlock", s.resource)
+	return s.engine.awaitRelease(ctx, o, s.resource)
 }
 
 // DropMinHold gives up the minimum hold time ([WithMinHold]), so that others can get the lock as soon as it is released. Call it
