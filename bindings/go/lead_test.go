@@ -89,7 +89,7 @@ func TestALeaderWithoutNodesStopsInTimeAndLeadsAgain(t *testing.T) {
 		}
 		return ctx.Err()
 	}, redlock.WithTTL(ttl))
-	if err != nil || turns != 2 || !strings.Contains(log.String(), "no longer leading, because") {
+	if err != nil || turns != 2 || !strings.Contains(log.String(), "no longer leading, because") || strings.Contains(log.String(), "<nil>") {
 		t.Error(err, turns, log.String())
 	}
 }
