@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"reflect"
 	"runtime"
@@ -21,17 +22,57 @@ import (
 // take precedence over the provider and the certificates. A setting that it cannot honour, such as a custom Dialer, is named in an
 // error or, where locks may work without it, in a warning.
 //
+// For several independent servers, pass a slice of these values, which may also contain URLs. Those that use TLS must have the same
+// certificates, and none may have a credential provider, because a client has only one set of both.
+//
 // A StreamingCredentialsProvider must also be passed to [WithStreamingCredentials].
 func NewLike(redisClient any, options ...Option) (*Client, error) {
 	config := newConfig(options)
 	if config.testMode != TestOff {
 		return open(nil, config)
 	}
-	server, err := readGoRedis(redisClient, config)
+	servers, err := readAll(redisClient, config)
 	if err != nil {
 		return nil, invalid("new", "", err.Error())
 	}
-	return open([]string{server}, config)
+	return open(servers, config)
+}
+
+// readAll is like readGoRedis, but also accepts a slice.
+func readAll(given any, shared *config) (servers []string, _ error) {
+	list := reflect.ValueOf(given)
+	if list.Kind() != reflect.Slice {
+		server, err := readGoRedis(given, shared)
+		return []string{server}, err
+	}
+	if list.Len() == 0 {
+		return nil, errors.New("the list of go-redis clients is empty")
+	}
+	var secured *config
+	for _, element := range list.Seq2() {
+		own := *shared
+		own.numbers, own.strings = maps.Clone(shared.numbers), maps.Clone(shared.strings)
+		server, isURL := element.Interface().(string)
+		if !isURL {
+			var err error
+			if server, err = readGoRedis(element.Interface(), &own); err != nil {
+				return nil, err
+			}
+		}
+		if own.credentials != shared.credentials && list.Len() > 1 {
+			return nil, errors.New("the credential provider of one of several go-redis clients cannot be honoured; use WithCredentials")
+		}
+		if strings.HasPrefix(server, "rediss") {
+			if secured = cmp.Or(secured, &own); !maps.Equal(secured.strings, own.strings) || !maps.Equal(secured.numbers, own.numbers) {
+				return nil, errors.New("the servers differ in their TLSConfig; use WithTLSCAPEM and WithTLSCertificatePEM for all of them")
+			}
+		}
+		servers, shared.credentials, shared.warnings = append(servers, server), own.credentials, own.warnings
+	}
+	if secured != nil {
+		shared.numbers, shared.strings = secured.numbers, secured.strings
+	}
+	return servers, nil
 }
 
 // goRedis reads the options of go-redis by the names of their fields, so that this module does not depend on it.
@@ -75,7 +116,7 @@ func readGoRedis(given any, config *config) (string, error) {
 		return "", g.refusals[0]
 	}
 	if g.isCustom("Dialer") {
-		g.cannotHonour("Dialer", "the client connects directly to the configured and announced addresses")
+		g.cannotHonour("Dialer", "the client connects directly to the configured and announced addresses, with TLS only if TLSConfig is set")
 	}
 	if g.isSet("OnConnect") {
 		g.warn("OnConnect", "it does not run on this client's connections")

@@ -1,7 +1,7 @@
-// Package redsync provides the interface of github.com/go-redsync/redsync/v4 on libredlock. To migrate, change the import
-// and pass the URLs of the servers instead of connection pools:
+// Package redsync provides the interface of github.com/go-redsync/redsync/v4 on libredlock. To migrate, import this package and its
+// package goredis in place of the originals. [NewPool] takes the URL of a server instead of a client.
 //
-//	rs := redsync.New(redsync.NewPool("redis://127.0.0.1:7001"), redsync.NewPool("redis://127.0.0.1:7002"), redsync.NewPool("redis://127.0.0.1:7003"))
+//	rs := redsync.New(goredis.NewPool(client))
 //	mutex := rs.NewMutex("orders/42")
 //	if err := mutex.Lock(); err != nil { ... }
 //	defer mutex.Unlock()
@@ -20,7 +20,6 @@ import (
 	"math"
 	mathrand "math/rand/v2"
 	"runtime"
-	"strings"
 	"sync"
 	"time"
 
@@ -76,12 +75,6 @@ func (e RedisError) Error() string { return fmt.Sprintf("node #%d: %s", e.Node, 
 // Unwrap returns the cause.
 func (e RedisError) Unwrap() error { return e.Err }
 
-// Pool identifies one server.
-type Pool struct{ url *string } // a pointer, so that a printed Pool shows no password
-
-// NewPool identifies a server by its URL: redis://[user:password@]host[:port][/db], rediss://..., or unix:///path.
-func NewPool(url string) Pool { return Pool{&url} }
-
 // Redsync creates mutexes on one set of servers. Any number of goroutines may use it at once. Creating one is cheap: all
 // with the same list of servers share their connections.
 type Redsync struct {
@@ -89,63 +82,9 @@ type Redsync struct {
 	close   func() error
 }
 
-// clients are those for one list of servers. They depend on a mutex's timeout factor, but most mutexes share one.
-type clients struct {
-	sync.Mutex
-	urls      []string
-	byTimeout map[time.Duration]*redlock.Client
-	// users counts the Redsyncs with this list. Guarded by inUse.
-	users int
-}
-
-// inUse has the clients of all Redsyncs, by their list of servers.
-var inUse = struct {
-	sync.Mutex
-	byURLs map[string]*clients
-}{byURLs: map[string]*clients{}}
-
-func clientsOf(urls []string) *clients {
-	inUse.Lock()
-	defer inUse.Unlock()
-	key := strings.Join(urls, "\x00")
-	c := inUse.byURLs[key]
-	if c == nil {
-		c = &clients{urls: urls, byTimeout: map[time.Duration]*redlock.Client{}}
-		inUse.byURLs[key] = c
-	}
-	c.users++
-	return c
-}
-
-// leave closes the connections if this was the last Redsync that used them.
-func (c *clients) leave() error {
-	inUse.Lock()
-	defer inUse.Unlock()
-	if c.users--; c.users > 0 {
-		return nil
-	}
-	delete(inUse.byURLs, strings.Join(c.urls, "\x00"))
-	c.Lock()
-	defer c.Unlock()
-	var err error
-	for timeout, client := range c.byTimeout {
-		err = errors.Join(err, client.Close())
-		delete(c.byTimeout, timeout)
-	}
-	return err
-}
-
 // New creates mutexes on these servers. Configuration errors are reported when a mutex is first used.
 func New(pools ...Pool) *Redsync {
-	var urls []string
-	for _, pool := range pools {
-		url := "" // of a Pool that NewPool did not create: reported as malformed
-		if pool.url != nil {
-			url = *pool.url
-		}
-		urls = append(urls, url)
-	}
-	c := clientsOf(urls)
+	c := clientsOf(pools)
 	r := &Redsync{clients: c, close: sync.OnceValue(c.leave)}
 	// Programs written for redsync do not call Close.
 	runtime.AddCleanup(r, func(close func() error) { go func() { _ = close() }() }, r.close)
@@ -155,29 +94,6 @@ func New(pools ...Pool) *Redsync {
 // Close closes the connections, unless another Redsync uses them. Otherwise this happens when nothing refers to r any more.
 // redsync has no such method, because its pools belong to the caller.
 func (r *Redsync) Close() error { return r.close() }
-
-// maxTimeout is the library's own limit for a connection without replies.
-const maxTimeout = 2 * time.Second
-
-// clientFor returns the client with at least this node timeout. There are few timeouts, because each has connections of its own
-// and a program may compute a new expiry for every lock.
-func (r *Redsync) clientFor(atLeast time.Duration) (*redlock.Client, error) {
-	timeout := time.Millisecond
-	for timeout < min(atLeast, maxTimeout) {
-		timeout *= 2
-	}
-	timeout = min(timeout, maxTimeout)
-	r.clients.Lock()
-	defer r.clients.Unlock()
-	if client := r.clients.byTimeout[timeout]; client != nil {
-		return client, nil
-	}
-	client, err := redlock.New(r.clients.urls, redlock.WithNodeTimeout(timeout), redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay))
-	if err == nil {
-		r.clients.byTimeout[timeout] = client
-	}
-	return client, err
-}
 
 // NewMutex returns a mutex with this name.
 func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
@@ -295,7 +211,7 @@ func (m *Mutex) TryLock() error { return m.TryLockContext(context.Background()) 
 func (m *Mutex) TryLockContext(ctx context.Context) error { return m.lock(ctx, 1) }
 
 func (m *Mutex) client() (*redlock.Client, error) {
-	return m.rs.clientFor(time.Duration(float64(m.expiry) * m.timeoutFactor))
+	return m.rs.clients.withTimeout(time.Duration(float64(m.expiry) * m.timeoutFactor))
 }
 
 func (m *Mutex) lock(ctx context.Context, tries int) error {
@@ -353,7 +269,8 @@ func (m *Mutex) reckon(left time.Duration) time.Time {
 // Unlock calls [Mutex.UnlockContext] with a background context.
 func (m *Mutex) Unlock() (bool, error) { return m.UnlockContext(context.Background()) }
 
-// UnlockContext releases the lock. It returns false and [ErrLockAlreadyExpired] if the lock was no longer held.
+// UnlockContext releases the lock. It returns false and [ErrLockAlreadyExpired] if the lock was no longer held. The release
+// is sent even if ctx has already ended.
 func (m *Mutex) UnlockContext(ctx context.Context) (bool, error) {
 	client, err := m.client()
 	if err != nil {

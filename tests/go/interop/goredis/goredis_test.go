@@ -116,6 +116,11 @@ func TestTheSettingsOfAllPackages(t *testing.T) {
 			want.Setting, want.Warning = names[want.Setting], names[want.Warning]
 			for _, given := range s.forms(t) {
 				check(t, given, want)
+				// A client fills in options while it connects.
+				if client, isClient := given.(redis.UniversalClient); isClient && want.Result == "locks" {
+					must(client.Exists(t.Context(), "any").Result())
+					check(t, given, want)
+				}
 			}
 		})
 	}

@@ -1,0 +1,131 @@
+package redsync
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"sync"
+	"time"
+
+	redlock "github.com/libredlock/libredlock/bindings/go"
+)
+
+// Pool identifies one server.
+type Pool struct{ server *server } // a pointer, so that a printed Pool shows no password
+
+type server struct {
+	// given is a URL, or what redlock.NewLike accepts.
+	given   any
+	options []redlock.Option
+}
+
+// NewPool identifies a server by its URL: redis://[user:password@]host[:port][/db], rediss://..., or unix:///path.
+func NewPool(url string) Pool { return Pool{&server{given: url}} }
+
+// NewPoolLike identifies the server of a go-redis client, with the settings that [redlock.NewLike] takes from it. Locks use
+// connections of their own. For Sentinel, pass the redis.FailoverOptions, and do not change them afterwards.
+//
+// The options apply to all servers of a [Redsync]. A streaming credential provider needs one: [redlock.WithStreamingCredentials].
+func NewPoolLike(redisClient any, options ...redlock.Option) Pool {
+	return Pool{&server{redisClient, options}}
+}
+
+// identity is equal for servers that can share connections. An address stays unique, because inUse keeps what it points to.
+func (s *server) identity() string {
+	url, isURL := s.given.(string)
+	switch {
+	case len(s.options) == 0 && isURL:
+		return strconv.Quote(url)
+	case len(s.options) == 0 && reflect.ValueOf(s.given).Kind() == reflect.Pointer:
+		return fmt.Sprintf("%p,", s.given)
+	}
+	return fmt.Sprintf("%p,", s)
+}
+
+// clients are those for one list of servers. They depend on a mutex's timeout factor, but most mutexes share one.
+type clients struct {
+	sync.Mutex
+	key       string
+	servers   []*server
+	byTimeout map[time.Duration]*redlock.Client
+	// users counts the Redsyncs with this list. Guarded by inUse.
+	users int
+}
+
+// inUse has the clients of all Redsyncs, by the identities of their servers.
+var inUse = struct {
+	sync.Mutex
+	byKey map[string]*clients
+}{byKey: map[string]*clients{}}
+
+func clientsOf(pools []Pool) *clients {
+	c := &clients{byTimeout: map[time.Duration]*redlock.Client{}}
+	for _, pool := range pools {
+		if pool.server == nil {
+			pool = NewPool("") // It is reported as malformed.
+		}
+		c.key, c.servers = c.key+pool.server.identity(), append(c.servers, pool.server)
+	}
+	inUse.Lock()
+	defer inUse.Unlock()
+	if inUse.byKey[c.key] == nil {
+		inUse.byKey[c.key] = c
+	}
+	c = inUse.byKey[c.key]
+	c.users++
+	return c
+}
+
+// leave closes the connections if this was the last Redsync that used them.
+func (c *clients) leave() error {
+	inUse.Lock()
+	defer inUse.Unlock()
+	if c.users--; c.users > 0 {
+		return nil
+	}
+	delete(inUse.byKey, c.key)
+	c.Lock()
+	defer c.Unlock()
+	var err error
+	for timeout, client := range c.byTimeout {
+		err = errors.Join(err, client.Close())
+		delete(c.byTimeout, timeout)
+	}
+	return err
+}
+
+// maxTimeout is the library's own limit for a connection without replies.
+const maxTimeout = 2 * time.Second
+
+// withTimeout returns the client with at least this node timeout. There are few timeouts, because each has connections of its own
+// and a program may compute a new expiry for every lock.
+func (c *clients) withTimeout(atLeast time.Duration) (*redlock.Client, error) {
+	timeout := time.Millisecond
+	for timeout < min(atLeast, maxTimeout) {
+		timeout *= 2
+	}
+	timeout = min(timeout, maxTimeout)
+	c.Lock()
+	defer c.Unlock()
+	if client := c.byTimeout[timeout]; client != nil {
+		return client, nil
+	}
+	client, err := c.open(timeout)
+	if err == nil {
+		c.byTimeout[timeout] = client
+	}
+	return client, err
+}
+
+func (c *clients) open(timeout time.Duration) (*redlock.Client, error) {
+	options := []redlock.Option{redlock.WithNodeTimeout(timeout), redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay)}
+	if len(c.servers) == 0 {
+		return redlock.New(nil, options...)
+	}
+	var given []any
+	for _, s := range c.servers {
+		given, options = append(given, s.given), append(options, s.options...)
+	}
+	return redlock.NewLike(given, options...)
+}

@@ -1,0 +1,52 @@
+package goredis
+
+import (
+	"context"
+	"crypto/tls"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/libredlock/libredlock/bindings/go/redsync"
+	"github.com/libredlock/libredlock/bindings/go/redsync/goredis"
+	"github.com/redis/go-redis/v9"
+)
+
+func TestRedsyncLocksOnTheServersOfItsClients(t *testing.T) {
+	secure := settings{TLS: true, CA: value("ca_pem")}.tlsConfig()
+	open := closed(t, redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + value("open.tls_port"), DB: 3, TLSConfig: secure}))
+	secured := closed(t, redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + value("secured.port"), Password: value("password")}))
+	connections := func() int { return strings.Count(must(secured.ClientList(t.Context()).Result()), "\n") }
+	var first int
+	for range 5 {
+		mutexes := redsync.New(goredis.NewPool(open), goredis.NewPool(secured))
+		defer mutexes.Close()
+		mutex := mutexes.NewMutex(t.Name(), redsync.WithExpiry(time.Hour))
+		must(0, mutex.Lock())
+		for _, client := range []redis.UniversalClient{open, secured} {
+			if got := client.Get(t.Context(), t.Name()).Val(); got != mutex.Value() {
+				t.Errorf("%v has %q", client, got)
+			}
+		}
+		if count := connections(); first == 0 {
+			first = count
+		} else if count > first {
+			t.Errorf("%d connections, %d at first", count, first)
+		}
+		// The next round gets the lock only if this release is sent.
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, _ = mutex.UnlockContext(ended)
+	}
+}
+
+func TestSeveralClientsMustAgreeOnWhatALockClientHasOnce(t *testing.T) {
+	open, secured := "127.0.0.1:"+value("open.tls_port"), "127.0.0.1:"+value("secured.tls_port")
+	insecure := &redis.Options{Addr: open, TLSConfig: &tls.Config{InsecureSkipVerify: true}}
+	provided := &redis.Options{Addr: "127.0.0.1:" + value("secured.port"),
+		CredentialsProvider: func() (string, string) { return "", value("password") }}
+	check(t, []any{}, expectation{Result: "refused", Mentions: "empty"})
+	check(t, []any{insecure, "rediss://" + secured}, expectation{Result: "refused", Mentions: "TLSConfig"})
+	check(t, []*redis.Options{insecure, provided}, expectation{Result: "refused", Mentions: "WithCredentials"})
+	check(t, []*redis.Options{provided}, expectation{Result: "locks", Server: "secured"})
+}
