@@ -23,23 +23,30 @@ struct observer {
     /// Also if too few nodes have confirmed the release, or the program has abandoned the lease.
     std::function<void(const std::string &name, seconds held)> released;
     std::function<void(const std::string &name, const char *why)> lost;
+    /// A call has ended without the lock: it was busy, too few nodes answered, or the wait was cancelled. Invalid arguments, a
+    /// closed client and signals are not reported.
+#if REDLOCK_HPP_STANDARD >= 201402L // The initialiser spares programs that list three functions a warning. C++11 forbids it.
+    std::function<void(const std::string &name, seconds waited, const char *why)> not_acquired{};
+#else
+    std::function<void(const std::string &name, seconds waited, const char *why)> not_acquired;
+#endif
 };
 
 namespace detail {
 
-template <class Function, class Value>
-void tell(const Function &function, const std::string &name, Value value) noexcept
+template <class Function, class... Values>
+void tell(const Function &function, const std::string &name, Values... values) noexcept
 {
     if (!function)
         return;
 #if REDLOCK_HPP_EXCEPTIONS
     try {
-        function(name, value);
+        function(name, values...);
     } catch (...) {
         // A fault in the metrics must not leave a lock behind.
     }
 #else
-    function(name, value);
+    function(name, values...);
 #endif
 }
 

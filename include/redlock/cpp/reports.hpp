@@ -1,4 +1,4 @@
-// redlock/cpp/reports.hpp - part of redlock.hpp: inspections, counters and wait reports.
+// redlock/cpp/reports.hpp - part of redlock.hpp: inspections, counters and reports for the log.
 
 #ifndef REDLOCK_CPP_REPORTS_HPP
 #define REDLOCK_CPP_REPORTS_HPP
@@ -83,7 +83,8 @@ private:
     detail::owned<redlock_stats_t, redlock_stats_free> raw_;
 };
 
-/// Says why a call is still waiting for a lock. The strings and bytes are borrowed from the report. Move-only.
+/// Says why a call is still waiting for a lock, or what is wrong with a lease. The strings and bytes are borrowed from the
+/// report. Move-only.
 class wait_report {
 public:
     wait_report() noexcept = default;
@@ -94,9 +95,9 @@ public:
     const char *message() const noexcept { return redlock_wait_report_message(get()); }
     /// One of the REDLOCK_LEVEL_ values. REDLOCK_LEVEL_NONE marks a repetition that need not be logged.
     std::int32_t level() const noexcept { return redlock_wait_report_level(get()); }
-    /// One of the REDLOCK_WAIT_ values.
+    /// One of the REDLOCK_WAIT_ or REDLOCK_REPORT_ values.
     std::int32_t reason() const noexcept { return redlock_wait_report_reason(get()); }
-    /// The name that is in the way.
+    /// The lock name. For a wait, it is the name that is in the way.
     bytes resource() const noexcept
     {
         std::size_t size = 0;
@@ -109,6 +110,8 @@ public:
 private:
     detail::owned<redlock_wait_report_t, redlock_wait_report_free> raw_;
 };
+
+using report = wait_report;
 
 } // namespace redlock
 

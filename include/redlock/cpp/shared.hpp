@@ -149,6 +149,14 @@ public:
             made->report_begin(name, begun);
         return made;
     }
+    /// Tells the observer that a lock call has failed, unless that is a mistake or a decision of the program.
+    void report_refusal(redlock_status_t status, const char *why, bytes name, instant begun) const noexcept
+    {
+        const bool is_news = status == REDLOCK_E_NOT_ACQUIRED || status == REDLOCK_E_NO_QUORUM || status == REDLOCK_E_UNKNOWN ||
+                             status == REDLOCK_E_CONFIG || status == REDLOCK_E_CANCELLED;
+        if (is_news && shared_->told && shared_->told->not_acquired)
+            tell(shared_->told->not_acquired, name.str(), now() - begun, why != nullptr ? why : redlock_status_text(status));
+    }
 
 private:
     /// Leases do not remove themselves, so that their destructors take no mutex, which in a forked child may stay locked.
