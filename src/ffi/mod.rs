@@ -176,6 +176,9 @@
 //!
 //! The library raises no SIGPIPE and installs no signal handlers.
 //!
+//! Windows has no signals and no fork(). There, a handler of Ctrl-C ends a wait with a canceller, and
+//! file names are UTF-8.
+//!
 //! # Fork
 //!
 //! In a child process after fork(), the parent's handles and leases return REDLOCK_E_FORKED, and
