@@ -1,5 +1,5 @@
 //! Starts real redis-servers for a command, or for a test program that is not written in Rust, with the fixture of the
-//! Rust tests. `tools/servers` describes both uses.
+//! Rust tests. `tools/servers` describes these uses.
 
 use std::ffi::OsString;
 use std::io::BufRead;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use std::{env, io, panic};
 
-use support::{Node, spawn, wait_for};
+use support::{Node, Reply, spawn, wait_for};
 
 /// How long the command may take to end after a signal.
 const GRACE: Duration = Duration::from_secs(5);
@@ -25,14 +25,17 @@ fn main() -> ExitCode {
     let rest: Vec<OsString> = arguments.collect();
     match (mode.to_str(), rest.split_first()) {
         (Some("run"), Some((dashes, command))) if count > 0 && dashes == "--" && !command.is_empty() => {
-            run(&start(count, &[]), command)
+            run(&start(count, &[]), command, &[])
+        }
+        (Some("replicated"), Some((dashes, command))) if count > 0 && dashes == "--" && !command.is_empty() => {
+            run_replicated(count, command)
         }
         (Some("serve"), _) if count > 0 => {
             let arguments: Vec<&str> = rest.iter().map(|argument| argument.to_str().expect("UTF-8")).collect();
             serve(&start(count, &arguments))
         }
         _ => {
-            eprintln!("usage: tools/servers run N -- command...");
+            eprintln!("usage: tools/servers run|replicated N -- command...");
             ExitCode::from(2)
         }
     }
@@ -40,6 +43,25 @@ fn main() -> ExitCode {
 
 fn start(count: usize, arguments: &[&str]) -> Vec<Node> {
     (0..count).map(|_| Node::start(arguments)).collect()
+}
+
+/// Runs the command on masters that each have a replica, and checks that its clients have waited for those.
+fn run_replicated(count: usize, command: &[OsString]) -> ExitCode {
+    let masters = start(count, &["--repl-diskless-sync-delay", "0"]);
+    let replica = |master: &Node| Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
+    let _replicas: Vec<Node> = masters.iter().map(replica).collect();
+    // A replica that is listed as online may not have acknowledged anything yet.
+    let is_confirmed = |master: &Node| {
+        let mut connection = master.connect();
+        connection.query(&[b"SET", b"replicated", b"", b"PX", b"1"]).expect("a reply");
+        connection.query(&[b"WAIT", b"1", b"100"]).expect("a reply") == Reply::Int(1)
+    };
+    assert!(wait_for(Duration::from_secs(30), || masters.iter().all(is_confirmed)), "the replicas do not connect");
+    masters.iter().for_each(|master| drop(master.cli(&["CONFIG", "RESETSTAT"])));
+    let status = run(&masters, command, &[("REDLOCK_MIN_REPLICAS", "1")]);
+    let has_waited = |master: &Node| master.cli(&["INFO", "commandstats"]).contains("cmdstat_wait:");
+    assert!(status != ExitCode::SUCCESS || masters.iter().any(has_waited), "no client has used min_replicas");
+    status
 }
 
 /// The signal that this process has received.
@@ -51,7 +73,7 @@ extern "C" fn note_signal(signal: libc::c_int) {
 
 /// Runs the command in its own process group, so that Ctrl-C reaches it once, through this process. Returns its exit
 /// status.
-fn run(nodes: &[Node], command: &[OsString]) -> ExitCode {
+fn run(nodes: &[Node], command: &[OsString], variables: &[(&str, &str)]) -> ExitCode {
     for signal in [libc::SIGINT, libc::SIGTERM, libc::SIGHUP] {
         // SAFETY: the handler only stores a number.
         unsafe { libc::signal(signal, note_signal as extern "C" fn(libc::c_int) as libc::sighandler_t) };
@@ -59,7 +81,7 @@ fn run(nodes: &[Node], command: &[OsString]) -> ExitCode {
     let urls = nodes.iter().map(Node::url).collect::<Vec<_>>().join(",");
     let pids = nodes.iter().map(|node| node.pid().to_string()).collect::<Vec<_>>().join(",");
     let mut running = Command::new(&command[0]);
-    running.args(&command[1..]).process_group(0);
+    running.args(&command[1..]).process_group(0).envs(variables.iter().copied());
     running.env("REDLOCK_NODES", &urls).env("REDLOCK_TEST_NODES", &urls).env("REDLOCK_TEST_PIDS", pids);
     running.env("REDLOCK_TEST_FREE_PORT", spawn::free_port().to_string());
     let mut child = match spawn::spawn(running) {
