@@ -50,6 +50,8 @@ inline std::string ask(const std::string &url, const std::string &command)
     return reply;
 }
 
+inline bool has(const std::string &text, const std::string &part) { return text.find(part) != std::string::npos; }
+
 inline std::string fresh(const char *purpose)
 {
     static int count = 0;
@@ -106,6 +108,11 @@ struct record {
         };
         told.lost = [this](const std::string &name, const char *reason) {
             calls += "lost " + name + "; ";
+            why = reason;
+        };
+        told.not_acquired = [this](const std::string &name, redlock::observer::seconds time, const char *reason) {
+            calls += "not_acquired " + name + "; ";
+            waited = time.count();
             why = reason;
         };
         return redlock::options().observed_by(told);

@@ -1,4 +1,4 @@
-// Runs the scenarios that all languages share. Its input is the output of the script `scenarios`.
+// Runs the tables that all languages share. Its input is the output of the script `scenarios`.
 #define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
 #include "support.hpp"
 
@@ -84,8 +84,10 @@ public:
         told.acquired = [this](const std::string &name, redlock::observer::seconds) { hear("acquired", name); };
         told.released = [this](const std::string &name, redlock::observer::seconds) { hear("released", name); };
         told.lost = [this](const std::string &name, const char *) { hear("lost", name); };
-        main_ = redlock::client(nodes()[0], redlock::options().node_timeout(seconds(2)).observed_by(told));
-        other_ = redlock::client(nodes()[0], redlock::options().node_timeout(seconds(2)).label("web-3:812"));
+        told.not_acquired = [this](const std::string &name, redlock::observer::seconds, const char *) { hear("not_acquired", name); };
+        setenv("REDLOCK_SERVERS", nodes()[0].c_str(), 1);
+        main_ = redlock::client::from_environment(redlock::options().node_timeout(seconds(2)).observed_by(told));
+        other_ = redlock::client::from_environment(redlock::options().node_timeout(seconds(2)).label("web-3:812"));
         key("DEL");
     }
     ~stage()
@@ -139,6 +141,11 @@ public:
             key("DEL");
         } else if (action == "observed") {
             await([&] { return observed() == fields["events"]; });
+        } else if (action == "logged") {
+            await([&] {
+                const redlock::report report = main_.next_report();
+                return report.level() == REDLOCK_LEVEL_WARNING && has(report.message(), name_) && has(report.message(), fields["message"]);
+            });
         } else if (action == "break_observer") {
             is_observer_broken_ = true;
         } else {
@@ -190,6 +197,8 @@ private:
                 what.shared(field.second == "true");
             else if (field.first == "options.fence")
                 what.fence(field.second == "true");
+            else if (field.first == "options.auto_extend")
+                what.auto_extend(field.second == "true");
             else if (is_option(field) && field.first != "options.name" && field.first != "options.ttl_ms")
                 FAIL("an unknown option");
         }
@@ -200,7 +209,7 @@ private:
     void start(step &fields)
     {
         redlock::request what = request(fields);
-        if (fields.count("options.ttl_ms"))
+        if (fields.count("options.ttl_ms") && !fields.count("options.auto_extend"))
             what.auto_extend();
         const bool is_plain = std::none_of(fields.begin(), fields.end(), is_option);
         call *const c = new call;
@@ -218,20 +227,71 @@ private:
     std::map<std::string, std::unique_ptr<call>> calls_;
 };
 
+/// Returns what the function writes to stderr.
+template <class Function>
+std::string stderr_of(Function function)
+{
+    const std::unique_ptr<FILE, int (*)(FILE *)> file(std::tmpfile(), std::fclose);
+    const int saved = dup(STDERR_FILENO);
+    dup2(fileno(file.get()), STDERR_FILENO);
+    function();
+    dup2(saved, STDERR_FILENO);
+    close(saved);
+    char text[1024] = "";
+    return pread(fileno(file.get()), text, sizeof text - 1, 0) > 0 ? text : "";
+}
+
+/// Runs a case of environment.json.
+void run_with_variables(step fields)
+{
+    const std::string name = fields["id"];
+    INFO(name);
+    setenv("REDLOCK_SERVERS", (nodes()[0] + fields["url_query"]).c_str(), 1);
+    for (const std::string variable : { "REDLOCK_MIN_REPLICAS", "REDLOCK_TTL" }) {
+        const auto value = fields.find("variables." + variable);
+        value == fields.end() ? unsetenv(variable.c_str()) : setenv(variable.c_str(), value->second.c_str(), 1);
+    }
+    redlock::options how = redlock::options().node_timeout(milliseconds(500)).connect_timeout(seconds(5));
+    if (fields.count("options.min_replicas"))
+        how.min_replicas(std::stoull(fields["options.min_replicas"]));
+    if (fields.count("options.default_ttl_ms"))
+        how.default_ttl(milliseconds(std::stoll(fields["options.default_ttl_ms"])));
+    redlock::failure why;
+    redlock::client client;
+    CHECK(has(stderr_of([&] { client = redlock::client::from_environment(how, why); }), fields["expect.warning"]));
+    if (fields.count("expect.error")) {
+        CHECK_MESSAGE((why.code() == redlock::errc::config && has(why.message(), fields["expect.error"])), why.message());
+        return;
+    }
+    const bool has_ttl = fields.count("lock.ttl_ms") != 0;
+    redlock::mutex mutex(client, has_ttl ? redlock::request(name, milliseconds(std::stoll(fields["lock.ttl_ms"]))) : redlock::request(name));
+    std::error_code code;
+    if (!mutex.try_lock(code)) {
+        CHECK_MESSAGE((code == redlock::errc::no_quorum && fields.count("expect.no_quorum")), code.message());
+        return;
+    }
+    const long long left = std::stoll(ask(nodes()[0], "PTTL " + name).substr(1)), expected = std::stoll(fields.at("expect.ttl_ms"));
+    CHECK_MESSAGE((left > expected / 4 * 3 && left <= expected), left);
+    mutex.unlock();
+}
+
 } // namespace
 
 TEST_CASE("the scenarios of all languages")
 {
     std::unique_ptr<stage> current;
-    for (std::string line; std::getline(std::cin, line);) {
+    int count = 0;
+    for (std::string line; std::getline(std::cin, line); count++) {
         step fields;
         std::istringstream pairs(line);
         for (std::string pair; std::getline(pairs, pair, '\t');)
             fields[pair.substr(0, pair.find('='))] = pair.substr(pair.find('=') + 1);
         if (fields["do"] == "begin")
             current.reset(new stage(fields));
+        else if (fields["do"] == "environment")
+            run_with_variables(fields);
         else
             current->run(fields);
     }
-    CHECK(current != nullptr);
+    CHECK(count > 0);
 }

@@ -23,8 +23,6 @@ void rotate(const std::string &user, int generation)
     REQUIRE(ask(nodes()[0], "ACL SETUSER " + user + " on resetpass ~* &* +@all >" + login(user, generation).password) == "+OK\r\n");
 }
 
-bool has(const char *text, const char *part) { return std::string(text).find(part) != std::string::npos; }
-
 } // namespace
 
 TEST_CASE("a client finds its servers in the environment")

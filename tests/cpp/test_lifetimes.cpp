@@ -151,3 +151,64 @@ TEST_CASE("an observer hears once of a loss and its reason")
     lease.reset();
     CHECK(seen.take().empty());
 }
+
+TEST_CASE("an observer hears once of every kind of call that does not get its lock")
+{
+    record seen;
+    const redlock::client c = patient(seen.options()), other = patient(redlock::options().label("web-3:812"));
+    const std::string name = fresh("refusal"), refused = "not_acquired " + name + "; ";
+    redlock::lease holder = other.lock(name);
+    redlock::failure why;
+    CHECK_FALSE(c.lock(name, seconds(5), milliseconds(100), why));
+    CHECK((seen.take() == refused && seen.waited >= 0.1 && has(seen.why, "web-3:812")));
+    CHECK_FALSE(c.try_lock(name, seconds(5)));
+    CHECK(seen.take() == refused);
+    CHECK_FALSE(redlock::shared_mutex(c, name).try_lock_shared());
+    CHECK(seen.take() == refused);
+    const redlock::canceller ender;
+    ender.cancel();
+    CHECK_FALSE(c.lock(redlock::request(name).ended_by(&ender), why));
+    CHECK(seen.take() == refused);
+
+    // A thread that shares a mutex with the holder never reaches the nodes.
+    holder.unlock();
+    redlock::mutex mutex(c, name);
+    const std::lock_guard<redlock::mutex> hold(mutex);
+    std::thread([&] { CHECK_FALSE(mutex.try_lock()); }).join();
+    CHECK(seen.take() == "acquired " + name + "; " + refused);
+}
+
+TEST_CASE("the default TTL of a client applies to every form without a TTL, and keeps auto-extension")
+{
+    const redlock::client c = patient(redlock::options().default_ttl(seconds(60)));
+    const auto has_default = [](const redlock::lease &lease) { return lease.remaining() > seconds(30) && lease.remaining() < seconds(60); };
+    CHECK(has_default(c.lock(fresh("plain"))));
+    const std::string a = fresh("a"), b = fresh("b");
+    redlock::mutex both(c, { a, b });
+    const std::lock_guard<redlock::mutex> hold(both);
+    CHECK(has_default(both.current()));
+    redlock::shared_mutex catalog(c, fresh("catalog"));
+    catalog.lock_shared();
+    CHECK(has_default(catalog.current()));
+    CHECK(c.lock(fresh("own"), redlock::default_ttl).remaining() < redlock::default_ttl);
+
+    const redlock::client brief = patient(redlock::options().default_ttl(seconds(3)).max_ttl(seconds(3)));
+    brief.check(redlock::request("within max_ttl"));
+    await_extension(brief.lock(fresh("extended")));
+    CHECK_THROWS_WITH(patient(redlock::options().default_ttl(seconds(0))), "invalid default_ttl");
+}
+
+TEST_CASE("a short block costs one request to lock and one to release")
+{
+    const redlock::client c(nodes()[0], redlock::options().node_timeout(seconds(2)).connect_timeout(seconds(5)));
+    redlock::mutex mutex(c, fresh("cost"));
+    // After 75 ms, a lease asks the nodes to watch its key. A busy machine may take that long for some blocks.
+    await([&] {
+        const std::uint64_t before = redlock_stats_node_requests(c.counters().get(), 0);
+        {
+            const std::lock_guard<redlock::mutex> hold(mutex);
+            std::this_thread::sleep_for(milliseconds(1));
+        }
+        return redlock_stats_node_requests(c.counters().get(), 0) == before + 2;
+    });
+}

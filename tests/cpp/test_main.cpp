@@ -626,6 +626,11 @@ task keep(redlock::event_loop &loop, std::string name, redlock::lease &held)
     held = co_await loop.lock(what);
 }
 
+task hold(redlock::event_loop &loop, std::string name, redlock::lease &held)
+{
+    held = co_await loop.lock(redlock::request(name));
+}
+
 task want(redlock::event_loop &loop, std::string name, std::string &got)
 {
     std::error_code code;
@@ -681,6 +686,25 @@ TEST_CASE("coroutines lock, extend, unlock and see a loss")
     }
     CHECK(loop.is_idle());
     CHECK_FALSE(loop.dispatch());
+}
+
+TEST_CASE("coroutines use the default TTL, and the observer hears of their refusals")
+{
+    record seen;
+    const redlock::client c = patient(seen.options().default_ttl(seconds(60)));
+    redlock::event_loop loop(c);
+    const std::string name = fresh("refused");
+    redlock::lease held;
+    std::string got;
+    int done = 0;
+    const task holder = hold(loop, name, held);
+    run(loop, [&] { return static_cast<bool>(held); });
+    CHECK(held.remaining() > seconds(30));
+    const task skipped = want(loop, name, got);
+    run(loop, [&] { return !got.empty(); });
+    for (const task &t : { cycle(loop, name, done), skipped, holder })
+        t.frame.destroy();
+    CHECK(seen.take() == "acquired " + name + "; not_acquired " + name + "; not_acquired " + name + "; ");
 }
 
 TEST_CASE("each loop of a client gets the results of its own operations")
