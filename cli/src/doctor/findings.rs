@@ -392,9 +392,9 @@ mod tests {
             failover_ttl(0, &exam, TTL).map(|finding| format!("{}\n{}", finding.message, finding.cure.unwrap()))
         };
         let spare = advice("2", false).unwrap();
-        assert!(["up to 14 s", "TTL of 24 s", "REDLOCK_TTL=32s"].iter().all(|words| spare.contains(words)), "{spare}");
+        assert!(["about 14 s", "TTL of 24 s", "REDLOCK_TTL=32s"].iter().all(|words| spare.contains(words)), "{spare}");
         assert!(!spare.contains("no spare replica") && advice("1", false).unwrap().contains("no spare replica"));
-        assert!(advice("2", true).unwrap().contains("up to 19 s"));
+        assert!(advice("2", true).unwrap().contains("about 19 s"));
         assert_eq!(advice("0", false), None, "nothing can take over");
     }
 

@@ -27,7 +27,7 @@ pub fn failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Findi
     let outage_s = detection_ms.div_ceil(1_000).saturating_add(PROMOTION_S).saturating_add(recovery_s);
     let (job_s, run_s) = (ttl_s(outage_s), ttl_s(outage_s.saturating_add(GRACE.0 / 1_000)));
     let mut message = format!(
-        "a failover takes up to {outage_s} s ({setting} {detection_ms}), so a job needs a TTL of {job_s} s to keep its \
+        "a failover takes about {outage_s} s ({setting} {detection_ms}), so a job needs a TTL of {job_s} s to keep its \
          lock, or {run_s} s under redlock run"
     );
     if ttl.0 / 1_000 < run_s {
