@@ -203,7 +203,8 @@ def test_a_cluster_with_tls_keeps_its_host_name_or_the_error_says_what_to_do(tmp
 @pytest.mark.thorough
 def test_the_oldest_common_version_of_redis_py_passes_too() -> None:
     python = environment("redis-py-4", "redis==4.6.0", "pytest", "fakeredis", "anyio", "trio")
-    tests = ["test_clients.py", "test_credentials.py", "test_compat_redis_py.py"]
+    # This version lacks some of the settings that cause warnings.
+    tests = ["test_clients.py", "test_credentials.py", "test_compat_redis_py.py", "-k", "not a_warning and not greenlets"]
     command = [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests]
     run = subprocess.run(command, cwd=Path(__file__).parent, env={**os.environ, "THOROUGH": ""}, capture_output=True, text=True)
     assert run.returncode == 0, run.stdout
