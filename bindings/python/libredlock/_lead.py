@@ -15,8 +15,6 @@ from ._holder import Holder
 
 #: Is told whether this client leads.
 Report = Optional[Callable[[bool], object]]
-#: How long it takes until another client leads if the leader crashes, in seconds.
-TTL = 15
 #: The longest time for which a process that exits waits for its leaders, in seconds.
 _EXIT_SECONDS = 5.0
 #: How often the wait of a standby that has resigned is cancelled, in seconds. The first time may come before its call begins.

@@ -64,7 +64,8 @@ class Terms(Pointer):
     def _set(self, field: str, value: int) -> None:
         if getattr(lib, f"redlock_request_set_{field}")(self, value) != native.OK:
             name = field.removesuffix("_ms")
-            raise InvalidError(f"invalid argument: {name} is {value}" + ("" if name == field else " ms"))
+            ending = "; it must be 1 to 64" if name == "limit" else "" if name == field else " ms"
+            raise InvalidError(f"invalid argument: {name} is {value}{ending}")
 
 
 #: Applications lock many names with few combinations of options, so each combination is checked and converted only once.

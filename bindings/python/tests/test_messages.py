@@ -61,6 +61,8 @@ def test_messages_have_the_names_and_the_unit_of_the_parameters(urls, name):
     for attempt, message in (
         (lambda: client.lock(name, ttl=30).acquire(), "ttl is 30; max_ttl is 20"),
         (lambda: client.extend(name, "token", 0), "ttl is 0"),
+        (lambda: client.lock(name, limit=65), "limit is 65; it must be 1 to 64"),
+        (lambda: Client(urls, default_ttl=0), "default_ttl is 0; it must be at least a millisecond"),
         (lambda: Client(urls, node_timeout=0), "node_timeout is 0"),
         (lambda: Client(urls, restart_guard="strict"), "restart_guard is strict, which requires max_ttl"),
     ):
@@ -161,6 +163,8 @@ def test_wrong_arguments_are_refused_with_a_reason(client, urls):
         Client(["gopher://x"])
     with pytest.raises(TypeError):
         Client(urls, colour="red")
+    with pytest.raises(TypeError, match="did you mean 'default_ttl'"):
+        Client(urls, ttl=30)
     with pytest.raises(ValueError):
         client.lock("x", ttl=1).acquire(blocking=False, timeout=1)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Dict, Iterable, List, Optional, Union
 
 from ..._client import Client
+from ..._options import DEFAULT_TTL
 from ..._servers import Node, combined, urls_of
 
 
@@ -26,7 +27,8 @@ class Nodes(List[Node]):
 
     def options(self) -> Dict[str, Any]:
         """Returns the options for a client of all nodes."""
-        return combined(self)
+        # Each lock has the TTL of its original package. With this option, REDLOCK_TTL is not even read.
+        return {**combined(self), "default_ttl": DEFAULT_TTL}
 
     @property
     def client(self) -> Client:

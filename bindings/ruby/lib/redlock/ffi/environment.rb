@@ -2,7 +2,7 @@
 
 module Redlock
   module FFI
-    # Reads the variables that name the servers, as the CLI does. Not part of the public interface.
+    # Reads the variables that name the servers and set defaults, as the CLI does. Not part of the public interface.
     module Environment
       def self.urls
         list = %w[REDLOCK_SERVERS REDIS_URL].map { |name| ENV.fetch(name, "") }.find { |text| !text.empty? }.to_s
@@ -18,6 +18,24 @@ module Redlock
         password = ENV.fetch("REDLOCK_PASSWORD", "").sub(/[\r\n]+\z/, "")
         password unless password.empty?
       end
+
+      # Returns min_replicas and the TTL in seconds, or nil for each that is not set. A variable is ignored, and not even checked,
+      # if one of the +options+ replaces it.
+      def self.defaults(options)
+        texts = { min_replicas: "REDLOCK_MIN_REPLICAS", default_ttl: "REDLOCK_TTL" }.map { |option, name| ENV[name] unless options[option] }
+        out = ::FFI::MemoryPointer.new(:pointer)
+        Handle.checked { |error| C.defaults_parse(*texts, out, error) }
+        parsed = out.read_pointer
+        warn_once(C.defaults_warning(parsed))
+        [C.defaults_min_replicas(parsed).nonzero?, C.defaults_ttl_ms(parsed).nonzero?&.quo(1000)]
+      ensure
+        C.defaults_free(out.read_pointer) if out
+      end
+
+      def self.warn_once(warning)
+        FFI.logger.warn(@warning = warning) unless warning.nil? || warning == @warning
+      end
+      private_class_method :warn_once
     end
     private_constant :Environment
   end

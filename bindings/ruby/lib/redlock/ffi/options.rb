@@ -23,7 +23,7 @@ module Redlock
         def build(given)
           pointer = ::FFI::AutoPointer.new(C.options_new, C.method(:options_free))
           given.each do |name, value|
-            function, kind = SETTERS.fetch(name) { raise ArgumentError, "unknown option: #{name}" }
+            function, kind = SETTERS.fetch(name) { raise ArgumentError, "unknown option: #{name}#{' (did you mean default_ttl?)' if name == :ttl}" }
             next if value.nil? && kind != :count
 
             check(name, value)
@@ -35,6 +35,14 @@ module Redlock
             raise InvalidError.new("#{name} #{fault}", status: status)
           end
           pointer
+        end
+
+        # Checks the option that only the gem has, and returns it.
+        def default_ttl(seconds)
+          Seconds.check_unit(:default_ttl, seconds)
+          raise InvalidError.new("default_ttl is out of range: 0", status: C::E_INVALID) if seconds && Seconds.to_ms(seconds).zero?
+
+          seconds
         end
 
         private

@@ -1,0 +1,38 @@
+"""The defaults that an operator sets for all clients, in REDLOCK_MIN_REPLICAS and REDLOCK_TTL. The library parses them."""
+
+from __future__ import annotations
+
+import functools
+import os
+from ctypes import byref
+from typing import Any, Mapping, NamedTuple, Optional
+
+from ._errors import checked, log
+from ._native import lib
+from ._pointer import Pointer
+
+
+class Defaults(NamedTuple):
+    """What a client uses, where 0 means that neither an option nor a variable has set it."""
+
+    min_replicas: int
+    ttl_ms: int
+
+
+def read_defaults(options: Mapping[str, Any]) -> Defaults:
+    """Returns the values of the options, or else those of the variables. A variable that an option replaces is not checked."""
+    min_replicas = None if "min_replicas" in options else os.environ.get("REDLOCK_MIN_REPLICAS")
+    ttl = None if "default_ttl_ms" in options else os.environ.get("REDLOCK_TTL")
+    found = _parse(min_replicas, ttl)
+    return Defaults(options.get("min_replicas", found.min_replicas), options.get("default_ttl_ms", found.ttl_ms))
+
+
+@functools.lru_cache(maxsize=8)
+def _parse(min_replicas: Optional[str], ttl: Optional[str]) -> Defaults:
+    """Parses the variables. Because of the cache, a warning is not repeated for each client."""
+    parsed = Pointer(lib.redlock_defaults_free)
+    texts = [None if text is None else os.fsencode(text) for text in (min_replicas, ttl)]
+    checked(lib.redlock_defaults_parse, *texts, byref(parsed._as_parameter_))
+    if warning := lib.redlock_defaults_warning(parsed):
+        log.warning("%s", warning.decode(errors="replace"))
+    return Defaults(lib.redlock_defaults_min_replicas(parsed), lib.redlock_defaults_ttl_ms(parsed))

@@ -1,0 +1,102 @@
+"""REDLOCK_MIN_REPLICAS and REDLOCK_TTL: the table in tests/conformance/environment.json, and what only this package has."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+import redis
+from conftest import ROOT, ask
+
+from libredlock import AsyncClient, Client, ConfigError, NoQuorumError, _defaults
+from libredlock.compat.redis_py import Lock, UnreachableError
+from libredlock.compat.redlock import RedLock, RedLockError
+from libredlock.compat.redlock_ng import Redlock
+
+CASES = json.loads((ROOT / "tests/conformance/environment.json").read_text())["cases"]
+LANGUAGE = json.loads((ROOT / "tests/conformance/scenarios.json").read_text())["languages"]["python"]
+
+
+@pytest.fixture(autouse=True)
+def without_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+    for variable in ("REDLOCK_MIN_REPLICAS", "REDLOCK_TTL", "REDLOCK_SERVERS"):
+        monkeypatch.delenv(variable, raising=False)
+    _defaults._parse.cache_clear()
+
+
+def in_seconds(options: dict[str, Any]) -> dict[str, Any]:
+    return {key.removesuffix("_ms"): value / 1000 if key.endswith("_ms") else value for key, value in options.items()}
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda one: one["id"])
+def test_a_case_has_the_shared_result(urls: list[str], name: str, case: Any, monkeypatch: Any, caplog: Any) -> None:
+    for variable, value in case["variables"].items():
+        monkeypatch.setenv(variable, value)
+    expect, url, is_leader = case["expect"], urls[0] + case.get("url_query", ""), case.get("form") == "lead"
+    if "no_quorum" in expect:
+        # The call waits for a replica until this timeout.
+        url += f"{'&' if '?' in url else '?'}timeout=500ms"
+
+    def remaining_ms(*_: object) -> int:
+        return int(ask(urls[0], "pttl", name))
+
+    def hold() -> int:
+        options = in_seconds(case.get("lock", {}))
+        with Client(url, **in_seconds(case.get("options", {}))) as client:
+            if is_leader:
+                return client.lead(name, remaining_ms, **options)
+            return client.locked(name, wait=0, **options)(remaining_ms)()
+
+    if "ttl_ms" in expect:
+        ttl_ms = LANGUAGE["leader_ttl_ms" if is_leader else "ttl_ms"] if expect["ttl_ms"] == "default" else expect["ttl_ms"]
+        assert ttl_ms * 3 / 4 < hold() <= ttl_ms
+    else:
+        with pytest.raises(NoQuorumError if "no_quorum" in expect else ConfigError, match=expect.get("error")):
+            hold()
+    assert [expect.get("warning") in one.getMessage() for one in caplog.records] == [True] * ("warning" in expect)
+
+
+def test_the_default_ttl_does_not_decide_about_extensions(urls: list[str], name: str, monkeypatch: Any) -> None:
+    monkeypatch.setenv("REDLOCK_TTL", "2m")
+    for client, ttl_ms in ((Client(urls[0]), 120_000), (AsyncClient(urls[0], default_ttl=40), 40_000)):
+        terms = client.lock(name)._request.terms
+        assert (terms.ttl_ms, terms.extends_itself) == (ttl_ms, True)
+
+    async def lead(term: Any) -> float:
+        return term.left
+
+    # A leader keeps a third of the TTL in reserve.
+    assert 60 < asyncio.run(AsyncClient(urls[0]).lead(name, lead)) <= 80
+
+
+def test_variables_may_be_loaded_after_a_client_without_urls_is_created(urls: list[str], name: str, monkeypatch: Any) -> None:
+    first, second = Client(), Client()
+    job, lock = first.locked(name)(lambda: int(ask(urls[0], "pttl", name))), second.lock(name, wait=0)
+    monkeypatch.setenv("REDLOCK_SERVERS", f"{urls[0]}?timeout=2s")
+    monkeypatch.setenv("REDLOCK_TTL", "2m")
+    assert job() > 90_000
+    monkeypatch.setenv("REDLOCK_SERVERS", f"{urls[0]}?timeout=500ms")
+    monkeypatch.setenv("REDLOCK_MIN_REPLICAS", "1")
+    with pytest.raises(NoQuorumError):
+        lock.take()
+
+
+def test_existing_clients_and_the_layers_follow_min_replicas_and_only_that(urls: list[str], name: str, monkeypatch: Any) -> None:
+    theirs = redis.Redis.from_url(urls[0])
+    monkeypatch.setenv("REDLOCK_MIN_REPLICAS", "1")
+    client = Client(theirs)
+    monkeypatch.setenv("REDLOCK_TTL", "nonsense")
+    calls = [
+        client.lock(f"{name}-1", wait=0).acquire,
+        Lock(theirs, f"{name}-2", blocking=False).acquire,
+        RedLock(f"{name}-3", [theirs], retry_times=1).acquire,
+        lambda: Redlock(urls[:1], retry_count=0).acquire(f"{name}-4", 30_000),
+    ]
+    # Each waits for a replica until its timeout.
+    with ThreadPoolExecutor(len(calls)) as pool:
+        for result in [pool.submit(call) for call in calls]:
+            with pytest.raises((NoQuorumError, UnreachableError, RedLockError), match="replica"):
+                result.result()
