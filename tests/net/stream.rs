@@ -371,5 +371,8 @@ fn without_the_feature_a_tls_endpoint_is_a_permanent_fault() {
     let context = Arc::new(TlsContext::new(TlsOptions::default()));
     let endpoint = Arc::new(Endpoint::tcp("127.0.0.1", 6379, Some(context)));
     let fault = Stream::dial(&endpoint).drive().unwrap_err();
-    assert_eq!(fault, Fault::new(FaultKind::Permanent, "TLS: this library was built without TLS"));
+    assert_eq!(
+        fault,
+        Fault::new(FaultKind::Permanent, "TLS: this library was built without TLS: enable its Cargo feature `tls`")
+    );
 }
