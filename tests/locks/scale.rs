@@ -137,6 +137,38 @@ fn a_release_amid_fifty_thousand_waiters_costs_what_it_costs_alone() {
     drop(held);
 }
 
+/// The table of operations never shrinks, so a search through it for each lease would take longer after any busy moment.
+#[test]
+fn restoring_leases_amid_twenty_thousand_waiters_costs_what_it_costs_alone() {
+    const LEASES: u64 = 2_000;
+    if ran_in_own_process() {
+        return;
+    }
+    let cluster = Cluster::start(1);
+    let handle = connect_with(&cluster.urls(), &short_options(TTL_MS, TTL_MS));
+    for number in 0..LEASES {
+        let one = LockRequest { ttl_ms: 600_000, ..request(&format!("kept-{number}"), 0) };
+        handle.submit_lock(&one).expect("valid");
+    }
+    let leases = await_all(&handle, LEASES as usize);
+    let restoration = || {
+        cluster[0].kill();
+        cluster[0].restart();
+        let begun = cpu_time(libc::CLOCK_PROCESS_CPUTIME_ID);
+        assert!(wait_for(SOON, || {
+            handle.process().expect("live");
+            cluster[0].cli(&["DBSIZE"]) == LEASES.to_string()
+        }));
+        cpu_time(libc::CLOCK_PROCESS_CPUTIME_ID) - begun
+    };
+    let alone = restoration();
+    (0..20_000).for_each(|tag| event_loop::submit(&handle, "kept-0", tag, -1));
+    let amid = restoration();
+    println!("{LEASES} leases alone {alone:?}, amid waiters {amid:?}");
+    assert!(amid < 5 * alone, "{amid:?} instead of {alone:?}");
+    drop(leases);
+}
+
 #[test]
 fn two_thousand_leases_extend_themselves_by_one_thread() {
     if ran_in_own_process() {
