@@ -139,6 +139,25 @@ fn retries_end_before_the_wait_when_they_are_used_up() {
     assert_eq!(other.stats().expect("a handle of this process").attempts, 4);
 }
 
+/// Such a waiter makes no attempts, whether it is behind another client or behind a lease of its own client.
+#[test]
+fn retries_limit_a_wait_that_has_no_limit_although_the_waiter_is_notified() {
+    let cluster = Cluster::start(3);
+    let options = Options { retry_delay_ms: 200, retry_jitter_ms: 100, retry_count: Some(2), ..options() };
+    let [holder, other] = [(); 2].map(|()| connect_with(&cluster.urls(), &options));
+    let key = resource("retries");
+    let _lease = holder.lock(&LockRequest { ttl_ms: 600_000, ..request(&key, 0) }).expect("free");
+    for handle in [&holder, &other] {
+        for (retries, wait_ms, expected_ms) in [(Some(0), -1, 0), (None, -1, 600), (Some(1), 1_000, 1_000)] {
+            let asked = Instant::now();
+            let error = handle.lock(&LockRequest { retries, ..request(&key, wait_ms) }).expect_err("held");
+            assert_eq!(error.status, Status::NotAcquired, "{error}");
+            let waited_ms = asked.elapsed().as_millis();
+            assert!((expected_ms..expected_ms + 250).contains(&waited_ms), "{retries:?}, {wait_ms}: {waited_ms} ms");
+        }
+    }
+}
+
 #[test]
 fn a_split_vote_between_two_handles_is_resolved() {
     let cluster = Cluster::start(4);

@@ -151,6 +151,23 @@ fn a_lock_is_tried_again_as_often_as_wanted() {
 }
 
 #[test]
+fn slow_attempts_and_late_timers_do_not_reduce_the_number_of_retries() {
+    let config = Config { wake: false, node_timeout_ms: 1_000, ..Config::new(1) };
+    let mut script = Scripted::connected(config).with_high_jitter();
+    let op = script.submit(Operation::Lock(LockParams { wait_ms: None, retries: Some(3), ..one_attempt(TTL_MS) }));
+    while script.completed.is_empty() {
+        if script.asked[0].front().is_some_and(is_set) {
+            script.pass_ms(900);
+        }
+        while !script.asked[0].is_empty() {
+            script.reply(0, Reply::Not);
+        }
+        script.pass_ms(1_000);
+    }
+    assert_eq!((script.failure(op).status, script.machine.stats().attempts), (Status::NotAcquired, 4));
+}
+
+#[test]
 fn callers_of_one_handle_compete_one_at_a_time() {
     let mut script = Scripted::connected(Config::new(3));
     let held = script.lock(TTL_MS);
