@@ -58,7 +58,8 @@ impl Default for Limits {
 
 /// Which nodes may vote although they may have restarted and forgotten leases. The required running time is
 /// `max_ttl_ms`. If that is not set, it is the largest TTL requested from this handle, which protects only leases of
-/// that length.
+/// that length. A TTL, extension or minimum hold time of more than a minute then counts only for the names that it was used
+/// for, and for requests that ask for such a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum RestartGuard {
     /// With several nodes, like [`RestartGuard::Seen`], which protects a majority from one node that forgets. After a

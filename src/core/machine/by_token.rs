@@ -85,6 +85,7 @@ impl Machine {
     }
 
     fn extend_token(&mut self, cx: &mut Context<'_>, op: OpId, call: TokenOp, ttl_ms: u64) {
+        self.ttls.note(&call.claim, ttl_ms, ttl_ms);
         if let Some(lease) = call.own_lease.map(|lease| &mut self.leases[lease]) {
             // The lease's release must stay pending for as long as the key may exist.
             lease.largest_ttl_ms = lease.largest_ttl_ms.max(ttl_ms);
@@ -106,8 +107,9 @@ impl Machine {
         if call.search.is_none() && call.claim.plain().is_some() == is_plain {
             // The restart guard applies to this extension, because a caller that knows only a token cannot know whether
             // the lock is still held.
-            let guard =
-                if call.ttl_ms.is_some() && *reply == Reply::Done { self.guarded(cx.now, from, 0) } else { None };
+            let extended_ms = call.ttl_ms.filter(|_| *reply == Reply::Done);
+            let own_ttl_ms = extended_ms.map(|ttl_ms| self.ttls.long_ms(&call.claim, ttl_ms));
+            let guard = own_ttl_ms.and_then(|own_ttl_ms| self.guarded(cx.now, from, own_ttl_ms));
             self.note_answer(cx.now, op, from, guard.map_or(Answer::from(reply), Answer::Guarded));
             self.judge_by_token(cx, op);
         }

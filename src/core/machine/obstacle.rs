@@ -79,7 +79,7 @@ impl Machine {
             return Some(self.why_not_acquired(lock));
         }
         let outcome = |node| match self.is_connected(node) {
-            true => self.doubt(now, node, 0).map_or(Outcome::NotAwaited, Outcome::Guarded),
+            true => self.doubt(now, node, self.own_ttl_ms(&lock.params)).map_or(Outcome::NotAwaited, Outcome::Guarded),
             false => Outcome::Failed(self.nodes[node].why_down()),
         };
         let reports = (0..self.nodes.len()).map(|node| NodeReport { node, outcome: outcome(node), elapsed_ns: 0 });

@@ -1,10 +1,11 @@
 //! Restarted nodes, and servers that cannot be used as a node.
 
-use super::scripted::Scripted;
+use super::scripted::{Scripted, one_attempt};
+use crate::core::claim::Wish;
 use crate::core::config::{Config, DRIFT_PPM, RestartGuard};
 use crate::core::machine::Machine;
 use crate::core::machine::notes::Flaw;
-use crate::core::operation::{OpId, Operation};
+use crate::core::operation::{LockParams, OpId, Operation};
 use crate::core::report::{Failure, Outcome, Status};
 use crate::core::request::{Bytes, Fault, FaultKind, NodeId, Reply, Request, ServerInfo};
 use crate::core::time::NS_PER_MS;
@@ -262,9 +263,80 @@ fn without_a_max_ttl_the_longest_ttl_so_far_decides() {
     script.pass_ms(1);
     let op = decided_by_node_0(&mut script);
     script.lease(op);
-    // Once a node votes, it continues to: it cannot have forgotten a lease of an hour, because there was none.
-    script.lock(3_600_000);
+    // Once a node votes, it continues to: it cannot have forgotten a lease of a minute, because there was none.
+    script.lock(60_000);
     assert_eq!(script.machine.node_note(script.now, 0), None);
+}
+
+const HOUR_MS: u64 = 3_600_000;
+
+fn named(name: &str, ttl_ms: u64) -> LockParams {
+    LockParams { claim: name.as_bytes().into(), ..one_attempt(ttl_ms) }
+}
+
+/// Submits an operation that all nodes confirm, except that node 2 refuses. Returns whether node 0 has counted.
+fn counts_node_0(script: &mut Scripted, operation: Operation) -> bool {
+    let op = script.submit(operation);
+    script.reply(2, Reply::Not);
+    for node in [1, 0, 1, 2] {
+        while !script.asked[node].is_empty() {
+            script.reply(node, Reply::Done);
+        }
+    }
+    let result = script.result(op).expect("all have answered");
+    result.inspect_err(|failure| assert!(reason(failure).starts_with("restarted"))).is_ok()
+}
+
+#[test]
+fn without_a_max_ttl_a_long_time_guards_only_its_own_names() {
+    let minimum = Wish { names: vec![b"daily"[..].into()], min_hold_ms: HOUR_MS, ..Wish::default() };
+    let by_token = Operation::ExtendToken { key: b"daily"[..].into(), token: b"t"[..].into(), ttl_ms: HOUR_MS };
+    let uses: [&dyn Fn(&mut Scripted) -> Operation; 4] = [
+        &|_| Operation::Lock(named("daily", HOUR_MS)),
+        &|_| Operation::Lock(LockParams { claim: minimum.clone().claim().expect("valid"), ..one_attempt(TTL_MS) }),
+        &|_| by_token.clone(),
+        &|script| {
+            let op = script.submit(Operation::Lock(named("daily", TTL_MS)));
+            (0..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+            Operation::Extend { lease: script.lease(op), ttl_ms: HOUR_MS }
+        },
+    ];
+    for long in uses {
+        let mut script = Scripted::connected(Config::new(3));
+        let long = long(&mut script);
+        assert!(counts_node_0(&mut script, long));
+        restart(&mut script, 0);
+        while !script.asked[0].is_empty() {
+            script.reply(0, Reply::Not);
+        }
+        assert!(!counts_node_0(&mut script, Operation::Lock(named("other", TTL_MS))));
+        script.pass_ms(GUARD_MS);
+        assert!(counts_node_0(&mut script, Operation::Lock(named("other", TTL_MS))));
+        assert!(!counts_node_0(&mut script, Operation::Lock(named("daily", TTL_MS))));
+        script.pass_ms(HOUR_MS + HOUR_MS / 20);
+        assert!(counts_node_0(&mut script, Operation::Lock(named("daily", TTL_MS))));
+    }
+}
+
+#[test]
+fn a_request_for_more_than_a_minute_is_guarded_although_the_node_counts_for_others() {
+    let mut script = Scripted::connected(Config::new(3));
+    restart(&mut script, 0);
+    script.pass_ms(GUARD_MS);
+    assert!(counts_node_0(&mut script, Operation::Lock(named("a", TTL_MS))));
+    assert!(counts_node_0(&mut script, Operation::Lock(named("b", 60_000))));
+    assert!(!counts_node_0(&mut script, Operation::Lock(named("c", 60_001))));
+    let by_token = Operation::ExtendToken { key: b"d"[..].into(), token: b"t"[..].into(), ttl_ms: 60_001 };
+    assert!(!counts_node_0(&mut script, by_token));
+    assert!(counts_node_0(&mut script, Operation::Lock(named("e", TTL_MS))));
+}
+
+#[test]
+fn with_a_max_ttl_all_names_are_guarded_for_that_time() {
+    let mut script = Scripted::connected(Config { max_ttl_ms: Some(HOUR_MS), ..Config::new(3) });
+    restart(&mut script, 0);
+    script.pass_ms(HOUR_MS);
+    assert!(!counts_node_0(&mut script, Operation::Lock(named("other", TTL_MS))));
 }
 
 #[test]

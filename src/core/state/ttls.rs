@@ -1,0 +1,132 @@
+//! The TTLs that a handle has used, from which the restart guard infers how long a forgotten lease may last.
+//!
+//! Without `max_ttl_ms`, the handle assumes that other clients use the same times as it does. An ordinary TTL says this about
+//! all names. A long one says it only about its own names: otherwise one daily job would block every lock for a day.
+
+use std::collections::BTreeMap;
+use std::hash::BuildHasher;
+
+use foldhash::quality::FixedState;
+
+use crate::core::claim::Claim;
+use crate::core::config::{Config, RestartGuard};
+
+/// A TTL, extension or minimum hold time above this is long.
+pub const ORDINARY_MAX_MS: u64 = 60_000;
+
+/// Maximum number of names whose long TTLs are remembered. Beyond it, the shortest and then the oldest are forgotten. Requests
+/// that ask for a long time remain guarded for that time.
+const NAMES_MAX: usize = 4_096;
+
+/// The longest TTL of a name.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct LongTtl {
+    ttl_ms: u64,
+    /// The value of [`Ttls::uses`] when the name was last used with a long time.
+    last_use: u64,
+}
+
+/// The TTLs that a handle has used.
+#[derive(Debug, Clone, Hash)]
+pub struct Ttls {
+    /// Longer times concern only their own names.
+    ordinary_max_ms: u64,
+    /// The longest TTL that concerns all names.
+    pub of_all_ms: u64,
+    /// The long TTLs, by a hash of the name, because names can have megabytes. A collision only guards another name too.
+    of_names: BTreeMap<u64, LongTtl>,
+    /// The number of times that a long TTL was noted.
+    uses: u64,
+}
+
+impl Ttls {
+    /// If the restart guard does not depend on the TTLs, no time counts as long, and no names are stored.
+    #[must_use]
+    pub fn new(config: &Config, ordinary_max_ms: u64) -> Ttls {
+        let is_guarded = match config.restart_guard {
+            RestartGuard::Off => false,
+            RestartGuard::Auto => config.node_count > 1,
+            RestartGuard::Seen | RestartGuard::Strict => true,
+        };
+        let ordinary_max_ms = if is_guarded && config.max_ttl_ms.is_none() { ordinary_max_ms } else { u64::MAX };
+        Ttls { ordinary_max_ms, of_all_ms: 0, of_names: BTreeMap::new(), uses: 0 }
+    }
+
+    /// A caller has asked for `asked_ms`, for which the keys of the claim get the TTL `ttl_ms`.
+    pub fn note(&mut self, claim: &Claim, asked_ms: u64, ttl_ms: u64) {
+        if asked_ms <= self.ordinary_max_ms {
+            self.of_all_ms = self.of_all_ms.max(ttl_ms);
+            return;
+        }
+        for name in claim.names() {
+            self.uses += 1;
+            let long = self.of_names.entry(hash(name)).or_default();
+            *long = LongTtl { ttl_ms: long.ttl_ms.max(ttl_ms), last_use: self.uses };
+        }
+        if self.of_names.len() > NAMES_MAX {
+            self.forget_some();
+        }
+    }
+
+    /// Forgets a quarter of the names at once, so that few calls pay for the search.
+    #[cold]
+    fn forget_some(&mut self) {
+        let mut all: Vec<LongTtl> = self.of_names.values().copied().collect();
+        let (_, &mut least_kept, _) = all.select_nth_unstable(NAMES_MAX / 4);
+        self.of_names.retain(|_, long| *long >= least_kept);
+    }
+
+    /// Whether any name has been used with a long time.
+    #[must_use]
+    pub fn has_long(&self) -> bool {
+        !self.of_names.is_empty()
+    }
+
+    /// The longest of the long TTLs that concern a request for this claim with the TTL `ttl_ms`; 0 if there is none.
+    #[must_use]
+    pub fn long_ms(&self, claim: &Claim, ttl_ms: u64) -> u64 {
+        if !self.has_long() {
+            return 0;
+        }
+        let own_ms = if ttl_ms > self.ordinary_max_ms { ttl_ms } else { 0 };
+        let of_names = claim.names().filter_map(|name| self.of_names.get(&hash(name)));
+        of_names.map(|long| long.ttl_ms).fold(own_ms, u64::max)
+    }
+}
+
+fn hash(name: &[u8]) -> u64 {
+    FixedState::default().hash_one(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    fn claim(number: usize) -> Claim {
+        number.to_string().as_bytes().into()
+    }
+
+    #[test]
+    fn of_too_many_names_the_longest_and_the_latest_are_remembered() {
+        let (mut ttls, last) = (Ttls::new(&Config::new(3), ORDINARY_MAX_MS), 3 * NAMES_MAX);
+        ttls.note(&claim(0), DAY_MS, DAY_MS);
+        for number in 1..=last {
+            ttls.note(&claim(number), 300_000, 300_000);
+            assert!(ttls.of_names.len() <= NAMES_MAX);
+        }
+        assert_eq!([0, 1, last].map(|number| ttls.long_ms(&claim(number), 1)), [DAY_MS, 0, 300_000]);
+        assert_eq!((ttls.long_ms(&claim(1), 300_000), ttls.of_all_ms), (300_000, 0));
+    }
+
+    #[test]
+    fn no_names_are_stored_where_the_guard_has_no_use_for_them() {
+        let off = Config { restart_guard: RestartGuard::Off, ..Config::new(3) };
+        for config in [off, Config::new(1), Config { max_ttl_ms: Some(DAY_MS), ..Config::new(3) }] {
+            let mut ttls = Ttls::new(&config, ORDINARY_MAX_MS);
+            ttls.note(&claim(0), DAY_MS, DAY_MS);
+            assert!(!ttls.has_long(), "{config:?}");
+        }
+    }
+}
