@@ -204,6 +204,7 @@ impl World {
         // A process that does not report its `run_id` cannot be distinguished from its predecessor.
         let known = self.clients[client].met[node].replace(met.clone());
         if known.is_some_and(|known| known != met && !known.0.is_empty() && !met.0.is_empty()) {
+            self.clients[client].note_successor(info);
             // A server that the client has only refused so far is no predecessor.
             self.clients[client].successors |= self.clients[client].accepted & (1 << node);
         }

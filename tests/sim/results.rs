@@ -44,7 +44,8 @@ impl World {
                 let granted = self.granted(token);
                 let votes = |&node: &usize| {
                     let is_by_this_process = self.nodes[node].started_ns <= pending.submitted_ns;
-                    granted & (1 << node) != 0 && !(is_by_this_process && self.is_certainly_guarded(client, node))
+                    granted & (1 << node) != 0
+                        && !(is_by_this_process && self.is_certainly_guarded(client, node, pending.long_ttl_ms))
                 };
                 let granted = (0..self.nodes.len()).filter(votes).count();
                 if granted < view.node_count_held.max(quorum) {
@@ -97,7 +98,7 @@ impl World {
         let is_by_token = matches!(pending.asked, Asked::ExtendToken { .. });
         let voted_ns = |node: usize| {
             let is_by_guarded = is_by_token && fate.extended_ns[node] >= self.nodes[node].started_ns;
-            if is_by_guarded && self.is_certainly_guarded(client, node) {
+            if is_by_guarded && self.is_certainly_guarded(client, node, 0) {
                 fate.extended_before_restart_ns[node]
             } else {
                 fate.extended_ns[node]
@@ -110,8 +111,9 @@ impl World {
         }
     }
 
-    /// Whether the node restarted so recently that this client's guard cannot let it vote yet.
-    fn is_certainly_guarded(&self, client: usize, node: usize) -> bool {
+    /// Whether the node restarted so recently that this client's guard cannot let it vote yet, for a request that a TTL of
+    /// `long_ttl_ms` guards.
+    fn is_certainly_guarded(&self, client: usize, node: usize, long_ttl_ms: u64) -> bool {
         let (of, node_now) = (&self.clients[client], &self.nodes[node]);
         let has_restarted = match of.knobs.config.restart_guard {
             RestartGuard::Off => false,
@@ -124,7 +126,7 @@ impl World {
             RestartGuard::Auto | RestartGuard::Seen => of.successors & (1 << node) != 0,
             RestartGuard::Strict => node_now.starts > 0 || node_now.promotions > 0,
         };
-        let guard_ns = of.knobs.config.max_ttl_ms.unwrap_or(0) * 1_000_000;
+        let guard_ns = of.knobs.config.max_ttl_ms.unwrap_or(long_ttl_ms) * 1_000_000;
         // As measured by the fastest client's clock.
         let age_ns = (self.now - node_now.started_ns) * 103 / 100;
         has_restarted && age_ns < guard_ns

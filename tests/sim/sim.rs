@@ -19,6 +19,7 @@ mod model;
 mod net;
 mod node;
 mod replicas;
+mod restarts;
 mod results;
 mod rng;
 mod runner;

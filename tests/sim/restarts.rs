@@ -1,0 +1,109 @@
+//! What a new server process at a node may cost its clients: no lease that can be restored, and no more waiting than the
+//! restart guard needs.
+
+use std::ops::Range;
+
+use redlock::core::config::{Config, RestartGuard};
+use redlock::core::request::{How, Reply, Request, ServerInfo};
+
+use crate::client::{Asked, Claim, Client};
+use crate::kinds::Kinds;
+use crate::knobs::Fault;
+use crate::node::RESOURCES_MAX;
+use crate::rng::TokenId;
+use crate::trace::named;
+use crate::world::World;
+
+/// After a restart, only the answer to a renewal can end a lease early.
+const RESTORATION: &str = "a missing key is restored";
+
+/// A replica that has run for this long is older than any schedule.
+const OLD_S: u64 = 3_600;
+
+/// What a client's restart guard has to go by.
+#[derive(Debug, Default)]
+pub struct History {
+    /// For each resource, the longest TTL above `ordinary_ttl_max_ms` that the client has asked for.
+    long_ttls_ms: [u64; RESOURCES_MAX],
+    /// The client has extended a lock by its token, which may have concerned any resource.
+    has_extended_by_token: bool,
+    /// The client has met a new server process that was not an old replica.
+    has_seen_restart: bool,
+}
+
+impl Client {
+    /// Records the TTL of a call. Returns the longest long TTL that guards the call, if it is a lock.
+    pub fn note_ttl(&mut self, asked: Asked, lock_ttl_ms: u64) -> u64 {
+        let (wanted, ttl_ms) = match asked {
+            Asked::Lock { wanted, .. } => (wanted, lock_ttl_ms),
+            Asked::Extend { claim, ttl_ms } => (self.claims[claim].wanted, ttl_ms),
+            _ => {
+                self.history.has_extended_by_token |= matches!(asked, Asked::ExtendToken { .. });
+                return 0;
+            }
+        };
+        let long_ms = if ttl_ms > self.knobs.ordinary_ttl_max_ms { ttl_ms } else { 0 };
+        let note = |resource: u8| {
+            let known_ms = &mut self.history.long_ttls_ms[usize::from(resource)];
+            *known_ms = long_ms.max(*known_ms);
+            *known_ms
+        };
+        wanted.resources().map(note).max().unwrap_or(0)
+    }
+
+    /// The client has connected to another process than the last time.
+    pub fn note_successor(&mut self, info: &ServerInfo) {
+        self.history.has_seen_restart |= info.promotion.is_empty() || info.uptime_s < OLD_S;
+    }
+}
+
+impl World {
+    /// The longest TTL for which a client's restart guard may keep it away from these resources.
+    pub fn guarded_ttl_ms(&self, client: usize, resources: &Range<u8>) -> u64 {
+        let Client { knobs, history, .. } = &self.clients[client];
+        let is_ordinary = self.knobs.kinds == Kinds::Plain
+            && !history.has_extended_by_token
+            && resources.clone().all(|resource| history.long_ttls_ms[usize::from(resource)] == 0);
+        let most_ms = if is_ordinary && !self.goes_by_sightings(client) { knobs.ordinary_ttl_max_ms } else { u64::MAX };
+        knobs.config.max_ttl_ms.unwrap_or(self.knobs.ttls_ms[1].min(most_ms))
+    }
+
+    /// Whether the client has no guard for its only node, and stays away only from the holders that it has seen.
+    pub fn goes_by_sightings(&self, client: usize) -> bool {
+        self.clients[client].knobs.config.restart_guard == RestartGuard::Auto && self.nodes.len() == 1
+    }
+
+    /// Whether the client has only seen failovers with `min_replicas`, after which a missing key is a free lock.
+    pub fn trusts_successors(&self, client: usize) -> bool {
+        let is_confirmed = self.knobs.confirms && self.knobs.hides_one_in == 0;
+        is_confirmed && self.goes_by_sightings(client) && !self.clients[client].history.has_seen_restart
+    }
+
+    /// A server has answered a request.
+    pub fn note_renewal(&mut self, request: &Request, reply: &Reply) {
+        if let (Request::Grant { how: How::Renew, token, .. }, Reply::Not | Reply::Taken(_)) = (request, reply) {
+            let token = TokenId::of(token);
+            self.clients[token.client].fate(token).was_not_restored = true;
+        }
+    }
+
+    /// A lease was lost before its deadline. If its only server loses keys by restarts alone, a renewal must have failed.
+    pub fn check_restoration(&mut self, client: usize, lost: Claim) {
+        let is_doubtful = |fault: &Fault| {
+            use Fault::*;
+            matches!(fault, LeaseClockStep | FlushElsewhere | Flush | Delete | ServerClockStep)
+        };
+        let Config { restart_guard, .. } = self.clients[client].knobs.config;
+        let is_seen = self.knobs.hides_one_in == 0 && !self.knobs.lives_on && restart_guard != RestartGuard::Strict;
+        if self.nodes.len() > 1 || !is_seen || self.knobs.faults.iter().any(is_doubtful) {
+            return;
+        }
+        let of = &mut self.clients[client];
+        let fate = *of.fate(lost.token);
+        // Its own handle may be acquiring the lock again.
+        let is_replaced = of.pending.iter().any(|pending| lost.wanted.resources().any(|one| pending.wants(one)));
+        if !(fate.was_not_restored || fate.is_ambiguous || fate.may_be_released || is_replaced) {
+            self.fail(RESTORATION, format!("{} was lost although no renewal has failed", named(lost.token)));
+        }
+    }
+}
