@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from typing import Dict, NoReturn, Optional
+from weakref import ref
 
 from ._arguments import now
 from ._block import Block
 from ._closing import finish_close
 from ._errors import ClosedError, LockLostError, RedlockError
+from ._explain import Reporter
 from ._handle import Handle
 from ._lease import SWEEP, Lease
 from ._native import lib
@@ -84,8 +86,14 @@ class Holder:
             if lease.is_lost:
                 # The event came before its owner could run.
                 lease.report.lost(str(lease.why_lost()))
-        if not lease.has_events and (extends_itself or self._observer is not None):
-            watcher.add(lease)
+        if block is not None and not extends_itself:
+            # Other leases that are not extended may be meant to expire.
+            lib.redlock_lease_report_loss(lease._as_parameter_, 1)
+        if not lease.has_events:
+            if extends_itself or block is not None:
+                watcher.add(Reporter(ref(handle)))
+            if lease.is_kept or self._observer is not None:
+                watcher.add(lease)
 
     def _on_failure(self, failure: BaseException, handle: Handle, lease: Optional[Lease], begin: float) -> None:
         """Cleans up after a call that has failed, and raises an error of the library in the form that the application gets.

@@ -9,7 +9,6 @@ import time
 from typing import Any, Protocol, Set
 
 from ._arguments import now
-from ._errors import log
 
 #: The pause between two rounds, in seconds.
 ROUND = 0.5
@@ -17,8 +16,6 @@ ROUND = 0.5
 _RESTRAINT = 10
 #: How long the thread stays without anything to watch, in seconds.
 _IDLE = 60.0
-#: How many messages of one kind a client logs in a period, and how long a period lasts, in seconds.
-_BURST, _PERIOD = 5, 10.0
 
 
 def allows_threads() -> bool:
@@ -94,32 +91,3 @@ class Watcher:
 
 
 watcher = Watcher()
-
-
-class Summary:
-    """Limits one kind of log message, because an outage affects all of a client's locks at once, however many there are.
-
-    :param text: the message that stands for those that were left out, with ``%d`` for their number.
-    """
-
-    def __init__(self, level: int, text: str) -> None:
-        self._level, self._text = level, text
-        self._count, self._period_end = 0, 0.0
-
-    def admits(self) -> bool:
-        """Counts a message, and returns whether it may be logged."""
-        if not self.look():
-            self._period_end = now() + _PERIOD
-        self._count += 1
-        if self._count == _BURST + 1:
-            watcher.add(self)
-        return self._count <= _BURST
-
-    def look(self) -> bool:
-        """Logs the summary if the period is over. Returns whether the period goes on."""
-        if now() < self._period_end:
-            return True
-        count, self._count = self._count, 0
-        if count > _BURST:
-            log.log(self._level, self._text, count - _BURST)
-        return False

@@ -20,7 +20,7 @@ import pytest
 from conftest import NOWHERE, PACKAGE, ask, in_thread, until
 from freezegun import freeze_time
 
-from libredlock import AsyncClient, Client, LockLostError, NoQuorumError, NotAcquiredError, _native, _watch, testing
+from libredlock import AsyncClient, Client, LockLostError, NoQuorumError, NotAcquiredError, _native, testing
 
 
 def test_an_explicit_ttl_keeps_its_meaning(client: Client, name: str) -> None:
@@ -121,18 +121,15 @@ def test_min_replicas_needs_a_replica(urls: list[str], name: str) -> None:
         client.lock(name, wait=0).take()
 
 
-def test_warnings_about_many_locks_are_summarised(urls: list[str], name: str, caplog: Any, monkeypatch: Any) -> None:
-    monkeypatch.setattr(_watch, "_PERIOD", 2.0)
+def test_warnings_about_many_locks_are_summarised(urls: list[str], name: str, caplog: Any) -> None:
     with Client(urls[0], node_timeout=5) as client:
         locks = [client.lock(f"{name}-{number}") for number in range(200)]
         assert all(lock.acquire() for lock in locks)
         ask(urls[0], "del", *(lock.name for lock in locks))
-
-        def counted() -> int:
-            return caplog.text.count(f'lock lost: "{name}') + sum(map(int, re.findall(r"(\d+) more locks were", caplog.text)))
-
-        until(lambda: counted() == len(locks))
-    assert len(caplog.records) < 30
+        until(lambda: f'lock lost: "{name}' in caplog.text)
+    # A closed client has its summary at once.
+    until(lambda: "more locks were lost" in caplog.text)
+    assert len(caplog.records) == 6
 
 
 def test_a_message_leaves_the_name_of_a_lock_as_it_is(client: Client, name: str) -> None:

@@ -54,6 +54,9 @@ class Recorder(Observer):
     def acquired(self, name: str, waited: float) -> None:
         self.record("acquired", name)
 
+    def not_acquired(self, name: str, waited: float, why: str) -> None:
+        self.record("not_acquired", name)
+
     def released(self, name: str, held: float) -> None:
         self.record("released", name)
 
@@ -164,8 +167,8 @@ class Tasks:
 class Adapter:
     """Has one method for each kind of step."""
 
-    def __init__(self, api: Threads | Tasks, url: str, name: str, stack: contextlib.ExitStack) -> None:
-        self.api, self.name, self.stack, self.observer = api, name, stack, Recorder()
+    def __init__(self, api: Threads | Tasks, url: str, name: str, stack: contextlib.ExitStack, log: Any) -> None:
+        self.api, self.name, self.stack, self.observer, self.log = api, name, stack, Recorder(), log
         self.server = stack.enter_context(redis.Redis.from_url(url))
         self.main = api.kind(url, node_timeout=2, observer=self.observer)
         self.other = api.kind(url, node_timeout=2, label="web-3:812")
@@ -187,7 +190,7 @@ class Adapter:
     def do_start(self, call: str, form: str, client: str = "main", options: Any = None) -> None:
         name, options = self.options(options or {})
         if "ttl" in options and form != "lead":
-            options["auto_extend"] = True
+            options.setdefault("auto_extend", True)
         self.api.start(self.calls.setdefault(call, Call()), getattr(self, client), form, name, options)
 
     def do_entered(self, call: str, times: int) -> None:
@@ -245,6 +248,13 @@ class Adapter:
         eventually(lambda: len(self.observer.calls) >= len(events))
         assert self.observer.calls == [(event, self.name) for event in events]
 
+    def do_logged(self, message: str) -> None:
+        def is_logged() -> bool:
+            warnings = [record.getMessage() for record in self.log.records if record.levelname == "WARNING"]
+            return any(self.name in text and message in text for text in warnings)
+
+        eventually(is_logged)
+
     def do_break_observer(self) -> None:
         self.observer.is_broken = True
 
@@ -257,9 +267,9 @@ class Adapter:
 
 @pytest.mark.parametrize("kind", [Threads, Tasks])
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one["id"])
-def test_a_scenario_has_the_result_that_all_packages_share(urls: list[str], name: str, scenario: Any, kind: Any) -> None:
+def test_a_scenario_has_the_shared_result(urls: list[str], name: str, caplog: Any, scenario: Any, kind: Any) -> None:
     with contextlib.closing(kind()) as api, contextlib.ExitStack() as stack:
-        adapter = Adapter(api, urls[0], f"{name}-{scenario['id']}", stack)
+        adapter = Adapter(api, urls[0], f"{name}-{scenario['id']}", stack, caplog)
         for step in scenario["steps"]:
             fields = {**step, **step.get("except", {}).get("python", {})}
             getattr(adapter, f"do_{step['do']}")(**{key: fields[key] for key in fields.keys() - {"do", "except", "why"}})

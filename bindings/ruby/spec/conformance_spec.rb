@@ -23,8 +23,8 @@ class Scenario
 
     def initialize = @calls = []
 
-    %w[acquired released lost].each do |event|
-      define_method(event) do |name, _|
+    %w[acquired released lost not_acquired].each do |event|
+      define_method(event) do |name, *|
         @calls << [event, name]
         raise "the observer is broken" if @broken
       end
@@ -34,6 +34,7 @@ class Scenario
   def initialize(name)
     @name = name
     @observer = Observer.new
+    @log = capture_log
     @clients = { "main" => connect(URLS.first, observer: @observer), "other" => connect(URLS.first, label: "web-3:812") }
     @calls = {}
   end
@@ -64,7 +65,7 @@ class Scenario
     method, fixed = { "block" => [:synchronize, {}], "skip" => [:try_lock, { auto_extend: true }], "lead" => [:lead, {}] }.fetch(form)
     state = @calls[call] = Call.new([], Thread::Queue.new)
     state.thread = Thread.new do
-      @clients.fetch(client).public_send(method, options.fetch(:name, @name), **fixed, **request(options)) do |lease_or_term|
+      @clients.fetch(client).public_send(method, options.fetch(:name, @name), **fixed.merge(request(options))) do |lease_or_term|
         state.entered_with << lease_or_term
         state.orders.pop == "throw" ? raise(Thrown) : :value
       end
@@ -81,6 +82,7 @@ class Scenario
   def step_close(**release) = main.close(**release, timeout: 10)
   def step_inspect(held:) = expect(main.inspect_lock(@name).held?).to(be(held))
   def step_delete_key = ask("DEL")
+  def step_logged(message:) = patiently { @log.string.lines.any? { |line| ["WARN", @name, message].all? { |part| line.include?(part) } } }
   def step_break_observer = @observer.broken = true
   def step_test_mode(mode:) = Redlock::FFI.testing_mode = mode.to_sym
   def step_lose = Redlock::FFI.lose_lock(@name)
@@ -120,8 +122,6 @@ class Scenario
 end
 
 RSpec.describe "The shared scenario" do
-  before { capture_log }
-
   Scenario::TABLE.fetch(:scenarios).each do |scenario|
     next unless scenario.fetch(:when, {}) <= Scenario::LANGUAGE
 

@@ -69,9 +69,11 @@ RSpec.describe "What an application hears" do
     client = connect(node.urls, observer: observer)
     leases = Array.new(500) { |index| client.lock!("many-#{index}", ttl: 6, auto_extend: true) }
     flush(node.urls)
-    counts = -> { log.string.scan(/WARN.*lock lost: "many-.*?(?:\((\d+) more locks? lost\))?$/).map { |(more)| more.to_i + 1 } }
-    eventually(60) { counts.call.sum == 500 }
-    expect(counts.call.size).to be < 20
+    eventually(60) { lost.size == 500 && log.string.include?("lock lost") }
+    # A closed client has its summary at once.
+    client.close
+    eventually { log.string.match?(/WARN.* more locks were lost/) }
+    expect(log.string.lines.size).to eq 6
     expect(lost).to match_array leases.map(&:resource)
   end
 

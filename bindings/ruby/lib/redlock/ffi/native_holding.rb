@@ -113,11 +113,11 @@ module Redlock
         false
       end
 
-      # Called by the watcher. Tells the observer and the log what has happened since the last round.
-      def review(news)
+      # Called by the watcher. Tells the observer of a loss, and the log of a lease that the application has dropped.
+      def review
         case library_state
-        when C::LEASE_HELD then review_held(news) if @options[:auto_extend] && !@stopped
-        when C::LEASE_LOST then review_lost(news)
+        when C::LEASE_HELD then warn_of_forgotten if @forgotten && !@stopped
+        when C::LEASE_LOST then review_lost
         else @handle.kept.delete(self)
         end
       rescue ClosedError
@@ -170,7 +170,9 @@ module Redlock
 
       def enter
         super
-        Watcher.notice(@handle) if @report || @options[:auto_extend]
+        # Without a block, a lease that is not extended may be meant to expire.
+        C.lease_report_loss(@memory.read_pointer, 1) unless @options[:auto_extend]
+        Watcher.notice(@handle)
       end
 
       def abandon
@@ -229,39 +231,16 @@ module Redlock
         end
       end
 
-      def review_held(news)
-        if @forgotten
-          @forgotten = false
-          news.add("without a lease") do
-            "the lock #{title} is held, but its lease is gone, so nothing can release it. It is extended until this process ends. " \
-              "Keep the lease and release it, or set max_hold"
-          end
-        end
-        use { |lease| review_extensions(lease, news) } unless @has_warned
+      def warn_of_forgotten
+        @forgotten = false
+        @handle.warn("held locks were left without their lease",
+                     "the lock #{title} is held, but its lease is gone, so nothing can release it. It is extended until this process ends. " \
+                     "Keep the lease and release it, or set max_hold")
       end
 
-      def review_extensions(lease, news)
-        error = C.lease_extension_error(lease)
-        return if error.null?
-
-        @has_warned = true
-        news.add("could not be extended either") do
-          "the lock #{title} could not be extended and ends in #{(C.lease_remaining_ms(lease) / 1000.0).round(1)} s, " \
-            "unless this changes: #{C.error_message(error)}"
-        end
-      ensure
-        C.error_free(error)
-      end
-
-      # An application that notices the loss by itself before the next round needs no warning.
-      def review_lost(news)
-        return @lost_ms = Seconds.now unless @lost_ms
-
-        unless @has_reported
-          @has_reported = true
-          news.add("lost") { why_lost.message } if @options[:auto_extend]
-          report_end(loss)
-        end
+      def review_lost
+        report_end(loss) unless @lost_ms
+        @lost_ms ||= Seconds.now
         # If the application has dropped the lease, garbage collection would release the remaining keys while the work goes on.
         @handle.kept.delete(self) unless @options[:auto_extend] && Seconds.now < @lost_ms + Seconds.to_ms(@ttl)
       end

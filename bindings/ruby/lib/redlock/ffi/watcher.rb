@@ -2,37 +2,17 @@
 
 module Redlock
   module FFI
-    # One thread that logs why calls are waiting, and reports leases that are lost or cannot be extended. It runs only while there
-    # are waits or locks. Because it refers to their handles, a lock also outlasts a client that has become garbage. Not part of the
+    # One thread that passes the library's reports to the log, and tells observers of lost leases. It runs only while there are
+    # waits, locks or reports. Because it refers to their handles, a lock also outlasts a client that has become garbage. Not part of the
     # public interface.
     module Watcher
-      # How long a wait lasts before it is explained, in milliseconds.
+      # How long a wait lasts before the library reports it, in milliseconds.
       MOMENT_MS = 2_000
       # The shortest pause between two rounds, in milliseconds.
       PAUSE_MS = 500
       # A pause is also at least this many times the CPU time of the last round, so that many leases cannot slow down the
       # application. The elapsed time would turn a short stall of the machine into a long silence.
       PAUSE_FACTOR = 20
-
-      # The warnings of one round. An outage affects all leases at once, so only the first warning of each kind is written out.
-      class News
-        def initialize
-          @first = {}
-          @counts = Hash.new(0)
-        end
-
-        # @param kind [String] completes the sentence "3 more locks …"
-        def add(kind)
-          @first[kind] = yield if (@counts[kind] += 1) == 1
-        end
-
-        def log
-          @first.each do |kind, message|
-            more = @counts[kind] - 1
-            FFI.logger.warn(more.zero? ? message : "#{message} (#{more} more #{more == 1 ? 'lock' : 'locks'} #{kind})")
-          end
-        end
-      end
 
       @handles = {}.compare_by_identity
 
@@ -73,21 +53,19 @@ module Redlock
         end
 
         def round
-          news = News.new
           @handles.keys.each do |handle|
             # Removing it first cannot undo a notice that comes in between.
             @handles.delete(handle)
-            next unless handle.pid == Process.pid && handle.busy?
+            next unless handle.pid == Process.pid && (handle.busy? || C.expects_reports(handle.pointer) == 1)
 
             @handles[handle] = true
-            explain_waits(handle)
-            handle.holdings.each { |holding| holding.review(news) }
+            log_reports(handle)
+            handle.holdings.each(&:review)
           end
-          news.log
         end
 
-        def explain_waits(handle)
-          until (report = C.next_wait_report(handle.pointer, MOMENT_MS)).null?
+        def log_reports(handle)
+          until (report = C.next_report(handle.pointer)).null?
             begin
               explain(handle, report)
             ensure
@@ -99,7 +77,8 @@ module Redlock
         def explain(handle, report)
           if waits_for_itself?(handle, report)
             name = C.bytes(:wait_report_resource, report).inspect
-            return FFI.logger.warn("waiting for the lock #{name}, which the same thread or fiber holds: it waits for itself")
+            return handle.warn("calls were waiting for their own lock",
+                               "waiting for the lock #{name}, which the same thread or fiber holds: it waits for itself")
           end
 
           case C.wait_report_level(report)
