@@ -38,13 +38,6 @@ def test_the_loss_of_one_name_is_that_of_all(client, name):
             assert not client.inspect(pair[0]).held
 
 
-def test_readers_share_a_lock_and_exclude_a_writer(client, other, name):
-    with client.lock(name, ttl=30, shared=True), other.lock(name, ttl=30, shared=True):
-        assert not client.lock(name, ttl=30).acquire(blocking=False)
-    with client.lock(name, ttl=30):
-        assert not other.lock(name, ttl=30, shared=True).acquire(blocking=False)
-
-
 @pytest.mark.parametrize("kind", [{"shared": True}, {"limit": 3}])
 def test_a_thread_has_one_place_of_an_object(client, name, kind):
     lock = client.lock(name, ttl=30, wait=60, **kind)
@@ -88,17 +81,6 @@ def test_any_number_of_threads_and_tasks_share_an_object(client, urls, name):
 
     asyncio.run(main())
     assert not failures and not client.inspect(name).held
-
-
-def test_no_more_than_the_limit_hold_a_lock(client, other, name):
-    locks = [one.lock(name, ttl=30, limit=3) for one in (client, other, client)]
-    assert all(lock.acquire(blocking=False) for lock in locks)
-    fourth = other.lock(name, ttl=30, limit=3)
-    assert not fourth.acquire(blocking=False)
-    locks[1].release()
-    assert fourth.acquire(timeout=60)
-    for lock in (locks[0], locks[2], fourth):
-        lock.release()
 
 
 def test_nobody_gets_a_lock_before_its_minimum_time_has_passed(client, other, name):

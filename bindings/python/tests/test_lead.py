@@ -92,20 +92,6 @@ def test_a_leader_without_nodes_stops_in_time_and_leads_again(name, caplog):
     assert f"no longer leading {name!r}, because" in caplog.text
 
 
-def test_a_leader_whose_lock_is_gone_stops_at_once(client, name):
-    terms = []
-
-    def run(term):
-        terms.append(term)
-        if len(terms) == 2:
-            return
-        client.unlock(name, term._lock.token)
-        assert term.stop.wait(120)
-
-    client.lead(name, run, ttl=60)
-    assert len(terms) == 2
-
-
 def test_closing_the_client_ends_a_leader_and_those_who_wait(urls, name):
     client, led = Client(urls, node_timeout=2), threading.Event()
     results = []

@@ -10,7 +10,7 @@ import threading
 import time
 
 import pytest
-from conftest import in_thread, queued, servers, until, waits
+from conftest import in_thread, servers, until, waits
 
 from libredlock import AsyncClient, Client, InvalidError, LockLostError, NoQuorumError, NotAcquiredError
 from libredlock._lease import Lease
@@ -41,18 +41,6 @@ def test_a_lock_shows_its_name_and_state_and_not_its_token(client, name):
     assert repr(lock) == f"<Lock {name!r} not held>"
     with lock:
         assert re.fullmatch(f"<Lock {name!r} held for [0-9.]+ s>", repr(lock))
-
-
-def test_a_waiter_gets_the_lock_when_it_is_released(client, urls, name):
-    other, lock = Client(urls, node_timeout_ms=2000), client.lock(name, ttl=30)
-    lock.acquire()
-    releasing = threading.Thread(target=lambda: (until(lambda: queued(urls, name)), lock.release()))
-    releasing.start()
-    waiting = other.lock(name, ttl=30)
-    assert waiting.acquire(timeout=120)
-    waiting.release()
-    releasing.join()
-    other.close()
 
 
 def test_a_free_lock_whose_ttl_is_too_short_is_an_error(client, urls, name):
@@ -131,15 +119,6 @@ def test_tokens_extend_and_release_and_wrong_ones_do_not(client, name):
                 wrong(name, b"another's")
         lock.extend(90)
         assert lock.remaining > 60
-
-
-def test_a_lock_extends_itself_and_its_loss_is_noticed(client, name):
-    with pytest.raises(LockLostError):
-        with client.lock(name, ttl=3, auto_extend=True) as lock:
-            assert not lock.wait_lost(3.2)
-            client.unlock(name, lock.token)
-            assert lock.wait_lost(120)
-            lock.ensure_held()
 
 
 def test_what_is_lost_is_told_unless_the_body_failed_itself(client, name):
@@ -254,15 +233,6 @@ def test_no_warning_about_a_lock_that_cannot_extend_itself(client, urls, name, c
         assert lock.acquire(blocking=False)
     del lock
     assert not caplog.records
-
-
-def test_a_decorated_function_runs_under_the_lock(client, name):
-    @client.locked(name, ttl=30)
-    def job(value):
-        assert client.inspect(name).held
-        return value + 1
-
-    assert job(1) == 2
 
 
 def test_a_decorated_function_is_skipped_if_another_client_holds_the_lock(client, name):

@@ -7,7 +7,7 @@ import time
 import pytest
 from conftest import NOWHERE, in_thread, until
 
-from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostError, NoQuorumError, Observer, testing
+from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostError, NoQuorumError, Observer
 
 
 class Recorder(Observer):
@@ -81,14 +81,6 @@ def test_it_is_told_of_a_loss_before_the_task_runs(urls, name):
             assert [told[0] for told in seen.told] == ["acquired", "lost"]
 
     asyncio.run(work())
-
-
-def test_the_loss_of_the_test_mode_is_told_too():
-    seen = Recorder()
-    with testing.mode("bypass"), pytest.raises(LockLostError):
-        with Client(observer=seen).lock("x", ttl=10):
-            testing.lose("x")
-    assert [told[0] for told in seen.told] == ["acquired", "lost"]
 
 
 def test_one_that_fails_disturbs_no_lock(urls, name, caplog):

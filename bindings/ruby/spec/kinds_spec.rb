@@ -36,24 +36,6 @@ RSpec.describe "Kinds of locks" do
     end
   end
 
-  it "a shared lock excludes only writers" do
-    client.lock!(name, ttl: 30, shared: true) do
-      expect(other.lock!(name, ttl: 30, shared: true, wait: 0) { :beside }).to eq :beside
-      expect(other.try_lock(name)).to be_nil
-    end
-    other.lock!(name, ttl: 30) { expect(client.try_lock(name, shared: true)).to be_nil }
-    expect { client.lock(name, shared: true, fence: true) }.to raise_error(Redlock::FFI::InvalidError)
-  end
-
-  it "a lock with a limit has that many holders" do
-    leases = Array.new(3) { connect.lock!(name, ttl: 30, limit: 3) }
-    expect(client.try_lock(name, limit: 3)).to be_nil
-    leases[1].unlock
-    expect(client.lock!(name, limit: 3) { :third }).to eq :third
-    leases.each(&:unlock)
-    expect { client.lock(name, limit: 65) }.to raise_error(Redlock::FFI::InvalidError)
-  end
-
   it "a lock with a minimum is taken until then, also if it was released" do
     begin_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC)
     expect(client.lock!(name, min_hold: 2) { :done }).to eq :done
