@@ -29,6 +29,23 @@ RSpec.describe Redlock::FFI::Lease do
     client.lock!(name) { expect(lease).to have_attributes(token: token, released?: true, ours?: true) }
   end
 
+  it "costs one request to lock and one to release around a short block, also in a fiber" do
+    require "async"
+    one = connect(URLS.first, default_ttl: 60)
+    # The first lock also loads a script.
+    one.synchronize(fresh) { nil }
+    Socket.tcp("127.0.0.1", URLS.first[/\d+\z/]) do |monitor|
+      monitor.write("MONITOR\r\n")
+      monitor.gets
+      blocks = -> { %i[synchronize lock!].each { |form| one.public_send(form, name) { sleep 0.01 } } }
+      blocks.call
+      Async { blocks.call }.wait
+      Helpers.ask(URLS.first, "ECHO", "the end")
+      requests = monitor.each_line.take_while { |line| !line.include?("the end") }.grep(/#{name}/).grep_v(/ lua\]/)
+      expect(requests.size).to eq 8
+    end
+  end
+
   it "may be released inside its block" do
     %i[unlock unlock_nowait].each do |release|
       expect(client.lock!(name, ttl: 30) { |lease| lease.public_send(release) || :done }).to eq :done
