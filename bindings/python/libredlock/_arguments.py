@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import math
 import os
-import time
 from datetime import timedelta
-from functools import partial
-from typing import Any, Callable, Collection, List, Optional, Union
+from typing import Any, Collection, List, Optional, Union
 
 from ._errors import InvalidError, log
+from ._system import now as now
 
 Seconds = Union[float, timedelta]
 Name = Union[str, bytes]
 #: What is locked together.
 Names = Union[Name, Collection[Name]]
-
-#: The clock of waits, in seconds. Test tools such as freezegun replace time.monotonic(), but not this.
-now: Callable[[], float] = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
 
 
 def milliseconds(value: Seconds) -> int:

@@ -2,7 +2,6 @@
 
 import contextlib
 import faulthandler
-import fcntl
 import itertools
 import os
 import re
@@ -39,7 +38,7 @@ NOWHERE, ELSEWHERE = (f"redis://127.0.0.1:{_one.getsockname()[1]}" for _one in _
 
 give_room(_handle)
 #: The programs that the tests start get the same package, and the same room.
-PYTHONPATH = os.environ["PYTHONPATH"] = f"{PACKAGE}:{Path(__file__).parent / 'patient'}"
+PYTHONPATH = os.environ["PYTHONPATH"] = f"{PACKAGE}{os.pathsep}{Path(__file__).parent / 'patient'}"
 
 
 def pytest_collection_modifyitems(config, items):
@@ -116,7 +115,7 @@ def until_explained(caplog):
 @pytest.fixture
 def place(urls, tmp_path):
     """The options of subprocess for a program in a folder of its own."""
-    return {"cwd": tmp_path, "env": {**os.environ, "PYTHONPATH": f"{PYTHONPATH}:{tmp_path}", "NODES": ",".join(urls)}}
+    return {"cwd": tmp_path, "env": {**os.environ, "PYTHONPATH": f"{PYTHONPATH}{os.pathsep}{tmp_path}", "NODES": ",".join(urls)}}
 
 
 @contextlib.contextmanager
@@ -195,6 +194,8 @@ def pip(*arguments):
 @contextlib.contextmanager
 def alone(name):
     """Only one of the processes that run the tests does this at a time."""
+    import fcntl
+
     CACHE.mkdir(parents=True, exist_ok=True)
     with open(CACHE / f"{name}.lock", "w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)

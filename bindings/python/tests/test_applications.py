@@ -144,10 +144,10 @@ def test_the_hook_for_pyinstaller_names_the_library() -> None:
     assert hook["binaries"] == [(_native.lib._name, "libredlock")]
 
 
-def test_an_installation_on_windows_stops_and_names_wsl() -> None:
-    program = "import runpy, setuptools, sys; sys.platform = 'win32'; runpy.run_path(sys.argv[1])"
+def test_an_installation_in_cygwin_stops_and_names_the_alternatives() -> None:
+    program = "import runpy, setuptools, sys; sys.platform = 'cygwin'; runpy.run_path(sys.argv[1])"
     run = subprocess.run([sys.executable, "-c", program, PACKAGE / "setup.py"], capture_output=True, text=True, timeout=300)
-    assert run.returncode == 1 and run.stderr.startswith("libredlock for Python does not run on Windows. Use WSL")
+    assert run.returncode == 1 and run.stderr.startswith("libredlock does not run in Cygwin. Use Python for Windows, or WSL")
 
 
 def test_the_readme_has_no_link_that_is_dead_on_pypi() -> None:

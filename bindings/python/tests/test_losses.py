@@ -9,13 +9,13 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import ROOT, servers, until
+from conftest import ROOT, ask, servers, until
 
 from libredlock import AsyncClient, Client, LockLostError
 
 
 def delete(url, name):
-    subprocess.run(["redis-cli", "-u", url, "del", name], check=True, stdout=subprocess.DEVNULL)
+    ask(url, "del", name)
 
 
 def test_the_exception_and_the_log_say_why_a_lock_was_lost(name, caplog):
@@ -64,7 +64,7 @@ def test_a_wait_for_oneself_and_one_for_ever_are_warnings(urls, name, caplog, un
             client.lock(name, ttl=30).acquire()
         assert [record.levelno for record in caplog.records] == [logging.WARNING] and "waits for itself" in caplog.text
     caplog.clear()
-    subprocess.run(["redis-cli", "-u", urls[0], "set", name, "cache"], check=True, stdout=subprocess.DEVNULL)
+    ask(urls[0], "set", name, "cache")
 
     async def wait():
         async with AsyncClient(urls[0], node_timeout=2) as client:

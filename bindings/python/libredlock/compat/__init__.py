@@ -4,10 +4,10 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from typing import Generator, Optional
 
 from .._errors import RedlockError, ends_block
+from .._system import lease_time as lease_time
 
 
 @contextlib.contextmanager
@@ -21,8 +21,3 @@ def releasing(error: Optional[BaseException]) -> Generator[None, None, None]:
         reason = failure if isinstance(failure, RedlockError) else failure.__cause__
         if not isinstance(reason, RedlockError) or ends_block(reason, error):
             raise
-
-
-def lease_time() -> float:
-    """Returns the time in seconds on a clock that also runs while the machine is suspended, like the TTL of a lock."""
-    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC_RAW))
