@@ -31,7 +31,7 @@ int main(void)
     if (connect_to(getenv("REDIS_URL"), options, &rl) || pthread_create(&provider, NULL, provide_credentials, rl))
         return 1;
     has_failed = run_unless_busy(rl) || redlock_lock(rl, "nightly-report", 60000, 0, &busy, NULL) || run_unless_busy(rl) ||
-                 write_with_fencing(rl) || log_long_waits(rl) || lock_in_a_loop(rl);
+                 write_with_fencing(rl) || log_reports(rl) || lock_in_a_loop(rl);
     redlock_close(rl, 0, 1000, NULL);
     pthread_join(provider, NULL);
     redlock_lease_free(busy);
