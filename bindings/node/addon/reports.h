@@ -24,7 +24,7 @@ napi_value inspection(napi_env env, const redlock_inspection_t *found);
 /// The counters of a client.
 napi_value counters(napi_env env, const redlock_stats_t *stats);
 
-/// Why a call is waiting.
+/// A line for the log.
 napi_value wait_report(napi_env env, const redlock_wait_report_t *report);
 
 #endif // REPORTS_H

@@ -1,8 +1,9 @@
 // Passwords that expire. The library decides when it needs new ones, and this file asks the program for them.
 import { types } from "node:util";
 
+import { ALL_NODES, NO_LIMIT } from "./constants";
 import { messageOf, warn } from "./log";
-import { ALL_NODES, type Login } from "./native";
+import type { Login } from "./native";
 import { clearTimeout, setTimeout, wallNow } from "./timers";
 
 /** A login for the servers. */
@@ -34,7 +35,7 @@ export type CredentialsProvider =
 export type Providers = CredentialsProvider | (CredentialsProvider | undefined)[];
 
 /** The lifetimes that have a special meaning for the library. */
-const [UNKNOWN, FOR_EVER] = [0, -1];
+const [UNKNOWN, FOR_EVER] = [0, NO_LIMIT];
 /** A provider that has not answered after so many milliseconds counts as failed, so that it is asked again. */
 const PATIENCE = 60_000;
 /** Milliseconds since 1970 have been larger than this since 1973, and seconds will be smaller until the year 5138. */

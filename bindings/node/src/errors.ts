@@ -1,3 +1,4 @@
+import * as c from "./constants";
 import type { Failure } from "./native";
 
 /** Why a call failed. */
@@ -49,28 +50,27 @@ export interface NodeOutcome {
   readonly holder?: string;
 }
 
-// By the numbers of redlock.h.
 const CODES: Record<number, ErrorCode> = {
-  [-1]: "NOT_ACQUIRED",
-  [-2]: "NO_QUORUM",
-  [-3]: "LOST",
-  [-6]: "INVALID",
-  [-7]: "CONFIG",
-  [-9]: "UNKNOWN",
-  [-10]: "CLOSED",
+  [c.E_NOT_ACQUIRED]: "NOT_ACQUIRED",
+  [c.E_NO_QUORUM]: "NO_QUORUM",
+  [c.E_LOST]: "LOST",
+  [c.E_INVALID]: "INVALID",
+  [c.E_CONFIG]: "CONFIG",
+  [c.E_UNKNOWN]: "UNKNOWN",
+  [c.E_CLOSED]: "CLOSED",
 };
-const OUTCOMES: Outcome[] = [
-  "DONE",
-  "HELD",
-  "NOT_MINE",
-  "NOT_AWAITED",
-  "GUARDED",
-  "REFUSED",
-  "PERMANENT",
-  "TIMEOUT",
-  "UNREACHABLE",
-  "PROTOCOL",
-];
+const OUTCOMES: Record<number, Outcome> = {
+  [c.NODE_DONE]: "DONE",
+  [c.NODE_HELD]: "HELD",
+  [c.NODE_NOT_MINE]: "NOT_MINE",
+  [c.NODE_NOT_AWAITED]: "NOT_AWAITED",
+  [c.NODE_GUARDED]: "GUARDED",
+  [c.NODE_REFUSED]: "REFUSED",
+  [c.NODE_PERMANENT]: "PERMANENT",
+  [c.NODE_TIMEOUT]: "TIMEOUT",
+  [c.NODE_UNREACHABLE]: "UNREACHABLE",
+  [c.NODE_PROTOCOL]: "PROTOCOL",
+};
 
 /** A call failed, and `code` says why. While a credential provider is failing, `cause` is its error. */
 export class LockError extends Error {

@@ -1,14 +1,14 @@
 import { hasCode, LockError } from "./errors";
 import type { Lease } from "./lease";
 import { debug, summarised } from "./log";
-import { milliseconds, type LockOptions } from "./options";
+import type { LockOptions } from "./options";
 import { follow, newController } from "./signals";
 import { clearTimeout, LONGEST_TIMEOUT, setTimeout } from "./timers";
 
 /** How a program leads. All times are in milliseconds. */
 export interface LeadOptions {
   /** After this time another program can replace a leader that has crashed. One that ends properly is replaced at once.
-   * Default: 15 000. */
+   * Default: `defaultTtl` of the client, usually 15 000. */
   ttl?: number | undefined;
   /** Requests a fencing token: {@link Term.fence}. */
   fence?: boolean | undefined;
@@ -35,14 +35,13 @@ export async function lead<T>(
   options: LeadOptions,
   body: (term: Term) => T | PromiseLike<T>,
 ): Promise<T> {
-  const { ttl = 15_000, onChange, ...rest } = options;
-  const third = milliseconds("ttl", ttl) / 3;
+  const { onChange, ...rest } = options;
   for (;;) {
     // Without a limit: only what waiting cannot mend ends the campaign.
-    const lease = await lock({ ...rest, ttl, autoExtend: true, retries: -1 });
+    const lease = await lock({ ...rest, autoExtend: true, retries: -1 });
     const stop = newController();
     const unfollow = follow(stop, rest.signal);
-    const endWatch = stopInTime(lease, third, stop);
+    const endWatch = stopInTime(lease, lease.ttl / 3, stop);
     try {
       const term = { signal: stop.signal, fence: rest.fence ? lease.fence : undefined };
       const result = await lease.use(() => serve(String(lease.name), term, stop, onChange, body));

@@ -26,10 +26,10 @@ const BURST = 5;
 const PERIOD = 10_000;
 
 /**
- * Returns a function for a kind of warning that may concern thousands of locks at once. It shows the first few, and counts the
- * others without building their messages.
+ * Returns a function for one of the package's own warnings that may concern thousands of locks at once. It shows the first few, and
+ * counts the others. The library's limit cannot serve, because the test mode has no handle, and WebAssembly answers from a thread.
  *
- * @param what completes the summary, as in "12 more locks could not be extended".
+ * @param what completes the summary, as in "12 more leaders were told to stop".
  */
 export function summarised(what: string): (message: () => string) => void {
   let count = 0;

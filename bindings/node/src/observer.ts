@@ -9,6 +9,9 @@ import { steadyNow } from "./timers";
 export interface Observer {
   /** A lock was acquired, after this wait. */
   acquired?: ((name: string, waited: number) => void) | undefined;
+  /** A call ended without its lock, after this wait: the lock was busy, the wait timed out or was aborted, or the servers failed. It
+   * is not called for an invalid argument or a closed client. */
+  notAcquired?: ((name: string, waited: number, why: string) => void) | undefined;
   /** A lock was released or detached, after this time. */
   released?: ((name: string, held: number) => void) | undefined;
   /** A lock ended without having been released. */
@@ -26,7 +29,7 @@ export class Report {
     names: Bytes | readonly Bytes[],
     begun: number,
   ) {
-    this.#name = [names].flat().map(String).join(", ");
+    this.#name = nameOf(names);
     tell(() => observer.acquired?.(this.#name, this.#since - begun));
   }
 
@@ -53,6 +56,17 @@ export class Report {
       tell(call);
     }
   }
+}
+
+/** Tells an observer that a call which began at this time has failed. */
+export function reportNotAcquired(observer: Observer, names: Bytes | readonly Bytes[], begun: number, error: unknown): void {
+  if (!hasCode(error, "INVALID", "CLOSED")) {
+    tell(() => observer.notAcquired?.(nameOf(names), steadyNow() - begun, messageOf(error)));
+  }
+}
+
+function nameOf(names: Bytes | readonly Bytes[]): string {
+  return [names].flat().map(String).join(", ");
 }
 
 const warnOfObserver = summarised("calls of an observer failed");

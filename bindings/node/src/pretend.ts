@@ -27,6 +27,7 @@ export function pretend(request: native.Request, { maxTtl, label }: ClientOption
     },
     prolong: () => Promise.resolve(),
     stopExtending: () => undefined,
+    reportLoss: () => undefined,
     dropMinHold: () => undefined,
     forget,
   };

@@ -22,10 +22,14 @@ const table = sharedTable("scenarios");
 const language = table.languages.node;
 const [VALUE, THROWN] = [Symbol("the value of the block"), new Error("the error of the block")];
 /** @type {Record<string, string>} */
-const OPTIONS = { ttl_ms: "ttl", wait_ms: "wait", min_hold_ms: "minHold", limit: "limit", shared: "shared", fence: "fence" };
+const OPTIONS = { ttl_ms: "ttl", wait_ms: "wait", min_hold_ms: "minHold", limit: "limit", shared: "shared", fence: "fence", auto_extend: "autoExtend" };
 
 const admin = new Redis(String(urls[0]));
 after(() => admin.disconnect());
+
+/** @type {string[]} */
+const warnings = [];
+process.on("warning", ({ message }) => warnings.push(message));
 
 /** @param {() => unknown} condition */
 const eventually = (condition) => until(condition, table.patience_ms);
@@ -55,7 +59,7 @@ class Adapter {
       this.#observed.push([event, lock]);
       assert.ok(!this.#isObserverBroken, "the observer is broken on purpose");
     };
-    const observer = { acquired: record("acquired"), released: record("released"), lost: record("lost") };
+    const observer = { acquired: record("acquired"), notAcquired: record("not_acquired"), released: record("released"), lost: record("lost") };
     this.#name = name;
     this.#clients = {
       main: new Client(String(urls[0]), { ...patient, observer }),
@@ -176,6 +180,11 @@ class Adapter {
   async observed({ events }) {
     await eventually(() => this.#observed.length >= events.length);
     assert.deepEqual(this.#observed, events.map((/** @type {string} */ event) => [event, this.#name]));
+  }
+
+  /** @param {Step} step */
+  logged({ message }) {
+    return eventually(() => warnings.some((warning) => warning.includes(this.#name) && warning.includes(message)));
   }
 
   break_observer() {

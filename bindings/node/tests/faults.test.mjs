@@ -93,10 +93,11 @@ test(
       await once(process, "warning");
       assert.ok(leases[0]?.held);
       await until(() => leases.every(({ signal }) => signal.aborted));
+      await client.close();
     });
-    assert.match(String(warnings[0]), /a lock is not extended, and ends in \d+ ms .*"unlucky-\d+": node 2/);
-    assert.equal(warnings.length, 5);
-    await client.close();
+    assert.match(String(warnings[0]), /^the lock "unlucky-\d+" could not be extended and ends in .*node 2/);
+    assert.equal(warnings.filter((warning) => warning.includes("unless this changes")).length, 5);
+    assert.ok(warnings.includes("195 more locks could not be extended in the last 10 s"), warnings.join("\n"));
   }),
 );
 

@@ -3,6 +3,7 @@ import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { Redis } from "ioredis";
 import { Client, LockError, testing } from "libredlock";
 
 import { aborted, connected, newName, patient, temporary, until, untilAwaited, untilReleased, urls, warningsDuring, withClient } from "./support.mjs";
@@ -334,6 +335,38 @@ test(
     await lease.release();
   }),
 );
+
+test("an_observer_hears_of_a_wait_that_was_aborted_and_why", async () => {
+  /** @type {unknown[]} */
+  const heard = [];
+  const client = await connected({ observer: { notAcquired: (name, waited, why) => void heard.push([name, waited > 0, why]) } });
+  const [name, giveUp] = [newName(), new AbortController()];
+  await client.lock(name, 60_000);
+  const waiting = client.lock(name, { signal: giveUp.signal });
+  giveUp.abort(new Error("the caller has hung up"));
+  await assert.rejects(waiting, /hung up/);
+  await assert.rejects(client.lock(name, { limit: 65 }), { code: "INVALID", message: /1 to 64/ });
+  await client.close();
+  await assert.rejects(client.lock(name), { code: "CLOSED" });
+  assert.deepEqual(heard, [[name, true, "the caller has hung up"]]);
+});
+
+test("a_short_block_costs_one_request_to_lock_and_one_to_release", async (t) => {
+  const [client, admin] = [await connected({}, urls.slice(0, 1)), new Redis(String(urls[0]))];
+  const monitor = await admin.monitor();
+  t.after(() => (monitor.disconnect(), admin.disconnect(), client.close()));
+  /** @type {string[]} */
+  const commands = [];
+  monitor.on("monitor", (_, words, source) => source === "lua" || commands.push(words.join(" ")));
+  const [last, ...names] = Array.from({ length: 6 }, () => `${newName()}.`);
+  for (const name of names) {
+    await client.using(name, () => sleep(1));
+  }
+  await admin.echo(String(last));
+  await until(() => commands.some((command) => command.includes(String(last))));
+  // A busy machine can make a block long, and then its key is watched.
+  assert.equal(Math.min(...names.map((name) => commands.filter((command) => command.includes(name)).length)), 2, commands.join("\n"));
+});
 
 test(
   "the_counters_count",

@@ -4,8 +4,9 @@ import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 
-import { Client } from "libredlock";
+import { Client, LockError } from "libredlock";
 
+import { outcomeOf } from "../lib/errors.js";
 import { nativeOptions } from "../lib/options.js";
 import { PACKAGE, ROOT, run, urls } from "./support.mjs";
 
@@ -43,18 +44,16 @@ test("bundlers_find_the_types", () => {
   execFileSync("node_modules/.bin/tsc", options.split(" "), { cwd: PACKAGE, stdio: "inherit" });
 });
 
-test("the_numbers_are_those_of_the_header", () => {
-  const errors = read(`${PACKAGE}/src/errors.ts`);
+test("every_status_and_outcome_of_the_header_has_its_name", () => {
   for (const { name, value } of header.constants) {
-    const code = /^REDLOCK_E_(.*)/.exec(name)?.[1];
-    // These are an abort, and what cannot happen in Node.js. The last one stands for all unknown ones.
-    if (code !== undefined && !["CANCELLED", "INTERRUPTED", "FORKED", "INTERNAL"].includes(code)) {
-      assert.ok(errors.includes(`[${value}]: "${code}"`), name);
+    const [code, outcome] = [/^REDLOCK_E_(.*)/.exec(name)?.[1], /^REDLOCK_NODE_(.*)/.exec(name)?.[1]];
+    // These are an abort, and what cannot happen in Node.js.
+    if (code !== undefined && !["CANCELLED", "INTERRUPTED", "FORKED"].includes(code)) {
+      assert.equal(/** @type {any} */ (LockError).from({ status: value, message: "", nodes: [] }).code, code);
+    } else if (outcome !== undefined && value >= 0) {
+      assert.equal(outcomeOf(value), outcome);
     }
   }
-  const outcomes = header.constants.filter(({ name, value }) => name.startsWith("REDLOCK_NODE_") && value >= 0);
-  const list = outcomes.sort((one, other) => one.value - other.value).map(({ name }) => `"${name.slice("REDLOCK_NODE_".length)}"`);
-  assert.ok(errors.replaceAll(/\s+/g, " ").includes(`= [ ${list.join(", ")}, ]`));
   assert.equal(JSON.parse(read(`${PACKAGE}/package.json`)).version, header.version);
 });
 

@@ -46,13 +46,13 @@ export function onModule(file: string): Addon<Remote> {
     }
   }
 
-  function splitServers(list: string): string {
+  function withoutHandle<T>(ask: (client: Remote) => T): T {
     const client = create(() => undefined, new Float64Array());
     if (!(client instanceof Remote)) {
       throw LockError.from(client);
     }
     try {
-      return client.ask("splitServers", list);
+      return ask(client);
     } finally {
       client.close(0);
     }
@@ -61,7 +61,8 @@ export function onModule(file: string): Addon<Remote> {
   return {
     open,
     check,
-    splitServers,
+    splitServers: (list) => withoutHandle((client) => client.ask("splitServers", list)),
+    parseDefaults: (...values) => withoutHandle((client) => client.ask("parseDefaults", ...values)),
     lock: (client, tag, ...request) => client.lock(tag, copyRequest(request)),
     unlock: (client, ...values) => client.submit("unlock", ...values),
     extend: (client, ...values) => client.submit("extend", ...values),
@@ -69,6 +70,7 @@ export function onModule(file: string): Addon<Remote> {
     inspect: (client, tag, name) => client.submit("inspect", tag, copy(name)),
     cancel: (client, tag) => client.cancel(tag),
     stopExtending: (client, lease) => client.order("stopExtending", lease),
+    reportLoss: (client, lease) => client.order("reportLoss", lease),
     dropMinHold: (client, lease) => client.order("dropMinHold", lease),
     forget: (client, lease) => client.order("forget", lease),
     remaining: (client, lease) => client.remaining(lease),
@@ -77,7 +79,8 @@ export function onModule(file: string): Addon<Remote> {
     inspection: ({ event }) => withBuffers(event!.found!),
     checkReady: (client) => client.ask("checkReady"),
     stats: (client) => client.ask("stats"),
-    waitReports: (client, after) => client.waitReports(after),
+    reports: (client) => client.reports(),
+    expectsReports: (client) => client.expectsReports,
     credentialsWanted: (client) => client.askOr(0, "credentialsWanted"),
     setCredentials: (client, ...values) => client.ask("setCredentials", ...values),
     failCredentials: (client, ...values) => client.order("failCredentials", ...values),

@@ -1,10 +1,10 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
-import { EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST, ROWS } from "../native";
-import type { Bytes, Failure, Login, Ordered, Stats } from "../native";
+import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST } from "../constants";
+import { ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
 import { Host } from "./host";
-import { E_INTERRUPTED, now, type Event, type Moment, type Orders, type Questions } from "./protocol";
-import { counters, failure, inspection, waitReport } from "./reports";
+import { now, type Event, type Moment, type Orders, type Questions } from "./protocol";
+import { counters, defaults, failure, inspection, logReport } from "./reports";
 import { setOptions, setRequest, wide } from "./settings";
 import { Turns } from "./turns";
 
@@ -86,6 +86,10 @@ export class Engine implements Orders, Questions {
     this.#host.call("lease_stop_extending", this.#lease(lease));
   }
 
+  reportLoss(lease: number): void {
+    this.#host.call("lease_report_loss", this.#lease(lease), 1);
+  }
+
   dropMinHold(lease: number): void {
     this.#host.call("lease_drop_min_hold", this.#lease(lease));
   }
@@ -113,15 +117,9 @@ export class Engine implements Orders, Questions {
     });
   }
 
-  explainWaits(after: number): void {
-    const reports = [];
-    for (let report; (report = this.#host.call("next_wait_report", this.#handle, wide(after))) !== 0; ) {
-      reports.push(waitReport(this.#host, report));
-      this.#host.call("wait_report_free", report);
-    }
-    if (reports.length > 0) {
-      this.#events.push({ kind: 0, tag: 0, waitReports: reports });
-    }
+  fetchReports(): void {
+    const reports = this.#reports();
+    this.#events.push({ kind: 0, tag: 0, log: { reports, expectsMore: this.#host.call("expects_reports", this.#handle) !== 0 } });
   }
 
   credentialsWanted(): number {
@@ -147,16 +145,25 @@ export class Engine implements Orders, Questions {
     );
   }
 
-  async close(timeout: number, unused: number[]): Promise<void> {
+  parseDefaults(minReplicas: string, ttl: string): Defaults | Failure {
+    const host = this.#host;
+    const parse = (first: number, second: number, out: number): Defaults | Failure =>
+      this.#try("defaults_parse", first, second, out) ?? defaults(host, host.memory.readUInt32LE(out));
+    return host.withBytes(minReplicas, (first) => host.withBytes(ttl, (second) => host.withRoom(POINTER, (out) => parse(first, second, out))));
+  }
+
+  async close(timeout: number, unused: number[]): Promise<LogReport[]> {
     this.#turns.stop();
     this.#host.isClosing = true;
     unused.forEach((lease) => this.dropMinHold(lease));
     while (this.#host.call("close", this.#handle, 1, wide(timeout), 0) === E_INTERRUPTED) {
       await sleep(1);
     }
+    const reports = this.#reports();
     this.#host.call("free", this.#handle);
     // The process may end after the answer, and TLS passes a second write to the kernel only in the next turn.
     await nextTurn();
+    return reports;
   }
 
   /** Any call may have made work. */
@@ -172,6 +179,15 @@ export class Engine implements Orders, Questions {
 
   #lease(tag: number): number {
     return this.#leases.get(tag) ?? 0;
+  }
+
+  #reports(): LogReport[] {
+    const reports = [];
+    for (let report; (report = this.#host.call("next_report", this.#handle)) !== 0; ) {
+      reports.push(logReport(this.#host, report));
+      this.#host.call("wait_report_free", report);
+    }
+    return reports;
   }
 
   /** Calls a function whose last parameter receives an error. */
@@ -237,7 +253,7 @@ export class Engine implements Orders, Questions {
       host.call("inspection_free", found);
     }
     host.call("event_free", raw);
-    if (event.kind === EVENT_DONE || event.kind === EVENT_CREDENTIALS_WANTED || event.failure !== undefined) {
+    if (event.kind === EVENT_DONE || event.kind === EVENT_CREDENTIALS_WANTED || event.kind === EVENT_LEASE_LOST) {
       this.#events.push(event);
     }
   }

@@ -1,7 +1,7 @@
 // What the program's thread (remote.ts, thread.ts) and the thread of the module (worker.ts, engine.ts) tell each other.
 import type { MessagePort } from "node:worker_threads";
 
-import type { Bytes, Failure, Found, Login, Ordered, Stats, WaitReport } from "../native";
+import type { Bytes, Defaults, Failure, Found, Login, LogReport, Ordered, Stats } from "../native";
 import { sharedNow, wallNow } from "../timers";
 
 /** Calls that nobody waits for. Those with a `tag` end with an event. A lease has the tag of its `lock`. */
@@ -13,11 +13,12 @@ export interface Orders {
   inspect(tag: number, name: Bytes): void;
   cancel(tag: number): void;
   stopExtending(lease: number): void;
+  reportLoss(lease: number): void;
   dropMinHold(lease: number): void;
   forget(lease: number): void;
   failCredentials(node: number, reason: string): void;
-  /** Ends with an event if there are reports. */
-  explainWaits(after: number): void;
+  /** Ends with an event. */
+  fetchReports(): void;
 }
 
 /** Calls that block the program's thread until they are answered. Only `close` waits for the nodes. */
@@ -29,10 +30,11 @@ export interface Questions {
   stats(): Stats;
   credentialsWanted(): number;
   setCredentials(node: number, ...login: Login): Failure | undefined;
-  /** In place of `open`, for a client without a handle. */
+  /** These two come in place of `open`, for a client without a handle. */
   splitServers(list: string): string;
-  /** `unused`: leases of which the program has not heard. */
-  close(timeout: number, unused: number[]): Promise<void>;
+  parseDefaults(minReplicas: string, ttl: string): Defaults | Failure;
+  /** `unused`: leases of which the program has not heard. Returns the last reports. */
+  close(timeout: number, unused: number[]): Promise<LogReport[]>;
 }
 
 export type Call = [client: number, isQuestion: boolean, name: keyof Orders | keyof Questions, values: unknown[]];
@@ -43,7 +45,7 @@ export interface Event {
   tag: number;
   failure?: Failure;
   found?: Found;
-  waitReports?: WaitReport[];
+  log?: { reports: LogReport[]; expectsMore: boolean };
   lease?: { token: string; fence: number; remaining: number };
 }
 
@@ -59,12 +61,6 @@ export interface Start {
   bell: Int32Array;
 }
 export const ENDED = -1;
-
-/** The numbers of redlock.h. */
-export const E_NOT_ACQUIRED = -1;
-export const E_INTERRUPTED = -5;
-export const E_INVALID = -6;
-export const E_INTERNAL = -11;
 
 export type Moment = [steady: bigint, wall: number];
 

@@ -1,8 +1,9 @@
+import { E_INTERNAL, E_NOT_ACQUIRED, EVENT_DONE } from "../constants";
 import { LockError } from "../errors";
 import { warn } from "../log";
-import { EVENT_DONE, FENCE, KIND, LEASE, STATUS, TAG, type Failure, type Ordered, type WaitReport } from "../native";
+import { FENCE, KIND, LEASE, STATUS, TAG, type Failure, type LogReport, type Ordered } from "../native";
 import { steadyNow } from "../timers";
-import { E_INTERNAL, E_NOT_ACQUIRED, now, since } from "./protocol";
+import { now, since } from "./protocol";
 import type { Event, Moment, News, Orders, Questions } from "./protocol";
 import type { Thread } from "./thread";
 
@@ -18,7 +19,9 @@ export class Remote {
   #isClosed = false;
   /** The locks that the program has not got yet, by tag. */
   readonly #wanted = new Map<number, { request: Ordered; begun: number; isCancelled: boolean }>();
-  #waitReports: WaitReport[] = [];
+  #reports: LogReport[] = [];
+  /** Whether the module expected further reports when it last answered. */
+  expectsReports = false;
   /** The event in the first row. */
   event: Event | undefined;
 
@@ -90,9 +93,9 @@ export class Remote {
   }
 
   /** Returns the answer to the previous call, so that a timer never blocks the program while the module is busy. */
-  waitReports(after: number): WaitReport[] {
-    this.order("explainWaits", after);
-    return this.#waitReports.splice(0);
+  reports(): LogReport[] {
+    this.order("fetchReports");
+    return this.#reports.splice(0);
   }
 
   keepAlive(change: number): void {
@@ -102,12 +105,13 @@ export class Remote {
     }
   }
 
-  close(timeout: number): void {
+  close(timeout: number): LogReport[] {
     this.keepAlive(-this.#busy);
     this.#isClosed = true;
     // A module that has failed has nothing to close.
-    this.thread.ask([this.#number, true, "close", [timeout, [...this.#wanted.keys()]]]);
+    const last = this.askOr([], "close", timeout, [...this.#wanted.keys()]);
     this.thread.remove(this.#number);
+    return [...this.#reports, ...last];
   }
 
   #onNews(news: News): void {
@@ -120,8 +124,9 @@ export class Remote {
       if (this.#isClosed) {
         return;
       }
-      if (event.waitReports !== undefined) {
-        this.#waitReports = this.#waitReports.concat(event.waitReports);
+      if (event.log !== undefined) {
+        this.#reports = this.#reports.concat(event.log.reports);
+        this.expectsReports = event.log.expectsMore;
       } else if (this.#isStale(event, news.at)) {
         this.#lockAgain(event.tag);
       } else {

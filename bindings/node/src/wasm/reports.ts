@@ -1,5 +1,6 @@
 // Copies what the module reports, as addon/reports.c does.
-import { WAIT_HELD_BY_HANDLE, type Failure, type Found, type Stats, type WaitReport } from "../native";
+import { WAIT_HELD_BY_HANDLE } from "../constants";
+import type { Defaults, Failure, Found, LogReport, Stats } from "../native";
 import type { Host } from "./host";
 
 export function failure(host: Host, status: number, error: number): Failure {
@@ -61,7 +62,18 @@ export function counters(host: Host, stats: number): Stats {
   };
 }
 
-export function waitReport(host: Host, report: number): WaitReport {
+/** Also frees the object. */
+export function defaults(host: Host, parsed: number): Defaults {
+  const copy = {
+    minReplicas: host.call("defaults_min_replicas", parsed),
+    ttl: host.call("defaults_ttl_ms", parsed),
+    warning: host.text("defaults_warning", parsed),
+  };
+  host.call("defaults_free", parsed);
+  return copy;
+}
+
+export function logReport(host: Host, report: number): LogReport {
   const number = (name: string): number => host.call(`wait_report_${name}`, report);
   const bytes = (name: string, ...index: number[]): string => Buffer.from(host.token(`wait_report_${name}`, report, ...index) ?? []).toString();
   const length = number("reason") === WAIT_HELD_BY_HANDLE ? number("own_token_count") : 0;

@@ -1,7 +1,7 @@
 // Passes options and requests to the module, as addon/options.c and addon/calls.c do.
+import { E_INVALID } from "../constants";
 import { AUTO_EXTEND, SHARED, WITH_FENCE, type Bytes, type Failure, type Ordered } from "../native";
 import type { Host } from "./host";
-import { E_INVALID } from "./protocol";
 
 /** Converts for a parameter of 64 bits. A number that is too large must not wrap around to a valid one. */
 export function wide(number: number): bigint {
@@ -42,8 +42,8 @@ export function setRequest(host: Host, request: number, wanted: Ordered): Failur
   const [names, ttl, wait, flags, retries, maxHold, token, limit, minHold] = wanted;
   const takes = (setter: string, bytes: Bytes): boolean =>
     host.withBytes(bytes, (at, length) => host.call(setter, request, length === 0 ? 0 : at, length)) === 0;
-  const set = (name: string, setter: string, value: number): Failure | undefined =>
-    host.call(setter, request, wide(value)) === 0 ? undefined : refused(name);
+  const set = (name: string, setter: string, value: number, problem?: string): Failure | undefined =>
+    host.call(setter, request, wide(value)) === 0 ? undefined : refused(name, problem);
 
   host.call("request_set_fence", request, flags & WITH_FENCE ? 1 : 0);
   host.call("request_set_auto_extend", request, flags & AUTO_EXTEND ? 1 : 0);
@@ -57,7 +57,7 @@ export function setRequest(host: Host, request: number, wanted: Ordered): Failur
     set("retries", "request_set_retries", retries) ??
     set("maxHold", "request_set_max_hold_ms", maxHold) ??
     (takes("request_set_token_bytes", token) ? undefined : refused("token")) ??
-    set("limit", "request_set_limit", limit) ??
+    set("limit", "request_set_limit", limit, "out of range; it must be 1 to 64") ??
     set("minHold", "request_set_min_hold_ms", minHold)
   );
 }

@@ -32,7 +32,8 @@ function giveUp(client: number, error: unknown): void {
 }
 
 function perform([client, , name, values]: Call): unknown {
-  if (name === "open" || name === "splitServers") {
+  const needsNoHandle = name === "splitServers" || name === "parseDefaults";
+  if (name === "open" || needsNoHandle) {
     compiled ??= compile(file);
     engines.set(client, new Engine(compiled, (events, at) => tell({ client, events, at }), (error) => giveUp(client, error)));
   }
@@ -40,7 +41,7 @@ function perform([client, , name, values]: Call): unknown {
   if (engine === undefined) {
     throw new Error("the module has failed");
   }
-  if (name !== "splitServers") {
+  if (!needsNoHandle) {
     engine.attend();
   }
   return (engine[name] as (...values: unknown[]) => unknown)(...values);

@@ -1,22 +1,21 @@
-// Logs why calls are waiting. The library knows the reason, but only JavaScript knows which task holds a lock.
+// Passes the library's reports to the log. The library words and limits them, but only JavaScript knows which task holds a lock.
+import { LEVEL_INFO, LEVEL_WARNING } from "./constants";
 import type { Hold } from "./hold";
-import { debug, summarised } from "./log";
-import { LEVEL_INFO, LEVEL_WARNING, type WaitReport } from "./native";
+import { debug, summarised, warn } from "./log";
+import type { LogReport } from "./native";
 import { callSites } from "./stack";
 
-/** After how many milliseconds a wait is explained, and how often the library is asked. */
-export const EXPLAIN_AFTER = 2000;
-export const EXPLAIN_EVERY = 500;
+/** How often the library is asked for reports, in milliseconds. */
+export const REPORT_INTERVAL = 500;
 
 /** How many functions may lie between the one that holds a lock and the call that waits for it. */
 const DEPTH_MAX = 200;
 
-const warnOfWait = summarised("waits were held up by a fault");
 const warnOfDeadlock = summarised("calls were waiting for their own lock");
 
-export function logWait({ level, message }: WaitReport): void {
+export function logReport({ level, message }: LogReport): void {
   if (level === LEVEL_WARNING) {
-    warnOfWait(() => message);
+    warn(message);
   } else if (level === LEVEL_INFO) {
     debug("%s", message);
   }

@@ -1,0 +1,22 @@
+// The defaults that an operator sets for all clients, with environment variables. The library parses them.
+import { LockError } from "./errors";
+import { library } from "./load";
+import { warnOnce } from "./log";
+import type { ClientOptions } from "./options";
+
+/** Returns the options that the variables set. A variable is not read if the client has its option. */
+export function readDefaults(own: ClientOptions): Pick<ClientOptions, "minReplicas" | "defaultTtl"> {
+  const read = (option: number | undefined, variable: string): string => (option === undefined ? (process.env[variable] ?? "") : "");
+  const values = [read(own.minReplicas, "REDLOCK_MIN_REPLICAS"), read(own.defaultTtl, "REDLOCK_TTL")] as const;
+  if (!values.some(Boolean)) {
+    return {};
+  }
+  const parsed = library().calls.parseDefaults(...values);
+  if ("status" in parsed) {
+    throw LockError.from(parsed);
+  }
+  if (parsed.warning !== undefined) {
+    warnOnce(parsed.warning);
+  }
+  return { minReplicas: parsed.minReplicas || undefined, defaultTtl: parsed.ttl || undefined };
+}
