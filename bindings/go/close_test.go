@@ -257,7 +257,7 @@ func TestWarningsAboutManyLeasesAreSummarised(t *testing.T) {
 		<-lease.Done()
 	}
 	c.Close()
-	if text := log.String(); strings.Count(text, "resource=") != 10 || !strings.Contains(text, `were left out" count=40`) {
+	if text := log.String(); strings.Count(text, "unless this changes") != 5 || !strings.Contains(text, "45 more locks could not be extended") {
 		t.Error(text)
 	}
 }

@@ -183,11 +183,11 @@ func (e *engine) finishClose(timeoutMs int64) {
 	e.callDriver()
 	e.gate.Free()
 	<-e.stopped
+	e.logReports()
 	e.mu.Lock()
 	e.freed = true
 	e.handle.Free()
 	e.batch.Free()
 	e.mu.Unlock()
-	e.log.flush()
 	close(e.closed)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -26,6 +27,10 @@ func readTable(t *testing.T, name string, table any) {
 		t.Skip("the conformance tables are not part of the packed module")
 	}
 	is(t, errors.Join(err, json.Unmarshal(text, table)), nil)
+}
+
+func warningsTo(log *lockedBuffer) redlock.Option {
+	return redlock.WithLogger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})))
 }
 
 func TestTheScenariosOfAllLanguages(t *testing.T) {
@@ -91,6 +96,7 @@ type stage struct {
 	main, other *redlock.Client
 	lease       *redlock.Lease
 	calls       map[string]*call
+	log         lockedBuffer
 
 	// mu guards what follows, and the fields of the calls.
 	mu               sync.Mutex
@@ -116,17 +122,17 @@ func (s *stage) connect(mode redlock.TestMode) {
 			panic("a bug in the observer")
 		}
 	}
-	open := func(option redlock.Option) *redlock.Client {
-		c, err := connect(s.t, nodes()[:1], option, redlock.WithTestMode(mode), redlock.WithLogger(nil))
+	open := func(options ...redlock.Option) *redlock.Client {
+		c, err := connect(s.t, nodes()[:1], append(options, redlock.WithTestMode(mode))...)
 		is(s.t, err, nil)
 		return c
 	}
-	s.other = open(redlock.WithLabel("web-3:812"))
+	s.other = open(redlock.WithLabel("web-3:812"), redlock.WithLogger(nil))
 	s.main = open(redlock.WithObserver(redlock.Observer{
 		Acquired: func(name string, _ time.Duration) { hear("acquired", name) },
 		Released: func(name string, _ time.Duration) { hear("released", name) },
 		Lost:     func(name string, _ error) { hear("lost", name) },
-	}))
+	}), redlock.WithOnNotAcquired(func(name string, _ time.Duration, _ error) { hear("not_acquired", name) }), warningsTo(&s.log))
 	s.t.Cleanup(func() { s.ask("DEL") })
 }
 
@@ -166,6 +172,8 @@ func (s *stage) request(given map[string]any) (name string, options []redlock.Lo
 			name = value.(string)
 		case field == "limit":
 			options = append(options, redlock.WithLimit(int(value.(float64))))
+		case field == "auto_extend" && value == false:
+			options = append(options, redlock.WithMaxHold(time.Millisecond))
 		case times[field] != nil:
 			options = append(options, times[field](time.Duration(value.(float64))*time.Millisecond))
 		default:
@@ -253,6 +261,10 @@ func (s *stage) run(step step) {
 		s.await(func() bool { return len(s.observed) >= len(step.Events) })
 		isSame := func(heard, event string) bool { return heard == event+" "+s.name }
 		s.require(s.holds(func() bool { return slices.EqualFunc(s.observed, step.Events, isSame) }), "the observer has heard something else")
+	case "logged":
+		s.await(func() bool {
+			return strings.Contains(s.log.String(), step.Message) && strings.Contains(s.log.String(), s.name)
+		})
 	case "break_observer":
 		s.holds(func() bool { s.isObserverBroken = true; return true })
 	case "test_mode":

@@ -32,8 +32,6 @@ type leaseState struct {
 	// values is the context that the lock was acquired with. ctx is derived from it on first use.
 	values context.Context
 	report *report
-	// isEndangered means that its last extension has failed. It is guarded by the tables of the engine.
-	isEndangered bool
 
 	mu sync.Mutex
 	// handle stays after a loss, because freeing it would release the remaining keys while the holder may still be at work.
@@ -50,7 +48,7 @@ func newLeaseState(ctx context.Context, e *engine, r *request) *leaseState {
 	s := &leaseState{engine: e, resource: r.Resource, more: r.More, ttl: duration(r.TTLMs), isSemaphore: r.Limit > 1, hasWork: r.hasWork,
 		endsWithCaller: r.endsWithCaller, isInBubble: bubble.Inside(), values: ctx}
 	if e.observer != nil {
-		s.report = &report{observer: e.observer, log: e.log, name: strings.Join(append([]string{r.Resource}, r.More...), ", ")}
+		s.report = &report{engine: e, name: strings.Join(append([]string{r.Resource}, r.More...), ", ")}
 	}
 	return s
 }
@@ -159,16 +157,6 @@ func (s *leaseState) remaining() (left time.Duration) {
 	return left
 }
 
-// warn says in the log why the lease could not extend itself, while there is time.
-func (s *leaseState) warn(why *capi.Failure) {
-	const message = "redlock: a lock cannot be extended at the moment"
-	if log := s.engine.log; log.admits(slog.LevelWarn, message) {
-		go func() {
-			log.Warn(message, "resource", s.resource, "left", s.remaining(), "reason", newError("extend", s.resource, capi.NoQuorum, why))
-		}()
-	}
-}
-
 // take returns the handle to the first caller, who must free it and then unregister the lease.
 func (s *leaseState) take() (handle capi.Lease, isFirst bool) {
 	s.mu.Lock()
@@ -220,6 +208,6 @@ func (s *leaseState) leaked() {
 	time.AfterFunc(left, func() {
 		s.end(ErrLost, &capi.Failure{Message: phrase(capi.Lost) + ": its lease was garbage-collected without Unlock"})
 	})
-	s.engine.log.summarised(slog.LevelError, "redlock: a lease was garbage-collected without Unlock; its key stays until its TTL expires",
-		"resource", s.resource, "left", left)
+	s.engine.logLimited("leases were garbage-collected without Unlock", slog.LevelError,
+		"redlock: a lease was garbage-collected without Unlock; its key stays until its TTL expires", "resource", s.resource, "left", left)
 }

@@ -68,6 +68,28 @@ func TestALossBeforeTheCallerHasTheLeaseIsToldAfterTheAcquisition(t *testing.T) 
 	}
 }
 
+func TestAnObserverHearsOfAWaitThatItsContextHasEnded(t *testing.T) {
+	var heard []error
+	c := client(t, redlock.WithOnNotAcquired(func(name string, waited time.Duration, why error) {
+		if heard = append(heard, why); name != t.Name() || waited <= 0 {
+			t.Error(name, waited)
+		}
+	}))
+	defer lock(t, c, t.Name(), redlock.WithTTL(time.Minute)).Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
+	defer cancel()
+	_, ended := c.Lock(ctx, t.Name())
+	is(t, ended, context.DeadlineExceeded)
+	if _, err := c.Lock(context.Background(), t.Name(), redlock.WithLimit(65)); !strings.Contains(fmt.Sprint(err), "1 to 64") {
+		t.Error(err)
+	}
+	c.Close()
+	_, err := c.Lock(context.Background(), t.Name())
+	if is(t, err, redlock.ErrClosed); len(heard) != 1 || heard[0] != ended {
+		t.Error(heard)
+	}
+}
+
 func TestTheLogSaysOnceForWhomAThousandGoroutinesWait(t *testing.T) {
 	t.Parallel()
 	var log lockedBuffer

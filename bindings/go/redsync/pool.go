@@ -119,7 +119,9 @@ func (c *clients) withTimeout(atLeast time.Duration) (*redlock.Client, error) {
 }
 
 func (c *clients) open(timeout time.Duration) (*redlock.Client, error) {
-	options := []redlock.Option{redlock.WithNodeTimeout(timeout), redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay)}
+	// With a default TTL of its own, the client does not read REDLOCK_TTL.
+	options := []redlock.Option{redlock.WithNodeTimeout(timeout), redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay),
+		redlock.WithDefaultTTL(defaultExpiry)}
 	if len(c.servers) == 0 {
 		return redlock.New(nil, options...)
 	}

@@ -95,6 +95,15 @@ func takeWaitReport(o object) *WaitReport {
 	return r
 }
 
+func takeDefaults(o object) Defaults {
+	if o.isNull() {
+		return Defaults{}
+	}
+	defer o.free("redlock_defaults_free")
+	return Defaults{MinReplicas: o.number("redlock_defaults_min_replicas"), TTLMs: o.number("redlock_defaults_ttl_ms"),
+		Warning: o.text("redlock_defaults_warning")}
+}
+
 func (o object) count(getter string) uint64 { return uint64(o.number(getter)) }
 
 // each yields the object with every index below the result of a getter.

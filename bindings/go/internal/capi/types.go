@@ -117,3 +117,9 @@ type NodeStats struct {
 	Latency         time.Duration
 	PendingReleases uint64
 }
+
+// Defaults is a copy of a redlock_defaults_t. A zero value means that the variable sets nothing.
+type Defaults struct {
+	MinReplicas, TTLMs int64
+	Warning            string
+}

@@ -89,6 +89,17 @@ func (o Options) SplitServers(list string) []string {
 	return splitLines(o.TextAt(lines))
 }
 
+// ParseDefaults reads the values of the variables for min_replicas and the TTL.
+func (o Options) ParseDefaults(minReplicas, ttl string) (Defaults, *Failure) {
+	o.Enter()
+	defer o.Leave()
+	first, _ := o.Pass(minReplicas)
+	second, _ := o.Pass(ttl)
+	place := o.Room(4)
+	_, failure := o.try("redlock_defaults_parse", first, second, place)
+	return takeDefaults(o.object(o.Load(place))), failure
+}
+
 // New creates a handle.
 func New(urls []string, o Options) (Handle, int32, *Failure) {
 	if failure := checkURLs(urls); failure != nil {

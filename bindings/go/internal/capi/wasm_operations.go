@@ -65,7 +65,7 @@ func (h Handle) describe(r *Request) (objection string) {
 	case r.MinHoldMs < 0 || refuses("redlock_request_set_min_hold_ms", r.MinHoldMs, last.MinHoldMs):
 		return "WithMinHold is out of range"
 	case refuses("redlock_request_set_limit", r.Limit, last.Limit):
-		return "WithLimit is out of range"
+		return "WithLimit is out of range; it must be 1 to 64"
 	}
 	// These accept every value that the package passes.
 	refuses("redlock_request_set_wait_ms", r.WaitMs, last.WaitMs)

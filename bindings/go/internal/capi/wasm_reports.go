@@ -45,9 +45,24 @@ func (h Handle) Stats() (Stats, int32, *Failure) {
 	return takeStats(h.object(h.Load(place))), h.unlessEnded(OK), nil
 }
 
-// NextWaitReport says why a call has waited for at least afterMs. It returns nil if there is nothing more to report.
-func (h Handle) NextWaitReport(afterMs uint64) *WaitReport {
+// NextReport returns the next line for the log, or nil.
+func (h Handle) NextReport() *WaitReport {
 	h.Enter()
 	defer h.leave()
-	return takeWaitReport(h.object(h.Size("redlock_next_wait_report", h.handle, afterMs)))
+	return takeWaitReport(h.object(h.Size("redlock_next_report", h.handle)))
+}
+
+// ExpectsReports reports whether NextReport may have something to say although no further lock is requested.
+func (h Handle) ExpectsReports() bool {
+	h.Enter()
+	defer h.leave()
+	return h.Size("redlock_expects_reports", h.handle) != 0
+}
+
+// AdmitReport reports whether another warning on this topic may be logged. If not, a later summary counts it.
+func (h Handle) AdmitReport(topic string) bool {
+	h.Enter()
+	defer h.leave()
+	text, _ := h.Pass(topic)
+	return h.Size("redlock_admit_report", h.handle, text) != 0 || h.Err() != nil
 }

@@ -1,0 +1,110 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	redlock "github.com/libredlock/libredlock/bindings/go"
+	"github.com/libredlock/libredlock/bindings/go/redsync"
+)
+
+// environmentCase is a case of environment.json. Its times are in milliseconds.
+type environmentCase struct {
+	ID, Form  string
+	Variables map[string]string
+	Query     string `json:"url_query"`
+	Options   struct {
+		MinReplicas *int          `json:"min_replicas"`
+		DefaultTTL  time.Duration `json:"default_ttl_ms"`
+	}
+	Lock struct {
+		TTL time.Duration `json:"ttl_ms"`
+	}
+	Expect struct {
+		TTL            any  `json:"ttl_ms"`
+		NoQuorum       bool `json:"no_quorum"`
+		Error, Warning string
+	}
+}
+
+func TestTheVariablesOfAllLanguages(t *testing.T) {
+	var table struct{ Cases []environmentCase }
+	readTable(t, "environment.json", &table)
+	for _, c := range table.Cases {
+		t.Run(c.ID, c.run)
+	}
+}
+
+func (c environmentCase) run(t *testing.T) {
+	for _, name := range []string{"REDLOCK_MIN_REPLICAS", "REDLOCK_TTL"} {
+		t.Setenv(name, c.Variables[name])
+	}
+	var log lockedBuffer
+	options := []redlock.Option{redlock.WithNodeTimeout(500 * time.Millisecond), warningsTo(&log)}
+	if c.Options.MinReplicas != nil {
+		options = append(options, redlock.WithMinReplicas(*c.Options.MinReplicas))
+	}
+	if c.Options.DefaultTTL != 0 {
+		options = append(options, redlock.WithDefaultTTL(c.Options.DefaultTTL*time.Millisecond))
+	}
+	client, err := connect(t, []string{nodes()[0] + c.Query}, options...)
+	if c.Expect.Error != "" {
+		if is(t, err, redlock.ErrConfig); client != nil || !strings.Contains(err.Error(), c.Expect.Error) {
+			t.Error(err)
+		}
+		return
+	}
+	is(t, err, nil)
+	left, err := c.lock(t, client)
+	if c.Expect.NoQuorum {
+		is(t, err, redlock.ErrNoQuorum)
+		return
+	}
+	ttl, isGiven := c.Expect.TTL.(float64)
+	if !isGiven {
+		ttl = float64(redlock.DefaultTTL.Milliseconds())
+	}
+	if err != nil || left <= ttl*3/4 || left > ttl {
+		t.Error(left, err)
+	}
+	if warned := log.String(); (warned == "") != (c.Expect.Warning == "") || !strings.Contains(warned, c.Expect.Warning) {
+		t.Errorf("the log has %q", warned)
+	}
+}
+
+// lock returns the PTTL of the key under the lock.
+func (c environmentCase) lock(t *testing.T, client *redlock.Client) (left float64, err error) {
+	form, options := client.Do, []redlock.LockOption{redlock.WithWait(0)}
+	if c.Form == "lead" {
+		form, options = client.Lead, nil
+	}
+	if c.Lock.TTL != 0 {
+		options = append(options, redlock.WithTTL(c.Lock.TTL*time.Millisecond))
+	}
+	err = form(t.Context(), c.ID, func(context.Context) (err error) {
+		left, err = strconv.ParseFloat(commandTo(t, nodes()[0], "PTTL", c.ID)[1:], 64)
+		return err
+	}, options...)
+	return left, err
+}
+
+func TestRedsyncFollowsMinReplicasAndDoesNotReadTheTTL(t *testing.T) {
+	t.Setenv("REDLOCK_MIN_REPLICAS", "1")
+	t.Setenv("REDLOCK_TTL", "soon")
+	mutexes := redsync.New(redsync.NewPool(nodes()[0] + "?timeout=2s&connect_timeout=5s"))
+	defer mutexes.Close()
+	if err := mutexes.NewMutex(t.Name()).TryLock(); !strings.Contains(fmt.Sprint(err), "0 of 1 replicas") {
+		t.Error(err)
+	}
+}
+
+func TestADefaultTTLIsNoPlainNumber(t *testing.T) {
+	for _, wrong := range []time.Duration{30, 0, -time.Second} {
+		_, err := redlock.New(nodes(), redlock.WithDefaultTTL(wrong))
+		is(t, err, redlock.ErrInvalid)
+	}
+}

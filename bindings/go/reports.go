@@ -1,0 +1,95 @@
+package redlock
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/libredlock/libredlock/bindings/go/internal/bubble"
+	"github.com/libredlock/libredlock/bindings/go/internal/capi"
+)
+
+// reportInterval is how often the library is asked for its reports about long waits, failing extensions and lost locks.
+const reportInterval = 500 * time.Millisecond
+
+// watchReports makes sure that pollReports runs soon. It needs the mutex of the tables.
+func (e *engine) watchReports() {
+	if !e.isPollDue {
+		e.isPollDue = true
+		time.AfterFunc(reportInterval, e.pollReports)
+	}
+}
+
+func (e *engine) pollReports() {
+	e.logReports()
+	// From here on, a lock call starts the timer itself.
+	e.tables.Lock()
+	e.isPollDue = false
+	isNeeded := len(e.ops) > 0
+	e.tables.Unlock()
+	e.use(func(h capi.Handle) { isNeeded = isNeeded || h.ExpectsReports() })
+	if isNeeded {
+		e.tables.Lock()
+		defer e.tables.Unlock()
+		e.watchReports()
+	}
+}
+
+// logReports passes the library's reports to the logger. The library words and limits them.
+func (e *engine) logReports() {
+	for {
+		var report *capi.WaitReport
+		e.use(func(h capi.Handle) { report = h.NextReport() })
+		if report == nil {
+			return
+		}
+		var attributes []any
+		if report.Resource != "" {
+			attributes = []any{"resource", report.Resource}
+		}
+		switch {
+		case e.waitsForItself(report):
+			e.logLimited("calls were waiting for their own lock", slog.LevelWarn,
+				"redlock: a call waits for a lock that its own context holds; locks are not re-entrant", attributes...)
+		case report.Level == capi.LevelWarning:
+			e.log.Warn("redlock: "+report.Message, attributes...)
+		case report.Level == capi.LevelInfo:
+			e.log.Info("redlock: "+report.Message, attributes...)
+		}
+	}
+}
+
+// logLimited writes a record that can occur once for each lock, within the library's limit for reports. The topic completes the
+// words "12 more" in the summary of those that were left out.
+func (e *engine) logLimited(topic string, level slog.Level, message string, attributes ...any) {
+	isAdmitted := true
+	bubble.Outside(func() {
+		if e.use(func(h capi.Handle) { isAdmitted = h.AdmitReport(topic) }); !isAdmitted {
+			e.tables.Lock()
+			defer e.tables.Unlock()
+			e.watchReports()
+		}
+	})
+	if isAdmitted {
+		e.log.Log(context.Background(), level, message, attributes...)
+	}
+}
+
+// waitsForItself reports whether the context of the waiting call comes from a lease that is in its way. Other goroutines of this
+// client that hold the lock are ordinary competitors.
+func (e *engine) waitsForItself(report *capi.WaitReport) bool {
+	e.tables.Lock()
+	op := e.ops[report.Tag]
+	e.tables.Unlock()
+	if op == nil || op.lease == nil {
+		return false
+	}
+	own := 0
+	for _, token := range report.OwnTokens {
+		if op.lease.values.Value(tokenKey(token)) != nil {
+			own++
+		}
+	}
+	// A semaphore admits the caller as soon as any other holder leaves.
+	return own > 0 && (own == len(report.OwnTokens) || !op.lease.isSemaphore)
+}
