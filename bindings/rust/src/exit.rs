@@ -35,6 +35,10 @@ pub(crate) fn register(closer: &Arc<Closer>) {
 /// It neither closes a client nor releases a lock, because other threads work until the process ends. It does not log either,
 /// because the thread-local variables of a subscriber are already destroyed.
 extern "C" fn await_releases() {
+    #[cfg(windows)]
+    if crate::net::sys::are_other_threads_killed() {
+        return;
+    }
     let begun = Instant::now();
     for client in clients().map(|clients| clients.clone()).unwrap_or_default() {
         while client.upgrade().is_some_and(|closer| closer.delays_exit(begun.elapsed())) {

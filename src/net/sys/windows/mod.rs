@@ -79,6 +79,17 @@ pub fn is_this_thread(thread: &JoinHandle<()>) -> bool {
     unsafe { GetThreadId(thread.as_raw_handle()) == GetCurrentThreadId() }
 }
 
+/// Whether the process is exiting and Windows has ended all other threads, which may have held mutexes. The exit handlers
+/// of a DLL run in this state.
+#[must_use]
+pub fn are_other_threads_killed() -> bool {
+    #[link(name = "ntdll", kind = "raw-dylib")]
+    unsafe extern "system" {
+        safe fn RtlDllShutdownInProgress() -> u8;
+    }
+    RtlDllShutdownInProgress() != 0
+}
+
 /// Fills `bytes` with random bytes from the system.
 pub fn random(bytes: &mut [u8]) {
     SysRng.try_fill_bytes(bytes).expect("ProcessPrng cannot fail");
