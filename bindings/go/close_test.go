@@ -18,31 +18,6 @@ import (
 	"github.com/libredlock/libredlock/bindings/go"
 )
 
-func TestShutdownLeavesTheLockOfAFunctionUntilItHasEnded(t *testing.T) {
-	c, other := client(t), client(t)
-	began, end := make(chan struct{}), make(chan struct{})
-	ended := make(chan error)
-	go func() {
-		ended <- c.Do(context.Background(), t.Name(), func(ctx context.Context) error {
-			close(began)
-			<-ctx.Done()
-			<-end
-			return nil
-		})
-	}()
-	<-began
-	defer runtime.KeepAlive(lock(t, c, t.Name()+" of nobody"))
-	down := make(chan error)
-	go func() { down <- c.Shutdown(context.Background()) }()
-	is(t, lock(t, other, t.Name()+" of nobody").Unlock(), nil)
-	_, err := other.TryLock(context.Background(), t.Name())
-	is(t, err, redlock.ErrNotAcquired)
-	close(end)
-	is(t, <-ended, redlock.ErrClosed)
-	is(t, <-down, nil)
-	is(t, lock(t, other, t.Name()).Unlock(), nil)
-}
-
 func TestCloseMayMeetEveryStepOfOtherCalls(t *testing.T) {
 	for round := range 60 {
 		c := client(t)

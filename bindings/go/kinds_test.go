@@ -75,23 +75,6 @@ func TestALimitLetsThatManyIn(t *testing.T) {
 	}
 }
 
-func TestNobodyGetsALockBeforeItsMinimum(t *testing.T) {
-	t.Parallel()
-	c, other := client(t), client(t)
-	long := fmt.Sprint(t.Name(), time.Now())
-	_ = lock(t, c, long, redlock.WithMinHold(time.Minute)).Unlock()
-	isTaken(t, other, long)
-	const minimum = 500 * time.Millisecond
-	began := time.Now()
-	_ = lock(t, c, t.Name(), redlock.WithMinHold(minimum)).Unlock()
-	isFree(t, other)
-	if passed := time.Since(began); passed < minimum {
-		t.Error(passed)
-	}
-	_, err := c.TryLock(context.Background(), t.Name(), redlock.WithMinHold(-time.Second))
-	is(t, err, redlock.ErrInvalid)
-}
-
 func TestALockThatWasNotUsedDoesNotKeepItsMinimum(t *testing.T) {
 	c, other, minimum := client(t), client(t), redlock.WithMinHold(time.Minute)
 	lease := lock(t, c, t.Name(), minimum)

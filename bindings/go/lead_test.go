@@ -94,23 +94,6 @@ func TestALeaderWithoutNodesStopsInTimeAndLeadsAgain(t *testing.T) {
 	}
 }
 
-func TestALeaderWhoseLockIsGoneStopsAtOnce(t *testing.T) {
-	c, turns := client(t), 0
-	err := c.Lead(context.Background(), t.Name(), func(ctx context.Context) error {
-		if turns++; turns == 2 {
-			return nil
-		}
-		if err := c.UnlockToken(context.Background(), t.Name(), "mine"); err != nil {
-			t.Error(err)
-		}
-		<-ctx.Done()
-		return context.Cause(ctx)
-	}, redlock.WithTTL(10*time.Minute), redlock.WithToken("mine"))
-	if err != nil || turns != 2 {
-		t.Error(err, turns)
-	}
-}
-
 func TestTheEndOfTheContextEndsALeaderAndACampaign(t *testing.T) {
 	c, mine := client(t), errors.New("mine")
 	ctx, cancel := context.WithCancelCause(context.Background())

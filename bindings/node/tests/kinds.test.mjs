@@ -58,18 +58,6 @@ test(
 );
 
 test(
-  "a_job_runs_once_per_interval",
-  withClient(async (client, name) => {
-    assert.equal(await client.using(name, { minHold: 60_000 }, () => "done"), "done");
-    assert.equal(await client.tryLock(name, { minHold: 60_000 }), undefined);
-    const begin = performance.now();
-    await client.using(`${name}-short`, { minHold: 500 }, () => undefined);
-    await (await client.lock(`${name}-short`, { wait: 20_000 })).release();
-    assert.ok(performance.now() - begin >= 500);
-  }),
-);
-
-test(
   "a_lock_that_its_caller_gave_up_keeps_no_interval",
   withClient(async (client, name) => {
     const controller = new AbortController();

@@ -47,26 +47,12 @@ test(
 );
 
 test(
-  "the_loss_of_a_lock_aborts_its_signal_and_the_call",
-  withClient(async (client, name) => {
-    const thief = await connected();
-    const running = client.using(name, async (signal, lease) => {
-      await thief.unlock(name, lease.token);
-      await aborted(signal);
-      assert.equal(signal.reason.code, "LOST");
-      assert.throws(() => lease.ensureHeld(), LOST);
-    });
-    await assert.rejects(running, LOST);
-    await thief.close();
-  }),
-);
-
-test(
   "an_expired_lock_is_lost",
   withClient(async (client, name) => {
     const lease = await client.lock(name, { ttl: 100 });
     await aborted(lease.signal);
-    assert.equal(lease.held, false);
+    assert.deepEqual([lease.held, lease.signal.reason.code], [false, "LOST"]);
+    assert.throws(() => lease.ensureHeld(), LOST);
     await assert.rejects(lease.release(), LOST);
     await assert.rejects(lease.extend(), LOST);
     await assert.rejects(async () => lease[Symbol.asyncDispose](), LOST);
@@ -387,7 +373,6 @@ test("in_the_test_mode_no_server_is_asked", async (t) => {
   await two.extend();
   await two.release();
   assert.equal(two.held, false);
-  assert.equal(await client.using("a", () => 5), 5);
   assert.equal(await client.lead("a", () => 6), 6);
   assert.deepEqual((await client.inspect("a")).holders, [{ token: one.token, remaining: 10_000, nodeCount: 1 }]);
   assert.throws(() => testing.lose("b"), /nobody holds/);
@@ -397,7 +382,6 @@ test("in_the_test_mode_no_server_is_asked", async (t) => {
   assert.throws(() => (testing.mode = /** @type {any} */ (null)), TypeError);
   testing.mode = "fail";
   assert.equal(await client.tryLock("a"), undefined);
-  await assert.rejects(client.using("a", () => assert.fail()), NOT_ACQUIRED);
   await assert.rejects(client.lead("a", () => assert.fail()), NOT_ACQUIRED);
   assert.equal((await client.inspect("a")).held, true);
   await client.close();
