@@ -100,7 +100,7 @@ TEST_CASE("an observer hears once of the beginning and the end of every kind of 
         const redlock::lease lease = c.lock(name, seconds(30));
         CHECK_FALSE(c.try_lock(name, seconds(30)));
     }
-    CHECK(seen.take() == both);
+    CHECK(seen.take() == "acquired " + name + "; not_acquired " + name + "; released " + name + "; ");
     redlock::recursive_mutex mutex(c, name, seconds(30));
     {
         const std::lock_guard<redlock::recursive_mutex> outer(mutex), inner(mutex);
@@ -201,14 +201,16 @@ TEST_CASE("the default TTL of a client applies to every form without a TTL, and 
 TEST_CASE("a short block costs one request to lock and one to release")
 {
     const redlock::client c(nodes()[0], redlock::options().node_timeout(seconds(2)).connect_timeout(seconds(5)));
-    redlock::mutex mutex(c, fresh("cost"));
-    // After 75 ms, a lease asks the nodes to watch its key. A busy machine may take that long for some blocks.
-    await([&] {
+    std::vector<std::uint64_t> costs;
+    while (costs.size() < 50) {
         const std::uint64_t before = redlock_stats_node_requests(c.counters().get(), 0);
         {
+            redlock::mutex mutex(c, fresh("cost"));
             const std::lock_guard<redlock::mutex> hold(mutex);
-            std::this_thread::sleep_for(milliseconds(1));
+            std::this_thread::yield();
         }
-        return redlock_stats_node_requests(c.counters().get(), 0) == before + 2;
-    });
+        costs.push_back(redlock_stats_node_requests(c.counters().get(), 0) - before);
+    }
+    // Every 5 ms, a release also asks for waiters, and a busy machine may make a block last so long that its key is watched.
+    CHECK(*std::min_element(costs.begin(), costs.end()) == 2);
 }
