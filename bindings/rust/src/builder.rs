@@ -8,7 +8,8 @@ use std::time::Duration;
 use crate::blocking::block_on;
 use crate::client::Client;
 use crate::credentials::{Credentials, Provider};
-use crate::engine::{self, ExtraOptions, Options, Redlock, Secret, split_servers};
+use crate::engine::{self, Defaults, ExtraOptions, LockRequest, Options, Redlock, Secret, split_servers};
+use crate::environment::Variables;
 use crate::error::{Error, ErrorKind};
 use crate::observer::{Observer, Observers};
 use crate::session::Session;
@@ -44,6 +45,9 @@ pub struct ClientBuilder {
     options: Options,
     extra: ExtraOptions,
     password_from_env: Option<Secret>,
+    variables: Variables,
+    min_replicas: Option<u64>,
+    default_ttl: Option<Duration>,
     stall_timeout: Option<Duration>,
     close_timeout: Option<Duration>,
     provider: Option<Provider>,
@@ -84,22 +88,29 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// [`ErrorKind::Invalid`] if there is no server or an option is out of range. [`ErrorKind::Config`] for a malformed URL, a
-    /// server that is listed twice, a file that cannot be used, or an environment without servers.
+    /// server that is listed twice, a file that cannot be used, an environment without servers, or a wrong value in one of its variables.
     pub fn build(self) -> Result<Client, Error> {
         if let Some(mode) = self.test_mode {
             return self.build_without_servers(mode);
         }
         self.error.map_or(Ok(()), Err)?;
+        let mut variables = self.variables;
+        variables.min_replicas.take_if(|_| self.min_replicas.is_some());
+        variables.ttl.take_if(|_| self.default_ttl.is_some());
+        let defaults = variables.parse()?;
         let (mut options, mut extra) = (Options { interruptible: false, ..self.options }, self.extra);
         extra.provide_credentials = self.provider.is_some();
-        options.stall_timeout_ms = self.stall_timeout.map_or(options.stall_timeout_ms.max(options.node_timeout_ms), ms);
+        extra.min_replicas = self.min_replicas.or(defaults.min_replicas).unwrap_or(0);
+        options.set_node_timeout_ms(options.node_timeout_ms);
+        options.stall_timeout_ms = self.stall_timeout.map_or(options.stall_timeout_ms, ms);
         if options.password_file.is_none() {
             options.password = options.password.or(self.password_from_env);
         }
         let urls: Vec<&str> = self.urls.iter().map(Secret::expose).collect();
         let handle = Redlock::with_extra(&urls, &options, &extra).map_err(Error::of_engine)?;
-        let session =
-            Session::new(handle, wait_ms(self.close_timeout.unwrap_or(DEFAULT_CLOSE_TIMEOUT)), self.observers, None);
+        let default_ttl_ms = default_ttl_ms(&handle, self.default_ttl, defaults.ttl_ms)?;
+        let close_timeout_ms = wait_ms(self.close_timeout.unwrap_or(DEFAULT_CLOSE_TIMEOUT));
+        let session = Session::new(handle, close_timeout_ms, default_ttl_ms, self.observers, None);
         if let Some(provider) = self.provider {
             provider.serve(session.handle.clone(), session.provider_error.clone())?;
         }
@@ -114,10 +125,11 @@ impl ClientBuilder {
         // A handle does not connect while it waits for credentials.
         let extra = ExtraOptions { provide_credentials: true, ..ExtraOptions::default() };
         let handle = Redlock::with_extra(&[NOWHERE], &options, &extra).map_err(Error::of_engine)?;
-        Ok(Client::of(Session::new(handle, 0, self.observers, Some(fake))))
+        let default_ttl_ms = default_ttl_ms(&handle, self.default_ttl, None)?;
+        Ok(Client::of(Session::new(handle, 0, default_ttl_ms, self.observers, Some(fake))))
     }
 
-    /// Makes it a client for the tests of an application, which needs no server. It ignores servers and logins, still refuses
+    /// Makes it a client for the tests of an application, which needs no server. It ignores servers, logins and variables, still refuses
     /// invalid arguments, and calls its observers. Its counters stay at zero. Its locks do not exclude each other, so test that
     /// on a real server.
     ///
@@ -150,8 +162,10 @@ impl ClientBuilder {
     }
 
     /// Adds the servers in `REDLOCK_SERVERS`, or else the one in `REDIS_URL`. The URLs are separated by spaces or commas.
-    /// `REDLOCK_PASSWORD` is the password for those that get none from their URL or from this builder.
+    /// `REDLOCK_PASSWORD` is the password for those that get none from their URL or from this builder. It also calls
+    /// [`ClientBuilder::defaults_from_env`].
     pub fn servers_from_env(mut self) -> ClientBuilder {
+        self = self.defaults_from_env();
         let password = Secret::new(self.variable("REDLOCK_PASSWORD"));
         // Files that become variables, such as the secrets of Kubernetes, often end with a line break.
         let password = password.expose().trim_end_matches(['\r', '\n']);
@@ -163,6 +177,23 @@ impl ClientBuilder {
             }
         }
         self.refuse("no server is known: set REDLOCK_SERVERS or REDIS_URL");
+        self
+    }
+
+    /// Takes [`min_replicas`](ClientBuilder::min_replicas) from `REDLOCK_MIN_REPLICAS`, and the
+    /// [`default_ttl`](ClientBuilder::default_ttl) from `REDLOCK_TTL`. Call it if you name the servers yourself, so that an
+    /// operator can make this client safe in a failover like all others.
+    ///
+    /// An option or a URL parameter wins over its variable, and an empty variable counts as unset. `REDLOCK_TTL` needs a unit, as
+    /// in `30s` or `2m`. A bare number is ignored with a warning, which goes to standard error if `tracing` has no subscriber.
+    pub fn defaults_from_env(mut self) -> ClientBuilder {
+        self.variables = Variables::read();
+        self
+    }
+
+    /// Sets the TTL of locks and leaders that have no [`ttl`](crate::Lock::ttl) of their own. They are extended as always.
+    pub fn default_ttl(mut self, ttl: Duration) -> ClientBuilder {
+        self.default_ttl = Some(ttl);
         self
     }
 
@@ -214,7 +245,7 @@ impl ClientBuilder {
         })
     }
 
-    /// Adds an observer, which is told of each acquisition, release and loss.
+    /// Adds an observer, which is told of each acquisition, release and loss, and of each call that gets no lock.
     pub fn observer(mut self, observer: impl Observer) -> ClientBuilder {
         self.observers.add(observer);
         self
@@ -302,7 +333,7 @@ impl ClientBuilder {
     /// Sets how many replicas of a node must confirm a lock or an extension before that node counts toward the quorum. The
     /// default is 0. With 1 or more, a lock survives a failover to such a replica.
     pub fn min_replicas(mut self, count: u64) -> ClientBuilder {
-        self.extra.min_replicas = count;
+        self.min_replicas = Some(count);
         self
     }
 
@@ -410,5 +441,18 @@ impl ClientBuilder {
             self.refuse(&format!("{name} is not UTF-8"));
         }
         value.unwrap_or_default()
+    }
+}
+
+/// Chooses between the option and the variable, and checks that the handle accepts this TTL.
+fn default_ttl_ms(handle: &Redlock, option: Option<Duration>, variable_ms: Option<u64>) -> Result<Option<u64>, Error> {
+    let (ttl_ms, kind, source) = match (option, variable_ms) {
+        (Some(ttl), _) => (ms(ttl), ErrorKind::Invalid, "default_ttl"),
+        (None, Some(ttl_ms)) => (ttl_ms, ErrorKind::Config, Defaults::TTL),
+        (None, None) => return Ok(None),
+    };
+    match handle.check(&LockRequest { resource: source.into(), ttl_ms, ..LockRequest::default() }) {
+        Ok(()) => Ok(Some(ttl_ms)),
+        Err(why) => Err(Error::new(kind, &format!("no lock can have {source}: {}", Error::of_engine(why)))),
     }
 }

@@ -35,7 +35,7 @@ impl Client {
         Client::builder().servers(urls).build()
     }
 
-    /// Creates a client for the servers in the environment: see [`ClientBuilder::servers_from_env`].
+    /// Creates a client with the servers and the defaults in the environment: see [`ClientBuilder::servers_from_env`].
     ///
     /// # Errors
     /// Those of [`ClientBuilder::build`].

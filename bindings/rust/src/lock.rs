@@ -44,7 +44,7 @@ const DEFAULT_TTL_MS: u64 = 10_000;
 pub struct Lock {
     session: Arc<Session>,
     pub(crate) request: LockRequest,
-    /// Whether the caller has chosen the TTL. A leader has another default.
+    /// Whether the caller or the client has chosen the TTL. A leader has another default.
     pub(crate) has_ttl: bool,
 }
 
@@ -52,18 +52,18 @@ impl Lock {
     pub(crate) fn new(session: Arc<Session>, name: &[u8]) -> Lock {
         let request = LockRequest {
             resource: name.to_vec(),
-            ttl_ms: DEFAULT_TTL_MS,
+            ttl_ms: session.default_ttl_ms.unwrap_or(DEFAULT_TTL_MS),
             wait_ms: NO_LIMIT,
             tag: WAIT_TAG,
             auto_extend: true,
             report_remaining: true,
             ..LockRequest::default()
         };
-        Lock { session, request, has_ttl: false }
+        Lock { has_ttl: session.default_ttl_ms.is_some(), session, request }
     }
 
-    /// Sets how long the lock outlives a crash of this process. The default is 10 seconds, and 15 for a leader. The TTL does not
-    /// limit your work, because the lock is extended.
+    /// Sets how long the lock outlives a crash of this process. The default is 10 seconds, and 15 for a leader, unless the
+    /// client has a [`default_ttl`](crate::ClientBuilder::default_ttl). The TTL does not limit your work, because the lock is extended.
     pub fn ttl(mut self, ttl: Duration) -> Lock {
         (self.request.ttl_ms, self.has_ttl) = (ms(ttl), true);
         self

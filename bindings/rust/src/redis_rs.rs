@@ -12,7 +12,8 @@ impl ClientBuilder {
     /// [`ClientBuilder::server`] and [`ClientBuilder::tls_ca_pem`] then.
     ///
     /// It also forgets the parameters of its URL that it does not know, such as `min_replicas`, and the Sentinels that named its
-    /// server. Call [`ClientBuilder::min_replicas`] for the former, and pass a `redis+sentinel://` URL for the latter.
+    /// server. Call [`ClientBuilder::min_replicas`] or [`ClientBuilder::defaults_from_env`] for the former, and
+    /// pass a `redis+sentinel://` URL for the latter.
     pub fn server_of(mut self, client: &::redis::Client) -> ClientBuilder {
         let info = client.get_connection_info();
         let settings = info.redis_settings();

@@ -24,6 +24,8 @@ pub(crate) struct Session {
     pub(crate) handle: Redlock,
     pub(crate) closer: Arc<Closer>,
     pub(crate) observers: Observers,
+    /// The TTL of locks and leaders that have none of their own, if the client has replaced the usual ones.
+    pub(crate) default_ttl_ms: Option<u64>,
     pub(crate) provider_error: ProviderError,
     /// In the test mode, it answers the calls, and the handle only checks their arguments.
     pub(crate) fake: Option<FakeServer>,
@@ -39,6 +41,7 @@ impl Session {
     pub(crate) fn new(
         handle: Redlock,
         close_timeout_ms: i64,
+        default_ttl_ms: Option<u64>,
         observers: Observers,
         fake: Option<FakeServer>,
     ) -> Session {
@@ -46,6 +49,7 @@ impl Session {
             closer: Closer::new(handle.clone(), close_timeout_ms),
             handle,
             observers,
+            default_ttl_ms,
             provider_error: ProviderError::default(),
             fake,
             guards: AtomicUsize::new(0),

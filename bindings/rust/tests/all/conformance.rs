@@ -50,7 +50,7 @@ pub fn number(value: &Value) -> u64 {
     value.as_u64().expect("a number that is not negative")
 }
 
-fn duration(value: &Value) -> Duration {
+pub fn duration(value: &Value) -> Duration {
     Duration::from_millis(number(value))
 }
 

@@ -6,6 +6,7 @@ mod cancelling;
 mod clients;
 mod conformance;
 mod connecting;
+mod environment;
 mod guide;
 mod locking;
 mod logging;
@@ -48,14 +49,17 @@ async fn soon<F: IntoFuture>(future: F) -> F::Output {
     tokio::time::timeout(PATIENCE, future).await.expect("the future completes")
 }
 
-/// Runs an ignored test in a process of its own, in which these are the only variables that name servers.
-fn in_child(test: &str, variables: &[(&str, &str)]) {
+/// Runs an ignored test in a process of its own, in which these are the only variables of the crate. Returns its standard error.
+fn in_child(test: &str, variables: &[(&str, &str)]) -> String {
     let mut child = Command::new(std::env::current_exe().expect("the path of this program"));
     child.args(["--ignored", "--exact", test]);
-    child.env_remove("REDLOCK_SERVERS").env_remove("REDIS_URL").env_remove("REDLOCK_PASSWORD");
+    for name in ["REDLOCK_SERVERS", "REDIS_URL", "REDLOCK_PASSWORD", "REDLOCK_MIN_REPLICAS", "REDLOCK_TTL"] {
+        child.env_remove(name);
+    }
     let output = child.envs(variables.iter().copied()).output().expect("a child process");
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && said.contains("running 1 test"), "{said}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[test]

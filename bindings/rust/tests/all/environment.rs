@@ -1,0 +1,93 @@
+//! The adapter for `tests/conformance/environment.json`, which the README beside that file describes.
+
+use std::time::Duration;
+
+use libredlock::{Client, ErrorKind, TestMode, block_on};
+use serde_json::Value;
+use support::Node;
+
+use crate::conformance::{duration, fields, list, number, text};
+use crate::{LONG, PATIENCE, in_child};
+
+const TABLE: &str = include_str!("../../../../tests/conformance/environment.json");
+
+#[test]
+fn the_variables_set_the_defaults_of_a_client() {
+    let (table, node): (Value, _) = (serde_json::from_str(TABLE).expect("JSON"), Node::start(&[]));
+    assert!(list(&table["cases"]).len() >= 10);
+    for case in list(&table["cases"]) {
+        let (url, json) = (node.url() + case["url_query"].as_str().unwrap_or_default(), case.to_string());
+        let mut variables = vec![("REDIS_URL", &*url), ("CASE", &*json)];
+        variables.extend(fields(&case["variables"]).map(|(name, value)| (&**name, text(value))));
+        let warnings = in_child("environment::a_case_runs", &variables);
+        match case["expect"]["warning"].as_str() {
+            Some(expected) => assert!(warnings.contains(expected), "{case}: {warnings}"),
+            None => assert_eq!(warnings, "", "{case}"),
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs variables"]
+fn a_case_runs() {
+    let [url, case] = ["REDIS_URL", "CASE"].map(|name| std::env::var(name).expect("a value"));
+    let (node, case): (_, Value) = (Node::given(&url), serde_json::from_str(&case).expect("JSON"));
+    let (name, expected) = (text(&case["id"]), &case["expect"]);
+    println!("{case}");
+    let builder = fields(&case["options"]).fold(Client::builder(), |builder, (option, value)| match &**option {
+        "min_replicas" => builder.min_replicas(number(value)),
+        "default_ttl_ms" => builder.default_ttl(duration(value)),
+        other => panic!("unknown option {other}"),
+    });
+    let node_timeout = if expected["no_quorum"] == true { Duration::from_millis(500) } else { Duration::from_secs(2) };
+    // After the options, which must win in either order.
+    let built = builder.servers_from_env().node_timeout(node_timeout).build();
+    if let Some(variable) = expected["error"].as_str() {
+        let error = built.expect_err("a wrong value");
+        return assert!(error.kind() == ErrorKind::Config && error.to_string().contains(variable), "{error}");
+    }
+    let locks = built.expect("a client");
+    block_on(locks.ready(PATIENCE)).expect("a connection");
+    let lock = fields(&case["lock"]).fold(locks.lock(name), |lock, (option, value)| match &**option {
+        "ttl_ms" => lock.ttl(duration(value)),
+        other => panic!("unknown option {other}"),
+    });
+    let found = match case["form"].as_str() {
+        Some("lead") => lock.blocking_lead(|_| node.pttl_ms(name)),
+        None => lock.wait(Duration::ZERO).blocking_run(|_| node.pttl_ms(name)),
+        Some(other) => panic!("unknown form {other}"),
+    };
+    if expected["no_quorum"] == true {
+        return assert_eq!(found.expect_err("no replica").kind(), ErrorKind::NoQuorum);
+    }
+    let ttl_ms = if expected["ttl_ms"] == "default" { 10_000 } else { number(&expected["ttl_ms"]).cast_signed() };
+    let found = found.expect("a lock");
+    assert!((ttl_ms * 3 / 4 + 1..=ttl_ms).contains(&found), "{found} ms are left");
+}
+
+#[test]
+fn the_variables_apply_however_the_server_is_named_but_only_on_request() {
+    let node = Node::start(&[]);
+    in_child("environment::a_server_is_named_by_the_program", &[("SERVER", &node.url()), ("REDLOCK_TTL", "2m")]);
+}
+
+#[test]
+#[ignore = "needs variables"]
+fn a_server_is_named_by_the_program() {
+    let builder = crate::patient().server(std::env::var("SERVER").expect("a server"));
+    for (builder, is_long) in [(builder.clone(), false), (builder.clone().defaults_from_env(), true)] {
+        let left = builder.build().expect("a client").lock("a").blocking_run(libredlock::Lease::remaining);
+        assert_eq!(left.expect("a lock") > LONG / 2, is_long);
+    }
+    let error = builder.defaults_from_env().max_ttl(LONG / 2).build().expect_err("the TTL is too long");
+    assert!(error.kind() == ErrorKind::Config && error.to_string().contains("REDLOCK_TTL"), "{error}");
+}
+
+#[test]
+fn the_default_ttl_is_checked_when_the_client_is_built() {
+    let builder = Client::builder().test_mode(TestMode::Bypass);
+    let error = builder.clone().default_ttl(Duration::ZERO).build().expect_err("too short");
+    assert!(error.kind() == ErrorKind::Invalid && error.to_string().contains("default_ttl"), "{error}");
+    let guard = builder.default_ttl(LONG).build().expect("a client").lock("a").blocking().expect("a lock");
+    assert_eq!(guard.remaining(), LONG);
+}
