@@ -38,6 +38,8 @@ impl Closer {
         // With no guard left, the only held leases are those that were granted to a future a moment ago.
         let closed = self.handle.close(true, self.timeout_ms);
         let closed = closed.inspect_err(|error| log!(warn, "closing the client: {error}"));
+        #[cfg(feature = "tracing")]
+        crate::reporter::log_reports(&self.handle, |_| None);
         self.has_closed.store(true, Ordering::SeqCst);
         closed
     }

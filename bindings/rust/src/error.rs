@@ -72,6 +72,7 @@ impl Error {
     /// An error that concerns no node. Its message begins like those of the library.
     pub(crate) fn new(kind: ErrorKind, detail: &str) -> Error {
         let status = match kind {
+            ErrorKind::NotAcquired => Status::NotAcquired,
             ErrorKind::Lost => Status::Lost,
             ErrorKind::Invalid => Status::Invalid,
             ErrorKind::Config => Status::Config,

@@ -16,7 +16,7 @@ use crate::time::ms;
 
 /// A held lock. It is extended in the background for as long as the guard exists.
 ///
-/// Dropping the guard releases the lock. That never blocks, and it reports nothing: call [`Guard::unlock`] to learn whether
+/// Dropping the guard releases the lock. That never blocks, and it returns no error: call [`Guard::unlock`] to learn whether
 /// the lock was held until the end. The methods of [`Lease`] tell whether it is still held.
 #[must_use = "the lock is released as soon as the guard is dropped"]
 pub struct Guard {
@@ -150,8 +150,12 @@ impl Deref for Guard {
 impl Drop for Guard {
     fn drop(&mut self) {
         if !self.has_let_go {
-            self.held.notice_loss();
+            let loss = self.held.notice_loss();
             drop(self.held.lease.start_unlock());
+            if let Some(why) = loss {
+                let topic = "guards of lost locks were dropped";
+                self.held.session.warn_of_loss(self.name(), topic, "dropped the guard of a lost lock", &why);
+            }
         }
         self.held.report_release();
     }

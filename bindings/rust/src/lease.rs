@@ -159,20 +159,18 @@ impl Held {
     pub(crate) fn lose(&self, why: Error) -> Error {
         let why = self.loss.get_or_init(|| why);
         if !self.is_reported.swap(true, Ordering::SeqCst) {
-            log!(warn, lock = self.lease.resource(), "{why}");
             self.session.observers.tell(self.lease.resource(), |observer, name| observer.lost(name, why));
         }
         why.clone()
     }
 
     /// Records the loss of a lock that has ended by itself. Unlike `check`, it leaves a lock alone whose deadline has only
-    /// just passed, because the nodes may still confirm it.
-    pub(crate) fn notice_loss(&self) {
-        if self.lease.left_ms().is_none()
-            && let Err(why) = self.lease.check()
-        {
-            self.lose(Error::of_engine(why));
+    /// just passed, because the nodes may still confirm it. Returns the reason if the holder has not been told of it.
+    pub(crate) fn notice_loss(&self) -> Option<Error> {
+        if self.loss.get().is_some() || self.lease.left_ms().is_some() {
+            return None;
         }
+        Some(self.lose(Error::of_engine(self.lease.check().err()?)))
     }
 
     /// Reports the release, unless a loss was reported.

@@ -42,7 +42,7 @@ const DEFAULT_TTL_MS: u64 = 10_000;
 #[derive(Clone)]
 #[must_use = "nothing is locked until this is awaited"]
 pub struct Lock {
-    session: Arc<Session>,
+    pub(crate) session: Arc<Session>,
     pub(crate) request: LockRequest,
     /// Whether the caller or the client has chosen the TTL. A leader has another default.
     pub(crate) has_ttl: bool,
@@ -177,16 +177,53 @@ impl Lock {
 
     /// `reserve_ms`: the guard reports a loss when only this much time is left.
     pub(crate) async fn acquire(&self, reserve_ms: u64) -> Result<Guard, Error> {
+        let mut call = LockCall { lock: self, begun: Instant::now(), has_ended: false };
+        let granted = self.grant().await;
+        call.has_ended = true;
+        let grant = granted.inspect_err(|why| call.report_failure(why))?;
+        Guard::new(grant, &self.session, reserve_ms, call.begun.elapsed())
+    }
+
+    async fn grant(&self) -> Result<Grant, Error> {
         let Lock { session, request, .. } = self;
-        if let Some(fake) = &session.fake {
-            let lease = session.start(|| session.handle.check(request).and_then(|()| fake.lock(request)))?;
-            return Guard::new(Grant::Fake(lease), session, reserve_ms, Duration::ZERO);
-        }
         #[cfg(feature = "tracing")]
-        let _waiting = session.wait_reporter.begin(&session.handle);
-        let begun = Instant::now();
+        let _locking = session.reporter.begin(&session.handle, &request.resource);
+        if let Some(fake) = &session.fake {
+            return session.start(|| session.handle.check(request).and_then(|()| fake.lock(request))).map(Grant::Fake);
+        }
         let lease = session.call(|| session.handle.start_lock(request)).await?;
-        Guard::new(Grant::Real(lease), session, reserve_ms, begun.elapsed())
+        if cfg!(feature = "tracing") && !request.auto_extend {
+            // Work runs for as long as the guard exists, so its expiry is worth a warning. This fails only where all calls fail.
+            drop(lease.report_loss(true));
+        }
+        Ok(Grant::Real(lease))
+    }
+}
+
+/// Tells the observers of a call that ends without its lock, also if its future is dropped.
+struct LockCall<'a> {
+    lock: &'a Lock,
+    begun: Instant,
+    has_ended: bool,
+}
+
+impl LockCall<'_> {
+    fn report_failure(&self, why: &Error) {
+        let Lock { session, request, .. } = self.lock;
+        if !matches!(why.kind(), ErrorKind::Invalid | ErrorKind::Closed) {
+            session
+                .observers
+                .tell(&request.resource, |observer, name| observer.not_acquired(name, self.begun.elapsed(), why));
+        }
+    }
+}
+
+impl Drop for LockCall<'_> {
+    fn drop(&mut self) {
+        if !self.has_ended && self.lock.session.check_open().is_ok() {
+            let detail = format!("{}: the caller has stopped waiting", Quoted(&self.lock.request.resource));
+            self.report_failure(&Error::new(ErrorKind::NotAcquired, &detail));
+        }
     }
 }
 

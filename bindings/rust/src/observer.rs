@@ -18,6 +18,10 @@ pub trait Observer: Send + Sync + 'static {
     /// A lock was acquired after this wait.
     fn acquired(&self, name: &str, waited: Duration) {}
 
+    /// A call has ended without its lock after this wait: the lock was busy, too few nodes answered or they refused this client,
+    /// or the future was dropped, as by a timeout around it. It is not called for an invalid argument or a closed client.
+    fn not_acquired(&self, name: &str, waited: Duration, why: &Error) {}
+
     /// A lock was released or detached after it had been held for this long.
     fn released(&self, name: &str, held: Duration) {}
 

@@ -144,9 +144,10 @@ impl Lock {
             let term = Term::begin(guard.name());
             let output = work(guard.lease().clone()).await;
             drop(term);
-            if !guard.check().is_err_and(|why| why.kind() == ErrorKind::Lost) {
+            let Some(why) = guard.check().err().filter(|why| why.kind() == ErrorKind::Lost) else {
                 return finish(guard).await.map(|()| output);
-            }
+            };
+            self.session.warn_of_loss(guard.name(), "leaders stepped down", "the leader has stepped down", &why);
         }
     }
 

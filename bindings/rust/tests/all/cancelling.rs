@@ -67,6 +67,29 @@ async fn cancelled_work_is_dropped_while_the_lock_is_still_held() {
 }
 
 #[tokio::test]
+async fn an_observer_hears_once_of_a_wait_that_its_caller_gives_up() {
+    struct Failures(std::sync::mpsc::Sender<(String, Duration, ErrorKind)>);
+    impl libredlock::Observer for Failures {
+        fn not_acquired(&self, name: &str, waited: Duration, why: &libredlock::Error) {
+            self.0.send((name.to_owned(), waited, why.kind())).expect("the test listens");
+        }
+    }
+    let (cluster, (told, failures)) = (Cluster::start(1), std::sync::mpsc::channel());
+    let locks = patient().servers(cluster.urls()).observer(Failures(told)).build().expect("a client");
+    let _guard = locks.lock("a").ttl(LONG).await.expect("a lock");
+    tokio::time::timeout(Duration::from_millis(50), locks.lock("a")).await.expect_err("the lock is held");
+    let (name, waited, kind) = failures.try_recv().expect("a call");
+    assert!(name == "a" && waited > Duration::ZERO && kind == ErrorKind::NotAcquired);
+
+    let mut waiting = locks.lock("a").into_future();
+    assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    locks.close().await.expect("a close");
+    drop(waiting);
+    assert_eq!(locks.lock("a").await.expect_err("closed").kind(), ErrorKind::Closed);
+    assert_eq!(failures.try_iter().count(), 0);
+}
+
+#[tokio::test]
 async fn work_that_panics_releases_its_lock() {
     let cluster = Cluster::start(1);
     let task = tokio::spawn(connect(&cluster).lock("a").ttl(LONG).run(async { panic!("the work fails") }));

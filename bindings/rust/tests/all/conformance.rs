@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use libredlock::{Client, ClientBuilder, Error, ErrorKind, Guard, Lease, Lock, Observer, TestMode};
 use serde_json::Value;
-use support::Node;
+use support::{Cluster, Node};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -18,12 +18,21 @@ const TABLE: &str = include_str!("../../../../tests/conformance/scenarios.json")
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_crate_passes_the_shared_scenarios() {
     let table: Value = serde_json::from_str(TABLE).expect("JSON");
-    let (language, node) = (&table["languages"]["rust"], Node::start(&[]));
-    let applies = |scenario: &&Value| fields(&scenario["when"]).all(|(field, value)| language[field] == *value);
+    // `tools/servers replicated` sets this variable, and names a master that has a replica.
+    let cluster =
+        if std::env::var("REDLOCK_MIN_REPLICAS").is_ok() { Cluster::given_or_start(1) } else { Cluster::start(1) };
+    let (language, node) = (&table["languages"]["rust"], &cluster[0]);
+    #[cfg(feature = "tracing")]
+    crate::logging::listen();
+    let applies = |scenario: &&Value| {
+        let needs_log = list(&scenario["steps"]).iter().any(|step| step["do"] == "logged");
+        fields(&scenario["when"]).all(|(field, value)| language[field] == *value)
+            && (cfg!(feature = "tracing") || !needs_log)
+    };
     let scenarios: Vec<_> = list(&table["scenarios"]).iter().filter(applies).collect();
     assert!(scenarios.len() >= 30, "only {} scenarios apply", scenarios.len());
     for scenario in scenarios {
-        let mut stage = Stage::new(text(&scenario["id"]), &node, language);
+        let mut stage = Stage::new(text(&scenario["id"]), node, language);
         for step in list(&scenario["steps"]) {
             let mut step = step.clone();
             fields(&step["except"]["rust"].clone()).for_each(|(field, value)| step[field] = value.clone());
@@ -70,6 +79,10 @@ impl Recorder {
 impl Observer for Recorder {
     fn acquired(&self, name: &str, _: Duration) {
         self.record("acquired", name);
+    }
+
+    fn not_acquired(&self, name: &str, _: Duration, _: &Error) {
+        self.record("not_acquired", name);
     }
 
     fn released(&self, name: &str, _: Duration) {
@@ -166,7 +179,7 @@ struct Stage<'a> {
 impl<'a> Stage<'a> {
     fn new(name: &'a str, node: &'a Node, language: &'a Value) -> Stage<'a> {
         let recorder = Recorder::default();
-        let [main, other] = clients(patient().server(node.url()), &recorder);
+        let [main, other] = clients(patient().server(node.url()).defaults_from_env(), &recorder);
         Stage { name, node, language, main, other, recorder, calls: HashMap::new(), guard: None }
     }
 
@@ -179,6 +192,7 @@ impl<'a> Stage<'a> {
             "wait_ms" => lock.wait(duration(value)),
             "min_hold_ms" => lock.min_hold(duration(value)),
             "limit" => lock.limit(number(value)),
+            "auto_extend" => lock.auto_extend(value == true),
             "shared" if value == true => lock.shared(),
             "fence" if value == true => lock.fenced(),
             other => panic!("unknown option {other}"),
@@ -213,6 +227,11 @@ impl<'a> Stage<'a> {
                 [self.main, self.other] = clients(patient().server(self.node.url()).test_mode(mode), &self.recorder);
             }
             "lose" => self.main.lose_lock(self.name).expect("a holder"),
+            #[cfg(feature = "tracing")]
+            "logged" => {
+                let texts = ["WARN", &format!("lock={:?}", self.name), text(&step["message"])];
+                until("the warning is logged", || crate::logging::count(&texts) > 0).await;
+            }
             "break_observer" => self.recorder.is_broken.store(true, Ordering::SeqCst),
             "observed" => {
                 let events = list(&step["events"]);

@@ -1,64 +1,102 @@
 //! The events for `tracing`.
 #![cfg(feature = "tracing")]
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Mutex, Once};
+use std::time::Duration;
 
-use support::Cluster;
-use tracing::field::Field;
-use tracing::{Event, Metadata, Subscriber, span};
+use support::{Cluster, Proxy};
+use tracing::Instrument;
+use tracing_subscriber::filter::LevelFilter;
 
-use crate::{LONG, connect, in_child, patient, soon, until};
+use crate::{LONG, connect, patient, soon, until};
 
-#[derive(Clone, Default)]
-struct Lines(Arc<Mutex<Vec<String>>>);
+/// What all tests of this process have logged since one of them called [`listen`].
+static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-impl Subscriber for Lines {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target() == "libredlock"
+struct Writer;
+
+impl std::io::Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        LOG.lock().unwrap().write(bytes)
     }
 
-    fn event(&self, event: &Event<'_>) {
-        let level = event.metadata().level();
-        let mut line = level.to_string();
-        event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| match field.name() {
-            "message" => line += &format!(" {value:?}"),
-            name => line += &format!(" {name}={value:?}"),
-        });
-        self.0.lock().unwrap().push(line);
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
     }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
 }
 
-#[test]
-fn a_long_wait_and_a_loss_are_logged() {
-    in_child("logging::a_subscriber_listens", &[]);
+/// Installs the subscriber of this process.
+pub fn listen() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| tracing_subscriber::fmt().with_max_level(LevelFilter::DEBUG).with_writer(|| Writer).init());
+}
+
+/// The number of lines that contain all these texts.
+pub fn count(texts: &[&str]) -> usize {
+    let log = LOG.lock().unwrap();
+    String::from_utf8_lossy(&log).lines().filter(|line| texts.iter().all(|text| line.contains(text))).count()
+}
+
+async fn logged(texts: &[&str]) {
+    until(&format!("{texts:?} is logged"), || count(texts) > 0).await;
 }
 
 #[tokio::test]
-#[ignore = "changes its process"]
-async fn a_subscriber_listens() {
-    let (cluster, lines) = (Cluster::start(1), Lines::default());
-    tracing::subscriber::set_global_default(lines.clone()).expect("the first one");
-    let has = |begin: &str| lines.0.lock().unwrap().iter().any(|line| line.starts_with(begin));
+async fn a_long_wait_is_logged_in_the_span_of_its_caller() {
+    listen();
+    let cluster = Cluster::start(1);
     let holder = patient().servers(cluster.urls()).label("web-3").build().expect("a client");
-    let guard = holder.lock("a").ttl(LONG).await.expect("a lock");
-    let waiting = tokio::spawn(connect(&cluster).lock("a").run(async {}));
-    until("the wait is logged", || has("INFO waiting for the lock \"a\", which is held by web-3")).await;
-    cluster[0].cli(&["DEL", "a"]);
-    soon(guard.lost()).await;
+    let guard = holder.lock("wanted").ttl(LONG).await.expect("a lock");
+    let waiting = connect(&cluster).lock("wanted").run(async {}).instrument(tracing::info_span!("ship", order = 42));
+    let waiting = tokio::spawn(waiting);
+    logged(&["INFO ship{order=42}", "waiting for the lock \"wanted\", which is held by web-3", "lock=\"wanted\""])
+        .await;
+    drop(guard);
     soon(waiting).await.expect("no panic").expect("the lock");
-    assert!(has("WARN lock lost: \"a\"") && has("DEBUG released the lock \"a\""), "{:?}", lines.0);
+    assert_eq!(count(&["DEBUG", "released the lock \"wanted\""]), 2);
+}
 
-    let leader = tokio::spawn(holder.lock("b").lead(|_| std::future::pending::<()>()));
-    until("the term is logged", || has("INFO leading \"b\" lock=\"b\"")).await;
+#[tokio::test]
+async fn a_failing_extension_is_logged_while_the_lock_is_held() {
+    listen();
+    let cluster = Cluster::start(1);
+    let proxy = Proxy::to(cluster[0].port());
+    let locks = patient().server(proxy.url()).build().expect("a client");
+    let _guard = locks.lock("shaky").ttl(Duration::from_secs(8)).await.expect("a lock");
+    proxy.refuse_new(true);
+    proxy.reset_all();
+    logged(&["WARN", "the lock \"shaky\" could not be extended"]).await;
+}
+
+#[tokio::test]
+async fn a_loss_that_no_error_tells_of_is_logged() {
+    listen();
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let guard = locks.lock("unchecked").ttl(LONG).await.expect("a lock");
+    locks.unlock_token("unchecked", guard.token()).await.expect("a release");
+    drop(guard);
+    assert_eq!(count(&["WARN", "dropped the guard of a lost lock", "lock=\"unchecked\""]), 1);
+
+    let leader = tokio::spawn(locks.lock("led").lead(|_| std::future::pending::<()>()));
+    logged(&["INFO", ": leading \"led\""]).await;
+    cluster[0].cli(&["DEL", "led"]);
+    logged(&["WARN", "the leader has stepped down: lock lost: \"led\""]).await;
+    until("the next term is logged", || count(&[": leading \"led\""]) == 2).await;
     leader.abort();
-    until("its end is logged", || has("INFO no longer leading \"b\" lock=\"b\"")).await;
+    until("the end of both terms is logged", || count(&["INFO", "no longer leading \"led\""]) == 2).await;
+}
+
+#[tokio::test]
+async fn many_losses_are_summarised_by_the_time_the_client_is_closed() {
+    listen();
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    for _ in 0..12 {
+        let guard = locks.lock("often").ttl(LONG).await.expect("a lock");
+        locks.unlock_token("often", guard.token()).await.expect("a release");
+    }
+    locks.close().await.expect("a close");
+    assert_eq!(count(&["WARN", "lock=\"often\""]), 5);
+    logged(&["WARN", "7 more guards of lost locks were dropped"]).await;
 }
