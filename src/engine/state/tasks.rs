@@ -5,14 +5,12 @@ use std::task::Waker;
 
 use slotmap::SecondaryMap;
 
-use crate::core::machine::Context;
-use crate::core::operation::{LeaseId, OpId};
+use crate::core::operation::LeaseId;
 use crate::core::report::{Failure, Status};
 use crate::core::time::{NS_PER_MS, Now};
 
 use super::State;
 use super::outcome::{Finished, Success};
-use super::waiters::Waiter;
 
 /// How long the driver goes on reading after an operation of a task has ended, so that the next one need not wake it.
 const LINGER_NS: u64 = 10 * NS_PER_MS;
@@ -109,6 +107,11 @@ impl Tasks {
         self.returning = self.returning.saturating_sub(1);
     }
 
+    /// A wait for the end of a lease begins. Its task still counts as returning, because its next request is yet to come.
+    pub(super) fn begin_watch(&mut self) {
+        self.count += 1;
+    }
+
     /// An operation has ended.
     pub(super) fn finish(&mut self, now: Now, promise: &Arc<Promise>, finished: Finished) {
         self.count -= 1;
@@ -180,23 +183,6 @@ impl Tasks {
 }
 
 impl State {
-    /// Starts to wait for the end of a lease, for a future. Its task still counts as returning, because its next request is
-    /// yet to come.
-    pub(crate) fn submit_watch(
-        &mut self,
-        now: Now,
-        lease: LeaseId,
-        wait_ms: Option<u64>,
-        tag: u64,
-    ) -> (OpId, Arc<Promise>) {
-        let mut context = Context { now, entropy: self.entropy.at(now) };
-        let (op, promise) = (self.machine.submit_lazy_wait_lost(&mut context, lease, wait_ms), Arc::default());
-        self.waiters.insert(op, Waiter::Task(tag, Arc::clone(&promise)));
-        self.tasks.count += 1;
-        self.settle(now);
-        (op, promise)
-    }
-
     /// Ends all futures with this failure, without the help of the core. Returns their wakers.
     pub(crate) fn fail_tasks(&mut self, failure: &Failure) -> Vec<Waker> {
         let mut wakers = std::mem::take(&mut self.tasks.woken);
