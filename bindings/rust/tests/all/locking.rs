@@ -133,16 +133,20 @@ async fn extreme_durations_mean_what_they_say() {
 async fn a_short_block_costs_one_request_to_lock_and_one_to_release() {
     let cluster = Cluster::start(1);
     let locks = connect(&cluster);
-    let requests = || locks.stats().expect("counters").nodes()[0].requests();
-    let mut costs = Vec::new();
     for order in 0..50 {
-        let before = requests();
         locks.lock(format!("orders/{order}")).run(tokio::task::yield_now()).await.expect("a lock");
-        costs.push(requests() - before);
     }
-    // Now and then, the client also asks for waiters, or a busy machine makes a block last so long that its key is watched.
-    costs.sort_unstable();
-    assert_eq!(costs[costs.len() / 2], 2, "{costs:?}");
+    let requests = locks.stats().expect("counters").nodes()[0].requests();
+    let counted = cluster[0].cli(&["INFO", "commandstats"]);
+    let calls = |command: &str| {
+        let rest = counted.split_once(&format!("cmdstat_{command}:calls="));
+        rest.and_then(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok()).unwrap_or(0)
+    };
+    // Two things depend on time instead: the client asks for waiters every few milliseconds, and a busy machine can make a block
+    // last so long that its key is watched.
+    let (questions, watched) = (calls("pttl"), calls("getrange"));
+    assert!(requests <= 100 + questions + 2 * watched && watched < 25, "{requests} requests: {counted}");
+    assert_eq!(calls("set"), 50);
 }
 
 #[tokio::test]
