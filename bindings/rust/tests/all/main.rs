@@ -7,6 +7,7 @@ mod clients;
 mod conformance;
 mod connecting;
 mod environment;
+mod failover;
 mod guide;
 mod locking;
 mod logging;
