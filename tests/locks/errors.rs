@@ -151,7 +151,8 @@ fn a_node_that_became_a_replica_does_not_vote() {
         assert_eq!(node.cli(&["REPLICAOF", "127.0.0.1", &port]), "OK");
     };
     let cluster = Cluster::start(3);
-    let handle = connect(&cluster);
+    // The call looks for a new master for one connect timeout.
+    let handle = connect_with(&cluster.urls(), &Options { connect_timeout_ms: 1_000, ..options() });
     spoil(&cluster[0]);
     lock(&handle, "replica").unlock().expect("two of three nodes");
     spoil(&cluster[1]);

@@ -69,9 +69,22 @@ impl Machine {
         self.node_down(cx, node, self.nodes[node].why_down());
     }
 
+    /// No master was found within the connect timeout.
+    #[cold]
+    pub(super) fn end_search(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let node = &mut self.nodes[at];
+        if node.link == LinkState::Connecting {
+            node.link = LinkState::BackingOff;
+            let fault = node.why_down();
+            for parked in std::mem::take(&mut node.parked) {
+                self.deliver_unasked(cx, at, parked, fault.clone());
+            }
+        }
+    }
+
     /// Whether the requests that wait for a connection go on waiting although one has just ended or failed with this fault.
-    pub(super) fn goes_on_searching(&self, now: Now, node: NodeId, fault: &Fault) -> bool {
-        let node = &self.nodes[node];
+    pub(super) fn goes_on_searching(&mut self, now: Now, node: NodeId, fault: &Fault) -> bool {
+        let node = &mut self.nodes[node];
         match node.link {
             LinkState::Leaving => true,
             LinkState::Connecting => fault.kind != FaultKind::Permanent && node.search.insists(now),

@@ -1,6 +1,6 @@
 //! The times of a search for the master of one node. `machine/failover.rs` has the rules.
 
-use crate::core::time::{NS_PER_MS, Now};
+use crate::core::time::{Due, NS_PER_MS, Now};
 
 /// Minimum time between two searches that no call waits for.
 pub const SEARCH_INTERVAL_NS: u64 = 1_000 * NS_PER_MS;
@@ -12,6 +12,8 @@ pub struct MasterSearch {
     next_mono_ns: u64,
     /// Until this time, a failed connection attempt fails no waiting request.
     insists_until_mono_ns: u64,
+    /// The same time, once a connection attempt has failed. The waiting requests fail then, without waiting for the next attempt.
+    pub end: Due,
     /// When the last connection that was left in order ended, or is expected to end.
     left_mono_ns: u64,
 }
@@ -41,10 +43,11 @@ impl MasterSearch {
         self.insists_until_mono_ns = now.mono_ns.saturating_add(for_ns);
     }
 
-    /// Whether another connection is tried before waiting requests fail.
-    #[must_use]
-    pub fn insists(&self, now: Now) -> bool {
-        now.mono_ns < self.insists_until_mono_ns
+    /// A connection attempt has failed. Returns whether another one is made before the waiting requests fail.
+    pub fn insists(&mut self, now: Now) -> bool {
+        let insists = now.mono_ns < self.insists_until_mono_ns;
+        self.end = if insists { Due(self.insists_until_mono_ns) } else { Due::default() };
+        insists
     }
 
     /// When the connect timeout begins for a request that has waited since this time. The time that it takes to leave the old

@@ -79,6 +79,19 @@ fn a_release_that_a_replica_refuses_looks_for_the_master_for_one_connect_timeout
 }
 
 #[test]
+fn the_second_attempt_of_a_lock_call_ends_with_the_search() {
+    let mut script = Scripted::connected(Config::new(1));
+    let op = script.lock(TTL_MS);
+    script.reply(0, read_only());
+    script.pass_ms(400);
+    script.address_leads_to_replica();
+    script.pass_ms(99);
+    assert!(script.result(op).is_none());
+    script.pass_ms(1);
+    assert_eq!(script.failure(op).status, Status::NoQuorum);
+}
+
+#[test]
 fn a_server_that_refuses_a_release_on_every_connection_is_left_only_once_a_second() {
     let mut script = Scripted::connected(Config::new(1));
     let op = script.lock(TTL_MS);
