@@ -152,7 +152,8 @@
 //! redlock_options_set_extend_while_busy() those of a busy event loop. It also finishes what a call
 //! has left unfinished: it repeats releases until a quorum has confirmed them, sends requests to nodes
 //! that were not connected yet, and acts on late replies. It ends one second after it was last
-//! needed, or with redlock_close() or redlock_free().
+//! needed, or with redlock_close() or redlock_free(). With min_replicas, a close that does not wait
+//! may leave one thread and its connections behind for a node timeout (see redlock_close()).
 //!
 //! One of the threads that wait on a handle reads the replies for all of them. If that thread is
 //! delayed, for example by a signal handler or a busy CPU, the others notice after about the node

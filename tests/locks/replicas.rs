@@ -157,3 +157,48 @@ fn a_lease_survives_a_planned_failover_behind_one_address() {
     assert!(released.as_ref().err().is_none_or(|error| error.status == Status::Unknown), "{released:?}");
     assert!(wait_for(SOON, || replica.get(&key).is_none()));
 }
+
+/// The old master becomes a replica and keeps its connections, as at a hosted service.
+#[test]
+fn the_first_call_after_a_planned_failover_finds_the_new_master() {
+    let (old, new) = pair();
+    let address = Proxy::to(old.port());
+    let handles = [(); 3].map(|()| confirming(&[address.url()]));
+    let (extended, released) = (lock(&handles[0], "extended"), lock(&handles[1], "released"));
+    assert_eq!(old.cli(&["FAILOVER"]), "OK");
+    assert!(wait_for(Duration::from_secs(30), || new.cli(&["ROLE"]).contains("master")));
+    await_replica(&new);
+    address.lead_to(new.port());
+    extended.extend(TTL_MS).expect("repeated on the new master");
+    released.unlock().expect("repeated on the new master");
+    assert_eq!(new.get("released"), None);
+    let lease = lock(&handles[2], "new");
+    assert_eq!(new.get("new").as_deref(), Some(lease.token()));
+}
+
+/// Sentinel promotes the replica while the old master still takes writes.
+#[test]
+fn a_release_on_a_replaced_master_reaches_the_new_one_without_another_call() {
+    let (old, new) = pair();
+    let address = Proxy::to(old.port());
+    let handle = confirming(&[address.url()]);
+    let lease = lock(&handle, "job");
+    assert_eq!(new.cli(&["REPLICAOF", "NO", "ONE"]), "OK");
+    address.lead_to(new.port());
+    lease.unlock().expect("the old master confirms it");
+    assert!(wait_for(SOON, || new.get("job").is_none()));
+}
+
+#[test]
+fn a_close_that_does_not_wait_loses_no_release_behind_a_wait() {
+    let (master, replica) = pair();
+    let handle = confirming(&[master.url()]);
+    let _lease = lock(&handle, "job");
+    replica.stop();
+    submit(&handle, "unconfirmed", 1, 0);
+    handle.process().expect("an open handle");
+    assert!(wait_for(SOON, || master.cli(&["INFO", "clients"]).contains("blocked_clients:1")));
+    handle.close(true, 0).expect("it does not wait");
+    replica.cont();
+    assert!(wait_for(SOON, || master.get("job").is_none() && master.get("unconfirmed").is_none()));
+}
