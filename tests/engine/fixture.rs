@@ -21,6 +21,16 @@ pub fn ran_in_own_process() -> bool {
     false
 }
 
+/// Whether the URLs of all servers have `min_replicas=1`, as the variable `REDLOCK_TEST_MIN_REPLICAS` asks. Every server of the
+/// model has a replica.
+pub fn waits_for_replicas() -> bool {
+    std::env::var_os("REDLOCK_TEST_MIN_REPLICAS").is_some_and(|count| count == "1")
+}
+
+fn parameters() -> &'static str {
+    if waits_for_replicas() { "?min_replicas=1" } else { "" }
+}
+
 pub fn is_readable(fd: RawFd, timeout_ms: u64) -> bool {
     matches!(poll(&mut [PollFd::new(fd, Interest::READ)], Some(timeout_ms * 1_000_000)), Ok(Polled::Ready(1)))
 }
@@ -100,7 +110,7 @@ pub struct Node(usize);
 
 impl Node {
     pub fn url(&self) -> String {
-        format!("{}:6379", servers::urls()[self.0])
+        format!("{}:6379{}", servers::urls()[self.0], parameters())
     }
 
     pub fn port(&self) -> u16 {
@@ -169,7 +179,7 @@ impl Proxy {
     }
 
     pub fn url(&self) -> String {
-        format!("redis://10.0.2.{}:6379", self.0 + 1)
+        format!("redis://10.0.2.{}:6379{}", self.0 + 1, parameters())
     }
 
     fn change(&self, change: impl FnOnce(&mut ProxyState)) {

@@ -32,6 +32,11 @@ pub fn short_options(node_timeout_ms: u64, stall_timeout_ms: u64) -> Options {
     Options { node_timeout_ms, stall_timeout_ms, connect_timeout_ms: node_timeout_ms.max(500), ..options() }
 }
 
+/// How much longer than the node timeout a handle waits for these nodes, if the tests run with `min_replicas`.
+pub fn replica_allowance_ms(cluster: &Cluster) -> u64 {
+    if cluster[0].url().contains("min_replicas") { 200 } else { 0 }
+}
+
 /// Creates a handle and waits until it is connected to all nodes.
 pub fn connect(cluster: &Cluster) -> Redlock {
     connect_with(&cluster.urls(), &options())

@@ -59,7 +59,8 @@ fn an_extension_confirmed_by_a_minority_fails_and_takes_nothing() {
     let error = lease.extend(10 * TTL_MS).expect_err("two of five nodes");
     assert_eq!(error.status, Status::NoQuorum, "{error}");
     for node in 0..3 {
-        assert!(error.message.contains(&format!("node {}: timeout after 400 ms", node + 1)), "{error}");
+        let timeout_ms = 400 + replica_allowance_ms(&cluster);
+        assert!(error.message.contains(&format!("node {}: timeout after {timeout_ms} ms", node + 1)), "{error}");
     }
     assert_eq!(lease.state(), LeaseState::Held);
     // The two clocks behind this number may drift apart slightly.

@@ -203,7 +203,7 @@ fn a_crash_and_a_longer_job_keep_the_minimum_as_well() {
         thread::sleep(Duration::from_millis(50));
     }
     let lease = other.lock(&LockRequest { ttl_ms: TTL_MS, wait_ms: 20_000, ..job }).expect("free again");
-    thread::sleep(Duration::from_millis(1_700) + Duration::from_millis(NODE_TIMEOUT_MS));
+    thread::sleep(Duration::from_millis(1_700 + NODE_TIMEOUT_MS + replica_allowance_ms(&cluster)));
     lease.unlock().expect("it took longer than the minimum");
     assert!(!is_taken(&other, &request("job", 0)), "it is free at once");
 }

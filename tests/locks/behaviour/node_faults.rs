@@ -136,7 +136,7 @@ fn a_reply_lost_on_the_way_leaves_no_key() {
     let cluster = Cluster::start(3);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
     let urls: Vec<String> = proxies.iter().map(Proxy::url).collect();
-    let handle = connect_with(&urls, &short_options(200, 400));
+    let handle = connect_with(&urls, &short_options(200, 400 + replica_allowance_ms(&cluster)));
     let key = resource("lost-reply");
     proxies.iter().for_each(Proxy::drop_to_client);
     let error = handle.lock(&request(&key, 0)).expect_err("no answer arrives");
@@ -163,7 +163,7 @@ fn killed_nodes_cost_nothing_while_a_quorum_lives() {
     assert_eq!(error.status, Status::NoQuorum, "{error}");
     for node in [1, 3, 4] {
         assert!(matches!(error.nodes[node].outcome, Outcome::Failed(_)), "{error}");
-        assert_eq!(&*error.nodes[node].url, cluster[node].url());
+        assert_eq!(Some(&*error.nodes[node].url), cluster[node].url().split('?').next());
         assert!(error.message.contains(&format!("node {}: ", node + 1)), "{error}");
     }
     assert!(!error.message.contains("held"), "{error}");
