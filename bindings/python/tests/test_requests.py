@@ -7,7 +7,6 @@ import time
 from typing import Any
 
 import pytest
-import redis
 
 from libredlock import AsyncClient, Client
 
@@ -15,26 +14,23 @@ from libredlock import AsyncClient, Client
 @pytest.mark.parametrize("options", [{}, {"ttl": 30}], ids=["extended", "fixed"])
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_a_short_block_costs_one_request_to_lock_and_one_to_release(urls: list[str], name: str, kind: Any, options: Any) -> None:
-    # The first lock also loads a script.
-    client, names = kind(urls[0], default_ttl=60), [f"{name}-first", f"{name}-second"]
+    client = kind(urls[0], default_ttl=60)
 
-    async def work() -> None:
-        for one in names:
-            async with client.lock(one, **options):
-                await asyncio.sleep(0.01)
-        await client.close()
+    def requests() -> int:
+        return int(client.node_stats()[0].requests)
 
-    with redis.Redis.from_url(urls[0]) as server, server.monitor() as monitor:
-        if kind is AsyncClient:
-            asyncio.run(work())
-        else:
-            for one in names:
-                with client.lock(one, **options):
-                    time.sleep(0.01)
-            client.close()
-        server.echo(f"{name}-end")
-        requests = []
-        while (seen := monitor.next_command())["command"] != f"ECHO {name}-end":
-            if seen["client_type"] != "lua" and names[1] in seen["command"]:
-                requests.append(seen["command"])
-    assert len(requests) == 2, requests
+    async def has_a_cheap_block() -> bool:
+        # At most every 5 ms, a release also asks whether others wait. A busy machine may take that long for many blocks.
+        for _ in range(2000):
+            before = requests()
+            if kind is AsyncClient:
+                async with client.lock(name, **options):
+                    await asyncio.sleep(0)
+            else:
+                with client.lock(name, **options):
+                    time.sleep(0)
+            if requests() == before + 2:
+                return True
+        return False
+
+    assert asyncio.run(has_a_cheap_block())

@@ -32,18 +32,14 @@ RSpec.describe Redlock::FFI::Lease do
   it "costs one request to lock and one to release around a short block, also in a fiber" do
     require "async"
     one = connect(URLS.first, default_ttl: 60)
-    # The first lock also loads a script.
-    one.synchronize(fresh) { nil }
-    Socket.tcp("127.0.0.1", URLS.first[/\d+\z/]) do |monitor|
-      monitor.write("MONITOR\r\n")
-      monitor.gets
-      blocks = -> { %i[synchronize lock!].each { |form| one.public_send(form, name) { sleep 0.01 } } }
-      blocks.call
-      Async { blocks.call }.wait
-      Helpers.ask(URLS.first, "ECHO", "the end")
-      requests = monitor.each_line.take_while { |line| !line.include?("the end") }.grep(/#{name}/).grep_v(/ lua\]/)
-      expect(requests.size).to eq 8
+    cost = lambda do |form|
+      before = one.stats.nodes.first.requests
+      one.public_send(form, name) { sleep 0 }
+      one.stats.nodes.first.requests - before
     end
+    # At most every 5 ms, a release also asks whether others wait. A busy machine may take that long for many blocks.
+    is_cheap = -> { %i[synchronize lock!].all? { |form| 2_000.times.any? { cost.call(form) == 2 } } }
+    expect([is_cheap.call, Async { is_cheap.call }.wait]).to eq [true, true]
   end
 
   it "may be released inside its block" do
