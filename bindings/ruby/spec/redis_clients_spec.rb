@@ -201,10 +201,11 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
   it "may have discovered further Sentinels", if: REDIS_CLIENT do
     sentinel = { host: "localhost", port: value("sentinel.port"), password: value("sentinel.password") }
     config = RedisClient.sentinel(name: "main", sentinels: [sentinel], password: value("password"))
-    # The only Sentinel of the fixture reports another one.
-    reporter = double(call: [{ "ip" => "127.0.0.1", "port" => value("closed_port").to_s }])
-    config.send(:refresh_sentinels, reporter)
-    expect(config.sentinels.size).to eq 2
+    # Sentinels learn of each other from such messages.
+    hello = ["127.0.0.1", value("closed_port"), "a" * 40, 0, "main", "127.0.0.1", value("secured.port"), 0].join(",")
+    RedisClient.new(**sentinel).call("PUBLISH", "__sentinel__:hello", hello)
+    config.new_client.call("PING")
+    expect(config.sentinels.map(&:port)).to include value("closed_port")
     expect_lock(config.new_client, { server: "secured" })
   end
 
