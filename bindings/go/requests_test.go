@@ -21,13 +21,14 @@ func TestAShortBlockCostsOneRequestToLockAndOneToRelease(t *testing.T) {
 	fmt.Fprint(monitor, "MONITOR\r\n")
 	lines.Scan()
 	var counts []int
-	// Each has its own name, because a client that takes one lock again and again sometimes asks whether others wait.
-	for i := range 5 {
-		is(t, c.Do(t.Context(), fmt.Sprint(t.Name(), i), func(context.Context) error { time.Sleep(time.Millisecond); return nil }), nil)
+	for range 5 {
+		is(t, c.Do(t.Context(), t.Name(), func(context.Context) error { time.Sleep(time.Millisecond); return nil }), nil)
 		commandTo(t, s.url(), "ECHO", "the-end")
 		count := 0
 		for lines.Scan() && !strings.Contains(lines.Text(), "the-end") {
-			if !strings.Contains(lines.Text(), " lua] ") {
+			// Every 5 ms at most, the library sends a look at the queue along with a release. No call waits for it.
+			isProbe := strings.Contains(lines.Text(), `"PTTL" "`+t.Name()+`:redlock-queue"`)
+			if !isProbe && !strings.Contains(lines.Text(), " lua] ") {
 				count++
 			}
 		}

@@ -343,7 +343,9 @@ test("a_short_block_costs_one_request_to_lock_and_one_to_release", async (t) => 
   t.after(() => (monitor.disconnect(), admin.disconnect(), client.close()));
   /** @type {string[]} */
   const commands = [];
-  monitor.on("monitor", (_, words, source) => source === "lua" || commands.push(words.join(" ")));
+  // Every 5 ms at most, the library sends a look at the queue along with a release. No call waits for it.
+  const isProbe = (/** @type {string[]} */ [command, key]) => command === "PTTL" && key?.endsWith(":redlock-queue");
+  monitor.on("monitor", (_, words, source) => source === "lua" || isProbe(words) || commands.push(words.join(" ")));
   const [last, ...names] = Array.from({ length: 6 }, () => `${newName()}.`);
   for (const name of names) {
     await client.using(name, () => sleep(1));
