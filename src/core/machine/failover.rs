@@ -33,13 +33,15 @@ impl Machine {
     ) -> bool {
         let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return false };
         let is_replica = fault.cause == Cause::ReadOnly;
-        // An unconfirmed grant has the same cause. The answer to its `WAIT` follows, behind the release of the attempt.
+        // A grant that the replicas have not confirmed also has the cause `NoReplicas`, but is `Unclear`. The
+        // connection is left later, when the refusal of its `WAIT` arrives behind the attempt's release.
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
         let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
         let (node_timeout_ns, connect_timeout_ns) = (self.node_timeout_ns(), self.connect_timeout_ns());
         let node = &mut self.nodes[from];
-        // Otherwise a release that every new connection refuses would end one connection after the other.
+        // Only urgent refusals skip the interval between searches. Otherwise a release that every new connection
+        // refuses would end one connection after the other.
         let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
         if node.link == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
             node.leave(cx.now, node_timeout_ns);

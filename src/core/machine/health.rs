@@ -25,7 +25,7 @@ impl Machine {
         self.leases.get(lease).is_some_and(|lease| lease.auto.is_some())
     }
 
-    /// `None`: the owner has released or freed the lease.
+    /// Returns the condition of a lease, or `None` if the owner has released or freed it.
     #[must_use]
     pub fn health(&self, now: Now, lease_id: LeaseId) -> Option<Health> {
         let lease = self.leases.get(lease_id).filter(|lease| matches!(lease.stage, Stage::Held | Stage::Lost))?;

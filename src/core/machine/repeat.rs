@@ -10,17 +10,18 @@ use crate::core::state::ops::Op;
 use crate::core::time::Now;
 
 impl Machine {
-    /// The node's oldest request was redirected, and the later ones will be. Removes those for which calls wait, so that they
-    /// can be repeated on the next connection. A lock call makes a new attempt instead, because the first command of a fenced
-    /// request may have been executed.
+    /// Removes and returns the requests in flight that calls wait for, after the node has redirected its oldest request
+    /// and will redirect the later ones. They are repeated on the next connection. A lock call makes a new attempt
+    /// instead, because the first command of a fenced request may have been executed.
     #[cold]
     pub(super) fn take_redirected(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
         let (judged, answered) = (self.nodes[node].judged, self.nodes[node].confirmations.answers());
         let mut redirected = Vec::new();
         for (at, pending) in (judged..).zip(self.nodes[node].in_flight.split_off(judged)) {
             let is_awaited = self.is_awaited(now, &pending.reply_to);
-            // A call must not find its key gone: after its own release, whose answer was waiting for the replicas, or after
-            // a later one, which would overtake it as a pending release.
+            // A repeated call must not find its key gone. So a release that was already executed, with its answer held
+            // back for the replicas, is not repeated. And a release behind a repeated request is repeated too, because
+            // as a pending release it would overtake that request.
             let is_repeated = match pending.kind {
                 RequestKind::Release => at >= answered && (is_awaited || !redirected.is_empty()),
                 _ => is_awaited,
@@ -34,8 +35,8 @@ impl Machine {
         redirected
     }
 
-    /// Whether a call waits for this answer, and may still look for another master. It does so for one connect timeout, because
-    /// servers may send each other's clients in a circle.
+    /// Whether a call waits for this answer, and may still look for another master. A call searches for at most one
+    /// connect timeout, because servers may send each other's clients in a circle.
     pub(super) fn is_awaited(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
         let patience_ns = self.connect_timeout_ns();
         let round = call_of(reply_to).and_then(|op| self.ops.get_mut(op)?.round());
@@ -66,7 +67,7 @@ impl Machine {
         }
     }
 
-    /// Builds a request again. `None`: no call depends on it.
+    /// Rebuilds a request in flight so that it can be repeated. Returns `None` if no call depends on the request.
     fn request_of(&self, now: Now, pending: &Pending) -> Option<Request> {
         let call = call_of(&pending.reply_to).and_then(|op| self.ops.get(op));
         match (&pending.reply_to, call, pending.kind) {
@@ -92,7 +93,7 @@ impl Machine {
     }
 }
 
-/// The operation that waits for this answer, unless it is a vote.
+/// Returns the operation that waits for an answer with this recipient. Returns `None` for a vote.
 fn call_of(reply_to: &ReplyTo) -> Option<OpId> {
     match *reply_to {
         ReplyTo::Extension { op, .. } | ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) => Some(op),

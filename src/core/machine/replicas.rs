@@ -35,7 +35,8 @@ impl Machine {
         }
     }
 
-    /// A node whose replicas must confirm its grants has said something.
+    /// Handles a reply or push from a node with `min_replicas`. From the first unconfirmed grant on, everything is held
+    /// back until the `WAIT` is answered.
     #[inline(never)]
     pub(super) fn hear_replicated(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         let awaited = self.awaited(from);
@@ -69,7 +70,7 @@ impl Machine {
         }
     }
 
-    /// Returns why this answer confirms nothing.
+    /// Returns why this answer to `WAIT` confirms nothing, or `None` if enough replicas have confirmed.
     fn shortfall(&self, from: NodeId, reply: Reply) -> Option<Fault> {
         let (needed, timeout_ms) = (self.config.min_replicas[from], self.config.replica_timeout_ms);
         let count = match reply {
@@ -83,7 +84,8 @@ impl Machine {
         })
     }
 
-    /// Processes what was held back. `shortfall`: why the grants in it do not count.
+    /// Processes the replies and pushes that were held back for a `WAIT`. If `shortfall` is set, the grants among them
+    /// do not count, and it gives the reason.
     fn process_held(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
         while let Some(heard) = self.nodes[from].confirmations.take() {
             let unconfirmed = shortfall.filter(|_| {

@@ -16,14 +16,15 @@ use crate::core::state::node::{Node, Pending, ReplyTo};
 use crate::core::state::search::SEARCH_INTERVAL_NS;
 use crate::core::time::{NS_PER_MS, Now};
 
-/// How long a release waits for the `WAIT` of a later request. One of its own would delay that request.
+/// How long a release waits to share the `WAIT` of a later request. A `WAIT` for the release alone would delay that
+/// request.
 const SHARING_NS: u64 = 20 * NS_PER_MS;
 
 /// Releases are repeated only while fewer requests than this are in flight, so that calls do not time out behind them.
 const REPEATED_AT_ONCE: usize = 256;
 
-/// The end of the key that is written to make `WAIT` meaningful. It looks like a place in the queue of a lock, so that no caller
-/// can lock it, and an ACL that permits the queue permits it too.
+/// The suffix of the probe key, which is written so that `WAIT` has a write to confirm. The key looks like a place in
+/// the queue of a lock, so that no caller can lock it, and an ACL that permits the queue permits the probe too.
 const PROBE_SUFFIX: &[u8] = b":redlock-queue:replicas-checked";
 
 impl Machine {
@@ -72,21 +73,22 @@ impl Machine {
             Some(release) => {
                 let key = Bytes::from([release.claim.key(), PROBE_SUFFIX].concat());
                 let probe = Request::grant(How::Lock, key.into(), release.token.clone(), 1);
-                // Like every grant, it is followed by `WAIT`.
+                // `send` adds the `WAIT`, as it does behind every grant.
                 self.send(now, NodeSet::of(at), probe, ReplyTo::Nobody);
             }
             None => self.ask_replicas(now, NodeSet::of(at)),
         }
     }
 
-    /// A server has answered at this node. Call this before the node's state describes that server.
+    /// Schedules the node's answered releases for repetition if the server that has just connected may be a new master.
+    /// Call this method before the node's state is updated to describe that server.
     pub(super) fn doubt_releases(&mut self, now: Now, at: NodeId, info: &ServerInfo) {
         let node = &mut self.nodes[at];
         // A server that hides its `run_id` may always be another one.
         if info.run_id.is_empty() || !node.is_same_process(info) {
             node.answered_releases.repeat_all();
             if node.answered_releases.has_more_to_repeat() {
-                // To forget them in the end, should the connection be lost for good.
+                // The timer ensures that the releases are forgotten on expiry, even if the connection is lost for good.
                 node.answered_releases.wait.within(now, SEARCH_INTERVAL_NS);
             }
         }

@@ -17,7 +17,8 @@ pub(super) struct Unfinished {
     pub key_parked_mono_ns: Option<u64>,
     /// A request that sets or extends a key is in flight, and has not timed out.
     pub has_grant_in_flight: bool,
-    /// An answer is to come that may say that a key is missing, or that a failed attempt has set one.
+    /// An outstanding answer may require another request: it may say that a lease's key is missing, or that a failed
+    /// attempt has set a key.
     pub may_need_more: bool,
     pub has_release_in_flight: bool,
     /// The node or its replicas may still have keys that were released. Keys that should have expired do not count, even if it
@@ -83,8 +84,8 @@ impl Machine {
         self.nodes.iter().any(Node::expects_connection)
     }
 
-    /// The owner of a held lease is about to free it without a release. Its keys are still set on the nodes that are
-    /// being connected.
+    /// Keeps the parked requests that set a lease's keys, when its owner is about to free the lease without releasing
+    /// it. So the nodes that are being connected still get the keys.
     pub(super) fn leave_keys(&mut self, left: LeaseId) {
         for node in 0..self.nodes.len() {
             for at in 0..self.nodes[node].parked.len() {

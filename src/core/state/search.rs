@@ -5,7 +5,7 @@ use crate::core::time::{Due, NS_PER_MS, Now};
 /// Minimum time between two searches that no call waits for.
 pub const SEARCH_INTERVAL_NS: u64 = 1_000 * NS_PER_MS;
 
-/// All times are on the wait clock.
+/// The state of the search for a node's master. All times are on the wait clock.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct MasterSearch {
     /// When the next search may begin, unless a call waits for it.

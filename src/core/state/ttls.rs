@@ -29,7 +29,7 @@ struct LongTtl {
 /// The TTLs that a handle has used.
 #[derive(Debug, Clone, Hash)]
 pub struct Ttls {
-    /// Longer times concern only their own names.
+    /// The longest time that counts as ordinary. A longer TTL guards only the names with which it was used.
     ordinary_max_ms: u64,
     /// The longest TTL that concerns all names.
     pub of_all_ms: u64,
@@ -40,7 +40,8 @@ pub struct Ttls {
 }
 
 impl Ttls {
-    /// If the restart guard does not depend on the TTLs, no time counts as long, and no names are stored.
+    /// Creates the record for a handle that has used no TTL yet. If the restart guard does not depend on the TTLs, no
+    /// time counts as long, and no names are stored.
     #[must_use]
     pub fn new(config: &Config, ordinary_max_ms: u64) -> Ttls {
         let is_guarded = match config.restart_guard {
@@ -52,7 +53,7 @@ impl Ttls {
         Ttls { ordinary_max_ms, of_all_ms: 0, of_names: BTreeMap::new(), uses: 0 }
     }
 
-    /// A caller has asked for `asked_ms`, for which the keys of the claim get the TTL `ttl_ms`.
+    /// Records that a caller has asked for `asked_ms`, for which the keys of the claim get the TTL `ttl_ms`.
     pub fn note(&mut self, claim: &Claim, asked_ms: u64, ttl_ms: u64) {
         if asked_ms <= self.ordinary_max_ms {
             self.of_all_ms = self.of_all_ms.max(ttl_ms);

@@ -16,17 +16,18 @@ use super::State;
 use super::report_limit::ReportLimit;
 use crate::engine::report::{Level, Report, Subject};
 
-/// Shorter waits are not reported.
+/// Waits for a lock that are shorter than this are not reported.
 const LONG_WAIT_MS: u64 = 2_000;
 
-/// A program that lets go of a lost lease within this time has noticed the loss, and needs no warning. It is a little less
-/// than the half second between two rounds of requests for reports.
+/// A program that lets go of a lost lease within this time has noticed the loss, and needs no warning. The time is a
+/// little less than the half second between two rounds of requests for reports.
 const NOTICE_NS: u64 = 400 * NS_PER_MS;
 
 /// What has been reported about the leases of a handle.
 #[derive(Default)]
 pub(super) struct ReportLog {
-    /// The owner's choice whether a loss is reported. Without one, the loss of an auto-extending lease is.
+    /// For each lease, the owner's choice whether its loss is reported. By default only the loss of an auto-extending
+    /// lease is reported.
     choices: SecondaryMap<LeaseId, bool>,
     /// The leases that were in trouble when they were last examined.
     troubles: SecondaryMap<LeaseId, Trouble>,
@@ -87,7 +88,7 @@ impl State {
 }
 
 impl ReportLog {
-    /// `None`: there is nothing more to report about this lease.
+    /// Returns the condition of a lease, or `None` if there is nothing more to report about it.
     fn health(&self, machine: &Machine, now: Now, lease: LeaseId) -> Option<Health> {
         let is_wanted = self.choices.get(lease).copied().unwrap_or_else(|| machine.extends_itself(lease));
         let is_done = self.troubles.get(lease) == Some(&Trouble::LossReported);
