@@ -294,6 +294,10 @@ impl World {
             self.nodes[node].start(self.now, boot);
         }
         self.nodes[node].is_evicting = !self.is_calm && self.rng.one_in(16);
+        // A server that is out of memory refuses to restore keys, but still answers extensions.
+        if !self.is_calm && self.knobs.faults.contains(&Fault::Mood) && self.rng.one_in(2) {
+            self.set_mood(node, Mood::Full);
+        }
     }
 
     /// The replica of a failed server answers at its address. It is promoted at once or later.
@@ -401,9 +405,13 @@ impl World {
     }
 
     fn upset(&mut self, node: usize) {
-        let for_ns = self.fault_ns();
         let mood =
             self.rng.pick(&[Mood::Refusing, Mood::Full, Mood::Demoted, Mood::CutOff, Mood::Forbidding, Mood::Unclear]);
+        self.set_mood(node, mood);
+    }
+
+    fn set_mood(&mut self, node: usize, mood: Mood) {
+        let for_ns = self.fault_ns();
         tell!(self, "n{node} is {mood:?} for {:.3} ms", ms(for_ns));
         self.nodes[node].mood = mood;
         self.nodes[node].may_keep_tickets |= mood == Mood::Unclear;

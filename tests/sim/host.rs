@@ -195,7 +195,8 @@ impl World {
 
     /// A client learns which server process runs at a node.
     fn meet(&mut self, conn: ConnId, info: &ServerInfo) {
-        let Conn { client, node, .. } = self.conns[conn];
+        let Conn { client, node, server, .. } = self.conns[conn];
+        self.clients[client].history.connected_ns[node] = self.now;
         let met = (info.run_id.clone(), info.promotion.clone());
         if info.run_id.is_empty() {
             // The guard cannot detect restarts that are not visible.
@@ -203,6 +204,9 @@ impl World {
         }
         // A process that does not report its `run_id` cannot be distinguished from its predecessor.
         let known = self.clients[client].met[node].replace(met.clone());
+        if info.is_replica || known.as_ref() != Some(&met) {
+            self.clients[client].doubt_keys(server);
+        }
         if known.is_some_and(|known| known != met && !known.0.is_empty() && !met.0.is_empty()) {
             self.clients[client].note_successor(info);
             // A server that the client has only refused so far is no predecessor.

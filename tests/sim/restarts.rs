@@ -4,9 +4,12 @@
 use std::ops::Range;
 
 use redlock::core::config::{Config, RestartGuard};
-use redlock::core::request::{How, Reply, Request, ServerInfo};
+use redlock::core::operation::LeaseState;
+use redlock::core::report::{Failure, Outcome};
+use redlock::core::request::{How, MAX_NODES, Reply, Request, ServerInfo};
+use redlock::core::validity::upper_bound;
 
-use crate::client::{Asked, Claim, Client};
+use crate::client::{Asked, Claim, Client, Pending};
 use crate::kinds::Kinds;
 use crate::knobs::Fault;
 use crate::node::RESOURCES_MAX;
@@ -16,6 +19,9 @@ use crate::world::World;
 
 /// After a restart, only the answer to a renewal can end a lease early.
 const RESTORATION: &str = "a missing key is restored";
+
+/// The restart guard refuses a vote only while a forgotten lease of that lock may last.
+const GUARD: &str = "a guard lasts no longer than needed";
 
 /// A replica that has run for this long is older than any schedule.
 const OLD_S: u64 = 3_600;
@@ -29,6 +35,8 @@ pub struct History {
     has_extended_by_token: bool,
     /// The client has met a new server process that was not an old replica.
     has_seen_restart: bool,
+    /// When the client last completed a handshake with each node. The server process is at least that old.
+    pub connected_ns: [u64; MAX_NODES],
 }
 
 impl Client {
@@ -49,6 +57,11 @@ impl Client {
             *known_ms
         };
         wanted.resources().map(note).max().unwrap_or(0)
+    }
+
+    /// The server may have lost all keys of this client, and the client is told so.
+    pub fn doubt_keys(&mut self, server: usize) {
+        self.fates.iter_mut().for_each(|fate| fate.doubted |= 1 << server);
     }
 
     /// The client has connected to another process than the last time.
@@ -79,12 +92,39 @@ impl World {
         is_confirmed && self.goes_by_sightings(client) && !self.clients[client].history.has_seen_restart
     }
 
-    /// A server has answered a request.
-    pub fn note_renewal(&mut self, request: &Request, reply: &Reply) {
-        if let (Request::Grant { how: How::Renew, token, .. }, Reply::Not | Reply::Taken(_)) = (request, reply) {
-            let token = TokenId::of(token);
-            self.clients[token.client].fate(token).was_not_restored = true;
+    /// Checks that a failed lock call blames the restart guard only for nodes that could be guarded when the call began.
+    pub fn check_guards(&mut self, client: usize, pending: &Pending, failure: &Failure) {
+        let Asked::Lock { wanted, .. } = pending.asked else { return };
+        let Client { knobs, history, .. } = &self.clients[client];
+        let of_resource = |resource: u8| self.guarded_ttl_ms(client, &(resource..resource + 1));
+        let longest_ms = wanted.resources().map(of_resource).max().unwrap_or(0);
+        let guard_ns = upper_bound(0, longest_ms, 2 * knobs.config.drift_ppm);
+        // A minimum hold time, a replaced master, a moving slot and a holder that was seen each have their own times.
+        let is_move = |fault: &Fault| matches!(fault, Fault::Failover | Fault::Handover | Fault::SlotMove);
+        let is_by_ttl = self.knobs.kinds == Kinds::Plain
+            && !self.knobs.faults.iter().any(is_move)
+            && !self.goes_by_sightings(client);
+        let is_over = |node: usize| is_by_ttl && history.connected_ns[node] + guard_ns < pending.submitted_ns;
+        let mut guarded = failure.nodes.iter().filter(|report| matches!(report.outcome, Outcome::Guarded(_)));
+        if let Some(report) = guarded.find(|report| self.trusts_successors(client) || is_over(report.node)) {
+            self.fail(GUARD, format!("c{client} reports {report:?}"));
         }
+    }
+
+    /// Records a server's answer to a renewal. Returns whether the request extended a held lease and found no key while
+    /// the key was yet to be restored, which tells the owner nothing.
+    pub fn note_restoration(&mut self, server: usize, request: &Request, reply: &Reply) -> bool {
+        let Request::Grant { how: how @ (How::Renew | How::Extend), token, .. } = request else { return false };
+        let token = TokenId::of(token);
+        let owner = &mut self.clients[token.client];
+        let is_held = owner.claims.iter().any(|claim| claim.token == token && claim.state == LeaseState::Held);
+        let fate = owner.fate(token);
+        let is_denial = matches!(reply, Reply::Not | Reply::Taken(_));
+        if *how == How::Renew && (is_denial || matches!(reply, Reply::Done | Reply::Fenced { .. })) {
+            fate.doubted &= !(1 << server);
+            fate.was_not_restored |= is_denial;
+        }
+        is_denial && is_held && !fate.is_ambiguous && fate.doubted & (1 << server) != 0
     }
 
     /// A lease was lost before its deadline. If its only server loses keys by restarts alone, a renewal must have failed.

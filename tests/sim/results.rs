@@ -31,6 +31,7 @@ impl World {
             Ok(completion) => self.check_success(client, pending, completion),
             Err(failure) => {
                 self.check_failure(pending, failure);
+                self.check_guards(client, pending, failure);
                 self.check_failover_cause(client, pending, failure);
             }
         }
