@@ -483,6 +483,8 @@ def test_a_release_is_sent_although_its_caller_is_already_cancelled(urls, name, 
                 with anyio.CancelScope() as scope:
                     scope.cancel()
                     await release()
+                    # The reply may arrive before the loop has delivered the cancellation.
+                    await anyio.lowlevel.checkpoint()
                 assert scope.cancelled_caught
             with anyio.fail_after(60):
                 while ask(urls[0], "exists", *(f"{name}-{number}" for number in range(3))) != "0":
