@@ -34,9 +34,14 @@ jobs:
           name: dist
           path: target/dist
           if-no-files-found: error
+  windows:
+    needs: build
+    permissions:
+      contents: read
+    uses: ./.github/workflows/windows.yml
   publish:
     if: github.event_name == 'push'
-    needs: build
+    needs: [build, windows]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
