@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
+import { connect } from "node:net";
+import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Redis } from "ioredis";
 import { Client, LockError, testing } from "libredlock";
 
 import { aborted, connected, newName, patient, temporary, until, untilAwaited, untilReleased, urls, warningsDuring, withClient } from "./support.mjs";
@@ -338,22 +339,26 @@ test("an_observer_hears_of_a_wait_that_was_aborted_and_why", async () => {
 });
 
 test("a_short_block_costs_one_request_to_lock_and_one_to_release", async (t) => {
-  const [client, admin] = [await connected({}, urls.slice(0, 1)), new Redis(String(urls[0]))];
-  const monitor = await admin.monitor();
-  t.after(() => (monitor.disconnect(), admin.disconnect(), client.close()));
+  const client = await connected({}, urls.slice(0, 1));
+  // Not with ioredis, whose monitor() fails if the server is busy with other clients.
+  const monitor = connect(Number(new URL(String(urls[0])).port), "127.0.0.1");
+  t.after(() => (monitor.destroy(), client.close()));
   /** @type {string[]} */
-  const commands = [];
-  // Every 5 ms at most, the library sends a look at the queue along with a release. No call waits for it.
-  const isProbe = (/** @type {string[]} */ [command, key]) => command === "PTTL" && key?.endsWith(":redlock-queue");
-  monitor.on("monitor", (_, words, source) => source === "lua" || isProbe(words) || commands.push(words.join(" ")));
+  const lines = [];
+  createInterface(monitor).on("line", (line) => lines.push(line));
+  monitor.write("MONITOR\r\n");
+  await until(() => lines.length > 0);
   const [last, ...names] = Array.from({ length: 6 }, () => `${newName()}.`);
   for (const name of names) {
     await client.using(name, () => sleep(1));
   }
-  await admin.echo(String(last));
-  await until(() => commands.some((command) => command.includes(String(last))));
+  await client.inspect(String(last));
+  await until(() => lines.some((line) => line.includes(String(last))));
+  // Every 5 ms at most, the library sends a look at the queue along with a release. No call waits for it.
+  const requests = lines.filter((line) => !/ lua\] |"PTTL" "[^"]*:redlock-queue"/.test(line));
+  const counts = names.map((name) => requests.filter((line) => line.includes(name)).length);
   // A busy machine can make a block long, and then its key is watched.
-  assert.equal(Math.min(...names.map((name) => commands.filter((command) => command.includes(name)).length)), 2, commands.join("\n"));
+  assert.equal(Math.min(...counts), 2, counts.join());
 });
 
 test(
