@@ -31,6 +31,8 @@ const OLD_S: u64 = 3_600;
 pub struct History {
     /// For each resource, the longest TTL above `ordinary_ttl_max_ms` that the client has asked for.
     long_ttls_ms: [u64; RESOURCES_MAX],
+    /// The longest of the other TTLs that the client has asked for.
+    ordinary_ttl_ms: u64,
     /// The client has extended a lock by its token, which may have concerned any resource.
     has_extended_by_token: bool,
     /// The client has met a new server process that was not an old replica.
@@ -51,6 +53,7 @@ impl Client {
             }
         };
         let long_ms = if ttl_ms > self.knobs.ordinary_ttl_max_ms { ttl_ms } else { 0 };
+        self.history.ordinary_ttl_ms = self.history.ordinary_ttl_ms.max(ttl_ms - long_ms);
         let note = |resource: u8| {
             let known_ms = &mut self.history.long_ttls_ms[usize::from(resource)];
             *known_ms = long_ms.max(*known_ms);
@@ -96,13 +99,14 @@ impl World {
     pub fn check_guards(&mut self, client: usize, pending: &Pending, failure: &Failure) {
         let Asked::Lock { wanted, .. } = pending.asked else { return };
         let Client { knobs, history, .. } = &self.clients[client];
-        let of_resource = |resource: u8| self.guarded_ttl_ms(client, &(resource..resource + 1));
-        let longest_ms = wanted.resources().map(of_resource).max().unwrap_or(0);
-        let guard_ns = upper_bound(0, longest_ms, 2 * knobs.config.drift_ppm);
+        let long_ttls_ms = wanted.resources().map(|resource| history.long_ttls_ms[usize::from(resource)]);
+        let used_ms = long_ttls_ms.fold(history.ordinary_ttl_ms, u64::max);
+        let guard_ns = upper_bound(0, knobs.config.max_ttl_ms.unwrap_or(used_ms), 2 * knobs.config.drift_ppm);
         // A minimum hold time, a replaced master, a moving slot and a holder that was seen each have their own times.
         let is_move = |fault: &Fault| matches!(fault, Fault::Failover | Fault::Handover | Fault::SlotMove);
         let is_by_ttl = self.knobs.kinds == Kinds::Plain
             && !self.knobs.faults.iter().any(is_move)
+            && !history.has_extended_by_token
             && !self.goes_by_sightings(client);
         let is_over = |node: usize| is_by_ttl && history.connected_ns[node] + guard_ns < pending.submitted_ns;
         let mut guarded = failure.nodes.iter().filter(|report| matches!(report.outcome, Outcome::Guarded(_)));
