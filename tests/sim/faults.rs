@@ -420,6 +420,12 @@ impl World {
 
     /// The faults end: everything recovers, and all clients continue until they have finished.
     pub fn calm(&mut self) {
+        for node in 0..self.nodes.len() {
+            // The last fault: a replica that lags takes over.
+            if self.knobs.has_long_ttls && self.now < self.nodes[node].lags_until_ns {
+                self.stop_node(node, Remains::Replica);
+            }
+        }
         tell!(self, "the faults are over");
         self.is_calm = true;
         self.cut_to_server.fill(0);

@@ -33,7 +33,9 @@ const WRITING: &str = "every grant writes";
 impl World {
     /// The replica receives nothing for a while.
     pub fn lag(&mut self, node: usize) {
-        let for_ns = self.fault_ns();
+        // Long enough for clients to ask the replica for their releases again, and to be idle when the master fails.
+        let is_for_good = self.knobs.has_long_ttls && self.rng.one_in(2);
+        let for_ns = if is_for_good { self.knobs.stormy_ns } else { self.fault_ns() };
         tell!(self, "the replica of n{node} lags for {:.3} ms", for_ns as f64 / NS_PER_MS as f64);
         self.nodes[node].lags_until_ns = self.now + for_ns;
     }
