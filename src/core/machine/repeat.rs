@@ -1,5 +1,5 @@
-//! Repeats requests that a node has certainly not executed, within the same call: it has refused their form, has become a
-//! replica, or has said that another server of its cluster has the keys now.
+//! Repeats requests that a node has certainly not executed, within the same call: the node has refused their form, has
+//! become a replica, or has said that another server of its cluster has the keys now.
 
 use super::{Context, Machine};
 use crate::core::operation::OpId;

@@ -44,7 +44,8 @@ enum Phase {
         handshake: Box<Handshake>,
         since_mono_ns: u64,
     },
-    /// The attempt failed. Before this is reported, another protocol is tried.
+    /// The connection attempt has failed. Before the failure is reported, a probe tests whether the server speaks
+    /// another protocol.
     Probing {
         probe: Box<Probe>,
         failure: Failure,

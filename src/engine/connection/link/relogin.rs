@@ -33,7 +33,7 @@ impl Relogin {
         Relogin { is_resp3, ..Relogin::default() }
     }
 
-    /// Whether the next reply is that of AUTH or its marker.
+    /// Whether the next reply belongs to the repeated AUTH, or to the marker command that is sent behind it.
     #[inline]
     pub(super) fn is_next(&self) -> bool {
         self.awaited_at == Some(self.answered)
