@@ -151,10 +151,10 @@ pub struct Run {
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
     /// How long to wait while another client holds the lock [default: no limit]
-    #[arg(short, long, value_name = "TIME", conflicts_with = "nonblock")]
+    #[arg(short, long, alias = "timeout", value_name = "TIME", conflicts_with = "nonblock")]
     pub wait: Option<Milliseconds>,
     /// Do not wait: fail at once if the lock is held
-    #[arg(short, long)]
+    #[arg(short, long, aliases = ["nb", "nonblocking"])]
     pub nonblock: bool,
     /// Exit status if another client holds the lock [default: 1]
     #[arg(short = 'E', long, value_name = "CODE")]
@@ -260,7 +260,7 @@ pub struct Lock {
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
     /// How long to wait while another client holds the lock [default: one attempt]
-    #[arg(short, long, value_name = "TIME")]
+    #[arg(short, long, alias = "timeout", value_name = "TIME")]
     pub wait: Option<Milliseconds>,
     /// Exit status if another client holds the lock [default: 1]
     #[arg(short = 'E', long, value_name = "CODE")]
@@ -311,7 +311,7 @@ pub struct Status {
 #[derive(Debug, Args)]
 pub struct Wait {
     /// How long to wait [default: no limit]
-    #[arg(short, long, value_name = "TIME")]
+    #[arg(short, long, alias = "timeout", value_name = "TIME")]
     pub wait: Option<Milliseconds>,
     /// Name of the lock
     pub name: String,

@@ -51,6 +51,13 @@ fn a_line_for_flock_works_with_the_same_options() {
     for (options, expected) in [("-ns", 0), ("-nx", 1), ("-nsx", 1), ("-nxs", 0)] {
         assert_eq!(run("", &[options, "read", "true"]).0, expected, "{options}");
     }
+    for option in ["--nb", "--nonblocking", "--timeout=0.05"] {
+        assert_eq!(run("", &[option, "-E", "9", "read", "true"]).0, 9, "{option}");
+    }
+    assert_eq!(run("", &["a", "echo", "--timeout", "1", "--nb"]), (0, "--timeout 1 --nb\n".to_owned()));
+    for command in ["lock", "wait"] {
+        assert_eq!(code(&redlock(&cluster, &[command, "--timeout", "0.05", "read"]).output().unwrap()), 1, "{command}");
+    }
 }
 
 #[test]
