@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use redlock::core::report::Status;
+use redlock::core::report::{Outcome as NodeOutcome, Status};
+use redlock::core::request::FaultKind;
 use redlock::engine::{Event, Inspection, Redlock, Value};
 use serde_json::json;
 
@@ -23,22 +24,34 @@ const BATCH: usize = 64;
 
 /// The inspections of the held locks, by name.
 type Locks = BTreeMap<Vec<u8>, Inspection>;
+/// Why nodes could not be searched, by their index.
+type Errors = BTreeMap<usize, String>;
 
 pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
     let settings = Settings::gather(connection)?;
     let redlock = settings.connect()?;
     // The library explains best why a node cannot be used.
     redlock.wait_ready(i64::try_from(2 * settings.options.connect_timeout_ms).unwrap_or(i64::MAX), None)?;
-    let candidates = search(&settings, &redlock, keys_max)?;
+    let (candidates, errors) = search(&settings, &redlock, keys_max)?;
+    let urls: Vec<String> =
+        (0..redlock.node_count()).filter_map(|node| redlock.node_url(node)).map(str::to_owned).collect();
     let locks = held(&mut Session::new(redlock)?, &candidates)?;
     let mut out = io::stdout().lock();
     if connection.json {
         let locks: Vec<_> = locks.iter().map(|(name, seen)| to_json(&String::from_utf8_lossy(name), seen)).collect();
-        writeln!(out, "{}", json!({ "locks": locks, "complete": !candidates.is_cut }))?;
+        let node =
+            |(node, url)| json!({ "url": url, "answered": !errors.contains_key(&node), "error": errors.get(&node) });
+        let nodes: Vec<_> = urls.iter().enumerate().map(node).collect();
+        writeln!(out, "{}", json!({ "locks": locks, "complete": !candidates.is_cut, "nodes": nodes }))?;
     } else if !locks.is_empty() {
         draw(&mut out, &locks)?;
     } else if !connection.quiet && !candidates.is_cut {
         writeln!(out, "no locks are held")?;
+    }
+    if !connection.quiet {
+        for (&node, error) in &errors {
+            exit::tell(format_args!("node {} {} could not be searched: {error}", node + 1, urls[node]));
+        }
     }
     if candidates.is_cut {
         exit::tell(format_args!(
@@ -49,24 +62,43 @@ pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
 }
 
 /// Searches all nodes. A quorum of them is enough, because it shares a node with the quorum of every held lock.
-fn search(settings: &Settings, redlock: &Redlock, keys_max: u64) -> Result<Candidates, Failure> {
+fn search(settings: &Settings, redlock: &Redlock, keys_max: u64) -> Result<(Candidates, Errors), Failure> {
     let prefix = String::from_utf8_lossy(&settings.options.key_prefix);
     let mut candidates = Candidates::default();
-    let mut errors = Vec::new();
+    let mut errors = silent_nodes(redlock);
     for (node, url) in settings.servers.iter().enumerate() {
-        let probe = Probe::open_at_locks(url, &settings.options);
-        errors
-            .extend(probe.and_then(|mut probe| candidates.search(&mut probe, &prefix, keys_max)).err().zip(Some(node)));
+        if !errors.contains_key(&node)
+            && let Err(error) = Probe::open_at_locks(url, &settings.options)
+                .and_then(|mut probe| candidates.search(&mut probe, &prefix, keys_max))
+        {
+            errors.insert(node, error);
+        }
     }
     if redlock.node_count() - errors.len() > redlock.node_count() / 2 {
-        return Ok(candidates);
+        return Ok((candidates, errors));
     }
-    let reasons: Vec<String> = errors.iter().map(|(error, node)| format!("node {}: {error}", node + 1)).collect();
-    let (code, advice) = match errors.iter().any(|(error, _)| is_refusal(error)) {
+    let reasons: Vec<String> = errors.iter().map(|(node, error)| format!("node {}: {error}", node + 1)).collect();
+    let (code, advice) = match errors.values().any(|error| is_refusal(error)) {
         true => (exit::CONFIG, "; the user needs +scan and +getrange"),
         false => (exit::NO_QUORUM, ""),
     };
     Err(Failure::new(code, format!("cannot list the locks: {}{advice}", reasons.join("; "))))
+}
+
+/// Finds the nodes that do not answer within the library's timeouts, which are much shorter than those of a probe.
+/// Any name will do for this: a refusal is an answer too.
+fn silent_nodes(redlock: &Redlock) -> Errors {
+    let outcomes: Vec<NodeOutcome> = match redlock.inspect(b"redlock") {
+        Ok(seen) => seen.nodes.into_iter().map(|node| node.outcome).collect(),
+        Err(error) => error.nodes.iter().map(|node| node.outcome.clone()).collect(),
+    };
+    let silence = |(node, outcome)| match outcome {
+        NodeOutcome::Failed(fault) if matches!(fault.kind, FaultKind::Timeout | FaultKind::Unreachable) => {
+            Some((node, fault.text.into()))
+        }
+        _ => None,
+    };
+    outcomes.into_iter().enumerate().filter_map(silence).collect()
 }
 
 /// Inspects the candidates, and returns those that are locks and may be held.

@@ -56,6 +56,25 @@ fn every_kind_of_lock_is_listed_with_its_holders_and_its_time() {
 }
 
 #[test]
+fn a_node_that_hangs_is_named_and_gets_only_the_configured_time() {
+    let cluster = Cluster::start(3);
+    succeed(&cluster, "lock job");
+    cluster[2].stop();
+    let run = |command: &[&str]| {
+        redlock(&cluster, command).args(["--node-timeout", "1s", "--connect-timeout", "1s"]).output().unwrap()
+    };
+    let output = run(&["status", "--json"]);
+    let listed = json(&output);
+    assert_eq!((code(&output), &listed["locks"][0]["name"]), (0, &"job".into()), "{output:?}");
+    assert_eq!([0, 1, 2].map(|node| listed["nodes"][node]["answered"] == true), [true, true, false]);
+    // The message names the timeout that has passed.
+    let error = listed["nodes"][2]["error"].as_str().unwrap();
+    assert_eq!(json(&run(&["status", "--json", "job"]))["nodes"][2]["message"], error);
+    let url = listed["nodes"][2]["url"].as_str().unwrap();
+    assert!(stderr(&output).contains(&format!("node 3 {url} could not be searched: {error}")), "{output:?}");
+}
+
+#[test]
 fn the_keys_of_the_application_are_not_listed() {
     let cluster = Cluster::start(1);
     for (key, value) in [
