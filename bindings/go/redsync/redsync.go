@@ -12,6 +12,7 @@
 package redsync
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -45,19 +46,20 @@ var (
 	ErrLockAlreadyExpired = errors.New("redsync: failed to unlock, lock was already expired")
 )
 
-// ErrTaken is returned if another client holds the lock on these nodes, counted from 0. It also matches [ErrFailed], and
-// contains the outcome on each node.
+// ErrTaken is returned if another client holds the lock on these nodes, counted from 0, or if an extension finds that they
+// no longer have it. It also matches [ErrFailed], or [ErrExtendFailed] for an extension, and contains the outcome on each node.
 type ErrTaken struct {
-	Nodes   []int
-	details error
+	Nodes    []int
+	sentinel error
+	details  error
 }
 
 func (e ErrTaken) Error() string {
 	return fmt.Sprintf("lock already taken, locked nodes: %v", e.Nodes)
 }
 
-// Unwrap returns [ErrFailed] and the errors of the nodes.
-func (e ErrTaken) Unwrap() []error { return []error{ErrFailed, e.details} }
+// Unwrap returns [ErrFailed] or [ErrExtendFailed], and the errors of the nodes.
+func (e ErrTaken) Unwrap() []error { return []error{cmp.Or(e.sentinel, ErrFailed), e.details} }
 
 // ErrNodeTaken means that another client holds the lock on this node, counted from 0.
 type ErrNodeTaken struct{ Node int }
@@ -286,7 +288,7 @@ func (m *Mutex) UnlockContext(ctx context.Context) (bool, error) {
 // Extend calls [Mutex.ExtendContext] with a background context.
 func (m *Mutex) Extend() (bool, error) { return m.ExtendContext(context.Background()) }
 
-// ExtendContext extends the lock to last for its expiry from now. It returns false and an error if the lock was no
+// ExtendContext extends the lock to last for its expiry from now. It returns false and [ErrTaken] if the lock was no
 // longer held.
 func (m *Mutex) ExtendContext(ctx context.Context) (bool, error) {
 	client, err := m.client()
@@ -356,8 +358,8 @@ func failure(err error, sentinel error) error {
 			}
 		}
 	}
-	if errors.Is(err, redlock.ErrNotAcquired) && sentinel == ErrFailed {
-		return &ErrTaken{taken, errors.Join(all...)}
+	if errors.Is(err, redlock.ErrNotAcquired) || errors.Is(err, redlock.ErrLost) && len(taken) > 0 {
+		return &ErrTaken{taken, sentinel, errors.Join(all...)}
 	}
 	return errors.Join(all...)
 }

@@ -165,8 +165,12 @@ func TestALockThatIsTakenSaysWhere(t *testing.T) {
 	if ok, err := holder.Unlock(); ok || !errors.Is(err, ErrLockAlreadyExpired) {
 		t.Errorf("%v, %v", ok, err)
 	}
-	if ok, err := holder.Extend(); ok || !errors.Is(err, ErrExtendFailed) {
+	ok, err := holder.Extend()
+	if ok || !errors.Is(err, ErrExtendFailed) || errors.Is(err, ErrFailed) {
 		t.Errorf("%v, %v", ok, err)
+	}
+	if !errors.As(err, &taken) || len(taken.Nodes) < 3 {
+		t.Errorf("%T: %v", err, err)
 	}
 }
 
