@@ -10,6 +10,8 @@ use crate::duration::Milliseconds;
 
 /// How many holders one line names.
 const NAMED_MAX: usize = 3;
+/// See [`is_blocked`].
+const BLOCKED: &str = "blocked by keys of which no owner has a quorum";
 
 /// What the answers say about a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +43,30 @@ pub fn state(seen: &Inspection) -> State {
     }
 }
 
+/// Whether nobody holds the lock, and yet too few nodes are without a key for anyone to acquire it.
+pub fn is_blocked(seen: &Inspection) -> bool {
+    // The nodes may have given a semaphore's permits to its holders in different orders.
+    let has_holder = seen.holders.iter().any(|holder| holder.is_quorum);
+    state(seen) == State::Free && !has_holder && keyed(seen).count() > spare(seen)
+}
+
+/// How many nodes a quorum can do without.
+fn spare(seen: &Inspection) -> usize {
+    (seen.nodes.len() - 1) / 2
+}
+
+/// The nodes that have a key, with their numbers.
+fn keyed(seen: &Inspection) -> impl Iterator<Item = (usize, &InspectedNode)> {
+    (1..).zip(&seen.nodes).filter(|(_, node)| node.token.is_some())
+}
+
+/// The time until a quorum of nodes has no key. `None`: never.
+fn blocked_ms(seen: &Inspection) -> Option<u64> {
+    let mut lives: Vec<u64> = keyed(seen).map(|(_, node)| node.remaining_ms.unwrap_or(u64::MAX)).collect();
+    lives.sort_unstable();
+    lives.into_iter().nth_back(spare(seen)).filter(|&left_ms| left_ms != u64::MAX)
+}
+
 /// The numbers of the nodes that have not answered.
 fn silent(seen: &Inspection) -> impl Iterator<Item = String> {
     let nodes = seen.nodes.iter().enumerate().filter(|(_, node)| node.outcome != NodeOutcome::Done);
@@ -58,6 +84,10 @@ fn silence(seen: &Inspection) -> String {
 /// Describes in one line who holds the lock.
 pub fn describe_holder(seen: &Inspection) -> String {
     let Some(holder) = &seen.holder else { return "free".to_owned() };
+    if is_blocked(seen) {
+        let nodes: Vec<String> = keyed(seen).map(|(number, _)| number.to_string()).collect();
+        return format!("{BLOCKED}, {}: nodes {}", left(blocked_ms(seen)), nodes.join(","));
+    }
     let nodes = seen.nodes.iter().enumerate().filter(|(_, node)| node.token.as_ref() == Some(&holder.token));
     let nodes: Vec<String> = nodes.map(|(number, _)| (number + 1).to_string()).collect();
     let taken = taken(&holder.token, who(seen));
@@ -68,13 +98,16 @@ pub fn describe_holder(seen: &Inspection) -> String {
     };
     let token = if several(seen).is_empty() { shown_token(holder) } else { String::new() };
     // The time comes first: while waiting, the line is cut at the width of the terminal.
-    format!("{state}, {}: {token}nodes {}", left(holder), nodes.join(","))
+    format!("{state}, {}: {token}nodes {}", left(holder.remaining_ms), nodes.join(","))
 }
 
 /// Everybody who holds the lock, if this cannot be a single client.
 pub fn several(seen: &Inspection) -> &[Holder] {
-    let is_shared = seen.holder.as_ref().is_some_and(|holder| *holder.token == *SHARED);
-    if is_shared || seen.holders.len() > 1 { &seen.holders } else { &[] }
+    if is_shared(seen) || seen.holders.len() > 1 { &seen.holders } else { &[] }
+}
+
+fn is_shared(seen: &Inspection) -> bool {
+    seen.holder.as_ref().is_some_and(|holder| *holder.token == *SHARED)
 }
 
 /// `shared by web-3:812, web-4:99`, if there are several.
@@ -84,17 +117,26 @@ pub fn holders_in_words(seen: &Inspection) -> Option<String> {
 }
 
 /// One of several holders, with the token by which it can be released.
-pub fn describe_one(holder: &Holder) -> String {
-    let taken = taken(&holder.token, label_of(&holder.token).map(str::to_owned));
+pub fn describe_one(seen: &Inspection, holder: &Holder) -> String {
+    let label = label_of(&holder.token);
+    let taken = match is_blocked(seen) {
+        true => format!("key of {}", label.unwrap_or("an unnamed owner")),
+        false => taken(&holder.token, label.map(str::to_owned)),
+    };
     let nodes = if holder.node_count == 1 { "1 node".to_owned() } else { format!("{} nodes", holder.node_count) };
-    format!("{taken}, {}: {}{nodes}", left(holder), shown_token(holder))
+    format!("{taken}, {}: {}{nodes}", left(holder.remaining_ms), shown_token(holder))
 }
 
 /// The time left and the state, for a table with one row for each holder.
 pub fn rows(seen: &Inspection) -> Vec<(String, String)> {
+    let time = |left_ms: Option<u64>| left_ms.map_or("-".to_owned(), |left_ms| Milliseconds(left_ms).to_string());
+    if is_blocked(seen) {
+        return vec![(time(blocked_ms(seen)), BLOCKED.to_owned())];
+    }
     let row = |holder: &Holder| {
-        let taken = taken(&holder.token, label_of(&holder.token).map(str::to_owned));
-        let left = holder.remaining_ms.map_or("-".to_owned(), |left_ms| Milliseconds(left_ms).to_string());
+        let kind = if is_shared(seen) && *holder.token != *RESTING { SHARED } else { &holder.token };
+        let taken = taken(kind, label_of(&holder.token).map(str::to_owned));
+        let left = time(holder.remaining_ms);
         (left, if holder.is_quorum { taken } else { format!("unknown: {}; perhaps {taken}", silence(seen)) })
     };
     let may_hold = |holder: &&Holder| holder.node_count + silent(seen).count() > seen.nodes.len() / 2;
@@ -106,8 +148,8 @@ fn shown_token(holder: &Holder) -> String {
     token_text(&holder.token).map_or(String::new(), |token| format!("token {}, ", token.escape_debug()))
 }
 
-fn left(holder: &Holder) -> String {
-    match holder.remaining_ms {
+fn left(remaining_ms: Option<u64>) -> String {
+    match remaining_ms {
         Some(left_ms) => format!("{} left", Milliseconds(left_ms)),
         None => "no expiry (not set by a Redlock client)".to_owned(),
     }
@@ -169,6 +211,7 @@ pub fn to_json(name: &str, seen: &Inspection) -> serde_json::Value {
         "name": name,
         "held": state(seen) == State::Held,
         "state": state(seen).text(),
+        "blocked": is_blocked(seen),
         "holder": seen.holders.iter().find_map(|holder| label_of(&holder.token)),
         "token": seen.holders.iter().find_map(|holder| token_text(&holder.token)),
         "node_count_held": seen.holder.as_ref().map_or(0, |holder| holder.node_count),

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::args::Connection;
 use crate::exit::{self, Failure, Outcome};
-use crate::holders::{State, rows, state, to_json};
+use crate::holders::{State, is_blocked, rows, state, to_json};
 use crate::probe::{Probe, is_refusal};
 use crate::session::{Session, Wake};
 use crate::settings::Settings;
@@ -101,7 +101,7 @@ fn silent_nodes(redlock: &Redlock) -> Errors {
     outcomes.into_iter().enumerate().filter_map(silence).collect()
 }
 
-/// Inspects the candidates, and returns those that are locks and may be held.
+/// Inspects the candidates, and returns those that are locks and may be held, or are blocked.
 fn held(session: &mut Session, candidates: &Candidates) -> Result<Locks, Failure> {
     let mut locks = Locks::new();
     let names: Vec<&Vec<u8>> = candidates.names.iter().collect();
@@ -145,6 +145,10 @@ fn held(session: &mut Session, candidates: &Candidates) -> Result<Locks, Failure
 
 /// Every lock expires, so a key without an expiry is the application's.
 fn is_lock(seen: &Inspection, candidates: &Candidates) -> bool {
+    if is_blocked(seen) {
+        let mut expiring = seen.nodes.iter().filter(|node| node.remaining_ms.is_some());
+        return expiring.any(|node| node.token.as_ref().is_some_and(|token| candidates.is_token(token)));
+    }
     state(seen) != State::Free
         && seen
             .holder

@@ -48,11 +48,34 @@ fn every_kind_of_lock_is_listed_with_its_holders_and_its_time() {
     let holder = format!(":{}", std::process::id());
     assert!(rows("plain ")[0].contains(" s  held by ") && rows("plain ")[0].ends_with(&holder), "{table}");
     assert_eq!((rows("read ").len(), rows("permit ").len(), rows("unlabelled\\u{1b} ").len()), (2, 1, 1), "{table}");
+    assert!(rows("read ").iter().all(|row| row.contains("shared by ")), "{table}");
     assert!(rows("rest ")[0].ends_with("kept for its minimum hold time"), "{table}");
 
     cluster[1].kill();
     let output = redlock(&cluster, &["status", "--connect-timeout", "200ms"]).output().unwrap();
     assert_eq!((code(&output), stdout(&output).as_str()), (69, ""), "{output:?}");
+}
+
+#[test]
+fn a_lock_that_is_split_between_owners_is_shown_as_blocked() {
+    let cluster = Cluster::start(3);
+    let status = |arguments: &[&str]| redlock(&cluster, &["status"]).args(arguments).output().unwrap();
+    cluster[0].cli(&["SET", "split", TOKEN, "PX", "60000"]);
+    assert!(stdout(&status(&["split"])).starts_with("split: free, but a minority"));
+    assert_eq!(json(&status(&["--json", "split"]))["blocked"], false);
+
+    cluster[1].cli(&["SET", "split", "another owner", "PX", "36000000"]);
+    let output = status(&["split"]);
+    let text = stdout(&output);
+    assert_eq!(code(&output), 1);
+    assert!(text.starts_with("split: blocked by ") && text.contains(" s left: nodes 1,2\n"), "{text}");
+    assert!(!text.contains("held"), "{text}");
+    let table = succeed(&cluster, "status");
+    let row: Vec<&str> = table.lines().nth(1).unwrap().split_whitespace().collect();
+    assert_eq!((row[0], row[2], row[3]), ("split", "s", "blocked"), "{table}");
+    assert!(row[1].parse::<f64>().unwrap() <= 60.0, "the first expiry frees a quorum: {table}");
+    let lock = &json(&status(&["--json"]))["locks"][0];
+    assert_eq!((&lock["state"], &lock["held"], &lock["blocked"]), (&"free".into(), &false.into(), &true.into()));
 }
 
 #[test]
