@@ -8,7 +8,7 @@ use super::exam::{Exam, Persistence};
 use super::finding::{Finding, Severity};
 use super::outage::failover_ttl;
 use super::refusals::{permissions, refusals, unreachable};
-use super::replicas::replicas;
+use super::replicas::{connected, replicas};
 use crate::duration::Milliseconds;
 
 /// Under the strict guard, nodes whose clocks differ by more than this do not vote.
@@ -68,10 +68,10 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     let role = exam.field("role");
     if role == "slave" || role == "replica" {
         let message = format!("is a replica of {}:{}", exam.field("master_host"), exam.field("master_port"));
-        found.push(
-            Finding::new(Severity::Error, "replica", vec![node], message)
-                .cure("REPLICAOF NO ONE, CONFIG REWRITE; or use an independent master instead"),
-        );
+        found.push(Finding::new(Severity::Error, "replica", vec![node], message).cure(
+            "use the address of its master, such as the primary endpoint of a hosted service. Only if this server is \
+                 meant to be an independent node: REPLICAOF NO ONE, CONFIG REWRITE",
+        ));
     }
     if role == "active-replica" {
         let message = "is an active replica: it shares its keys with its peers, so it is not independent of them";
@@ -134,7 +134,7 @@ fn memory(node: usize, exam: &Exam) -> Option<Finding> {
     };
     Some(
         Finding::new(severity, "eviction", vec![node], message)
-            .cure("CONFIG SET maxmemory-policy noeviction, CONFIG REWRITE"),
+            .cure(format!("CONFIG SET maxmemory-policy noeviction, CONFIG REWRITE{}", on_replicas_too(exam))),
     )
 }
 
@@ -173,10 +173,22 @@ fn data(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
         Persistence::Nearly => "CONFIG SET appendfsync always",
         _ => "CONFIG SET appendonly yes, CONFIG SET appendfsync always",
     };
-    Some(
-        Finding::new(severity, "persistence", vec![node], format!("{loss}{consequence}"))
-            .cure(format!("--restart-guard strict --max-ttl TIME in every client; or {files}, CONFIG REWRITE")),
-    )
+    // After a failover, the strict guard would make every new client wait for --max-ttl.
+    let cure = if connected(exam) > 0 {
+        format!(
+            "let a replica take over instead of restarting a failed master, as hosted services usually do; or {files}, \
+             CONFIG REWRITE{}",
+            on_replicas_too(exam)
+        )
+    } else {
+        format!("--restart-guard strict --max-ttl TIME in every client; or {files}, CONFIG REWRITE")
+    };
+    Some(Finding::new(severity, "persistence", vec![node], format!("{loss}{consequence}")).cure(cure))
+}
+
+/// A replica keeps its own settings when it is promoted.
+fn on_replicas_too(exam: &Exam) -> &'static str {
+    if connected(exam) > 0 { ", also on every replica" } else { "" }
 }
 
 fn version(node: usize, exam: &Exam) -> Option<Finding> {

@@ -16,10 +16,15 @@ const SYNC_DELAY_S: u64 = 5;
 const OLD_MASTER_S: u64 = 12;
 /// Until a client has found the new master.
 const RECONNECTING_S: u64 = 2;
+/// The TTL that outlasts a fast failover with a spare replica.
+const LEAST_USEFUL_TTL_S: u64 = 40;
 
-/// Returns the TTL that a job needs, if the node has a failover whose settings could be read.
+/// Returns the TTL that a job needs, if the node has replicas.
 pub fn failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
-    let (setting, detection_ms) = exam.failure_detection.filter(|_| connected(exam) > 0)?;
+    if connected(exam) == 0 {
+        return None;
+    }
+    let Some((setting, detection_ms)) = exam.failure_detection else { return short_ttl(node, exam, ttl) };
     let mut recovery_s = FOLLOWING_S.saturating_add(exam.sync_delay_s.unwrap_or(SYNC_DELAY_S));
     if exam.info.contains_key("min_slaves_good_slaves") {
         recovery_s = recovery_s.max(OLD_MASTER_S);
@@ -30,16 +35,28 @@ pub fn failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Findi
         "a failover takes about {outage_s} s ({setting} {detection_ms}), so a job needs a TTL of {job_s} s to keep its \
          lock, or {run_s} s under redlock run"
     );
-    if ttl.0 / 1_000 < run_s {
+    let mut cure = if ttl.0 / 1_000 < run_s {
         message += &format!("; the TTL here is {ttl}");
-    }
-    let mut cure = format!("REDLOCK_TTL={run_s}s or more in the environment of every client");
+        format!("REDLOCK_TTL={run_s}s or more in the environment of every client")
+    } else {
+        format!("nothing to do if every client has the TTL of this one, which is {ttl}")
+    };
     // The advice is for clients that wait for replicas, whether or not this one does yet.
     if connected(exam) <= exam.min_replicas.max(1) {
         cure += ". With min_replicas and no spare replica, the outage lasts until the failed server is back as a \
                  replica: add 1.5 times that time, or add a replica";
     }
     Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).cure(cure))
+}
+
+/// The length of a failover is unknown, as at a hosted service. Without `min_replicas`, another finding recommends a TTL.
+fn short_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
+    (exam.min_replicas > 0 && ttl.0 / 1_000 < LEAST_USEFUL_TTL_S).then(|| {
+        let message =
+            format!("has replicas, and a TTL of {ttl} may not outlast a failover: running jobs would lose their locks");
+        Finding::new(Severity::Note, "failover-ttl", vec![node], message)
+            .cure("REDLOCK_TTL=2m with one replica or REDLOCK_TTL=90s with two, in the environment of every client")
+    })
 }
 
 /// A lock is extended after a third of its TTL, so two thirds must cover the outage.

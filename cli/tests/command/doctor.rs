@@ -316,6 +316,9 @@ fn a_master_with_replicas_needs_clients_that_wait_for_them() {
     let _replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
     let is_content = || code(&doctor("?min_replicas=1")) == 0;
     assert!(support::wait_for(std::time::Duration::from_secs(30), is_content), "{:?}", doctor("?min_replicas=1"));
+    finds("?min_replicas=1", "note", "failover-ttl", "REDLOCK_TTL=2m with one replica");
+    master.cli(&["CONFIG", "SET", "appendonly", "no"]);
+    finds("?min_replicas=1", "warning", "persistence", "let a replica take over");
     finds("", "warning", "has-replicas", "REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL");
     master.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     finds("", "note", "has-replicas", "Keep min-replicas-to-write");
@@ -335,11 +338,13 @@ fn the_ttl_that_a_job_needs_follows_from_the_settings_of_sentinel() {
     {
         assert!(said.contains(words), "{words}: {said}");
     }
+    let said = stdout(&bare(&["doctor", &url]).env("REDLOCK_TTL", "2m").output().unwrap());
+    assert!(said.contains("nothing to do") && !said.contains("REDLOCK_TTL=62s"), "{said}");
 }
 
 #[test]
 fn the_ttl_that_a_job_needs_follows_from_the_settings_of_a_cluster() {
     let Some(cluster) = support::cluster_mode::members_with(1, 1) else { return };
-    let said = stdout(&bare(&["doctor", &cluster[0].url()]).output().unwrap());
+    let said = stdout(&bare(&["doctor", &cluster[0].url()]).env("REDLOCK_TTL", "10s").output().unwrap());
     assert!(said.contains("about 6 s (cluster-node-timeout 1500)") && said.contains("REDLOCK_TTL=20s"), "{said}");
 }
