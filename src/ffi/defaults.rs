@@ -51,7 +51,7 @@ impl Object for redlock_defaults_t {
 /// out: receives the result. Free it with redlock_defaults_free().
 ///
 /// Returns REDLOCK_E_CONFIG for any other value, with a message that names the variable. Since
-/// 0.4.0.
+/// 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_parse(
     min_replicas: *const c_char,
@@ -75,7 +75,7 @@ pub unsafe extern "C" fn redlock_defaults_parse(
     })
 }
 
-/// Frees the parsed values. Does nothing if defaults is NULL. Since 0.4.0.
+/// Frees the parsed values. Does nothing if defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_free(defaults: *mut redlock_defaults_t) {
     // SAFETY: an object that the caller owns and does not use again, or NULL.
@@ -83,7 +83,7 @@ pub unsafe extern "C" fn redlock_defaults_free(defaults: *mut redlock_defaults_t
 }
 
 /// Returns the value for redlock_options_set_min_replicas(). Returns 0 if the variable is unset or
-/// defaults is NULL. Since 0.4.0.
+/// defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_min_replicas(defaults: *const redlock_defaults_t) -> u64 {
     // SAFETY: a live object or NULL.
@@ -91,7 +91,7 @@ pub unsafe extern "C" fn redlock_defaults_min_replicas(defaults: *const redlock_
 }
 
 /// Returns the TTL for locks that have none of their own. Returns 0 if the variable is unset or
-/// ignored, or if defaults is NULL. Since 0.4.0.
+/// ignored, or if defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_ttl_ms(defaults: *const redlock_defaults_t) -> u64 {
     // SAFETY: a live object or NULL.
@@ -99,7 +99,7 @@ pub unsafe extern "C" fn redlock_defaults_ttl_ms(defaults: *const redlock_defaul
 }
 
 /// Returns a line for the log that says why a variable is ignored. The string is borrowed from
-/// defaults. Returns NULL if nothing is ignored or defaults is NULL. Since 0.4.0.
+/// defaults. Returns NULL if nothing is ignored or defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_warning(defaults: *const redlock_defaults_t) -> *const c_char {
     read(ptr::null(), || {

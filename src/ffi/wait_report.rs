@@ -66,11 +66,11 @@ pub const REDLOCK_WAIT_NODES: i32 = 4;
 /// its queue.
 pub const REDLOCK_WAIT_QUEUED: i32 = 5;
 /// redlock_wait_report_reason(): auto-extension fails. The lease is still held, and the library
-/// tries again. It is reported once, and again only after a success. Since 0.4.0.
+/// tries again. It is reported once, and again only after a success. Since 0.5.0.
 pub const REDLOCK_REPORT_NOT_EXTENDED: i32 = 6;
-/// redlock_wait_report_reason(): a lease was lost; see redlock_lease_report_loss(). Since 0.4.0.
+/// redlock_wait_report_reason(): a lease was lost; see redlock_lease_report_loss(). Since 0.5.0.
 pub const REDLOCK_REPORT_LOST: i32 = 7;
-/// redlock_wait_report_reason(): the report counts similar ones that were left out. Since 0.4.0.
+/// redlock_wait_report_reason(): the report counts similar ones that were left out. Since 0.5.0.
 pub const REDLOCK_REPORT_SUMMARY: i32 = 8;
 
 /// redlock_wait_report_level(): the same was reported for another call within the last minute, or
@@ -87,7 +87,7 @@ pub const REDLOCK_LEVEL_WARNING: i32 = 2;
 /// each wait is reported only once.
 ///
 /// Returns NULL if there is nothing to report, or if rl is NULL or belongs to the parent process.
-/// Since 0.4.0.
+/// Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_next_report(rl: *const redlock_t) -> *mut redlock_wait_report_t {
     // SAFETY: a live handle or NULL.
@@ -98,7 +98,7 @@ pub unsafe extern "C" fn redlock_next_report(rl: *const redlock_t) -> *mut redlo
 /// Returns 1 if redlock_next_report() may have something to say although no further lock is
 /// requested: a call is waiting, a lease could be reported, or a summary is pending. Otherwise the
 /// timer that fetches reports can stop until the next lock call. Returns 0 if rl is NULL or belongs
-/// to the parent process. Since 0.4.0.
+/// to the parent process. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_expects_reports(rl: *const redlock_t) -> i32 {
     // SAFETY: a live handle or NULL.
@@ -111,7 +111,7 @@ pub unsafe extern "C" fn redlock_expects_reports(rl: *const redlock_t) -> i32 {
 /// topic: completes the words "12 more" in that summary, as in "jobs were skipped".
 ///
 /// Returns 1 if the warning may be logged, and 0 if it was counted instead. Returns 1 if rl is NULL,
-/// closed or belongs to the parent process, or if topic is NULL. Since 0.4.0.
+/// closed or belongs to the parent process, or if topic is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_admit_report(rl: *const redlock_t, topic: *const c_char) -> i32 {
     // SAFETY: NULL or a string.

@@ -44,7 +44,7 @@ impl Machine {
     }
 
     /// The former name of [`Machine::has_unfinished_work`].
-    #[deprecated(since = "0.4.0", note = "use `has_unfinished_work`")]
+    #[deprecated(since = "0.5.0", note = "use `has_unfinished_work`")]
     #[must_use]
     pub fn has_requests_to_send(&self) -> bool {
         self.has_unfinished_work()
