@@ -14,10 +14,8 @@ use crate::{exit, nesting};
 
 /// With `--quiet`, a failure of the nodes that lasts shorter is not worth a mail from cron. A longer one is an error.
 const QUIET: Duration = Duration::from_secs(10);
-/// Without a terminal, a wait for another holder is reported after this time. A shorter one is routine.
-const BUSY: Duration = Duration::from_secs(5);
 
-/// On a terminal, one line that changes. Otherwise, one line for a long wait, and one for the first thing that is wrong.
+/// On a terminal, one line that changes. Otherwise, only the first thing that is wrong.
 pub struct Progress {
     is_quiet: bool,
     is_terminal: bool,
@@ -25,8 +23,6 @@ pub struct Progress {
     /// Since when something has been wrong.
     failing_since: Option<Instant>,
     has_told: bool,
-    /// When to report that another client holds the lock; `None` once that is done, or with `--quiet`.
-    tell_of_holder_at: Option<Instant>,
     /// This process runs under another `redlock run`, and has not warned yet that it waits for that command's lock.
     may_wait_for_itself: bool,
 }
@@ -40,7 +36,6 @@ impl Progress {
             has_line: false,
             failing_since: None,
             has_told: false,
-            tell_of_holder_at: (!connection.quiet).then(|| Instant::now() + BUSY),
             may_wait_for_itself: !nesting::tokens().is_empty(),
         }
     }
@@ -60,9 +55,6 @@ impl Progress {
         }
         if !is_trouble {
             self.failing_since = None;
-            if self.tell_of_holder_at.take_if(|at| *at <= Instant::now()).is_some() {
-                exit::tell(format_args!("still {line}"));
-            }
             return;
         }
         let patience = if self.is_quiet { QUIET } else { Duration::ZERO };

@@ -114,21 +114,6 @@ fn a_waiter_without_a_terminal_names_the_nodes_that_fail() {
     assert_eq!(rest, ["redlock: SIGTERM while waiting for the lock x"]);
 }
 
-#[test]
-fn a_waiter_without_a_terminal_names_the_holder_once_unless_it_is_quiet() {
-    let cluster = Cluster::start(1);
-    let holder = Running::begin(redlock(&cluster, &["run", "job", "sh", "-c", PATIENT]));
-    let quiet = Running::start(redlock(&cluster, &["run", "-q", "job", "true"]));
-    await_waiter(&cluster, "job");
-    let mut waiter = Running::start(redlock(&cluster, &["run", "job", "true"]));
-    let said = waiter.await_message("still waiting for the lock");
-    assert!(said.contains(&format!(":{}", holder.pid())), "{said}");
-    holder.end();
-    for output in [waiter.finish(), quiet.finish()] {
-        assert_eq!((code(&output), stderr(&output).as_str()), (0, ""));
-    }
-}
-
 /// A full server, or one that cannot write its snapshot: it still says that nobody holds the lock.
 #[test]
 fn a_waiter_names_the_nodes_that_refuse_to_write() {
