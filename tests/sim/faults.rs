@@ -352,6 +352,7 @@ impl World {
             }
             if keeps_connections {
                 // It loads the data of its successor.
+                self.clients[self.conns[conn].client].doubt_keys(node);
                 self.answer(conn, Message::Push(Push::Flush));
                 self.lead_to_replica(conn);
             } else {

@@ -131,7 +131,8 @@ impl World {
             on.watched.extend(read);
             self.expire_later(node);
         }
-        self.answer(conn, Message::Reply(request.kind(), reply, about(request)));
+        let is_inconclusive = self.note_restoration(node, request, &reply);
+        self.answer(conn, Message::Reply(request.kind(), reply, about(request).filter(|_| !is_inconclusive)));
     }
 
     /// The master fails. With two replicas, the one that is promoted may lack a release that the other one has confirmed. Its
