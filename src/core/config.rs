@@ -7,7 +7,7 @@ use super::validity::ttl_until;
 /// The options of the core. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Number of nodes, 1 …= [`MAX_NODES`].
+    /// Number of nodes, from 1 to [`MAX_NODES`].
     pub node_count: usize,
     /// A node that has not answered within this time is suspect, and operations stop waiting for it.
     pub node_timeout_ms: u64,
@@ -19,7 +19,7 @@ pub struct Config {
     pub retry_count: Option<u64>,
     /// Wait for a held lock by means of invalidation pushes on nodes that support them.
     pub wake: bool,
-    /// Waiters of all processes queue at one node, if `wake` works.
+    /// The waiters of all processes form a queue on one node. Requires `wake`, and nodes that send invalidation pushes.
     pub queue: bool,
     /// Pause before an attempt is repeated, unless a push announces that the lock may be free.
     pub retry_delay_ms: u64,
@@ -45,8 +45,8 @@ pub struct Limits {
     /// Maximum number of unanswered requests on one connection, and of requests that wait for a connection to be made.
     /// The latter are all sent when the connection is ready.
     pub in_flight: usize,
-    /// Maximum number of pending releases for one node, including those in flight. A slot is reserved before a key is
-    /// set, so that its release can always be remembered.
+    /// Maximum number of pending releases for one node, including those in flight. Room is reserved before a key is
+    /// set, so that the key's release can always be remembered.
     pub releases: usize,
 }
 
@@ -56,10 +56,11 @@ impl Default for Limits {
     }
 }
 
-/// Which nodes may vote although they may have restarted and forgotten leases. The required running time is
-/// `max_ttl_ms`. If that is not set, it is the largest TTL requested from this handle, which protects only leases of
-/// that length. A TTL, extension or minimum hold time of more than a minute then counts only for the names that it was used
-/// for, and for requests that ask for such a time.
+/// The rule for how soon a node may vote after a restart, in which it may have forgotten leases. A guarded node must
+/// first run for `max_ttl_ms`. If that option is not set, the node must run for the largest TTL requested from this
+/// handle, which protects only leases up to that length. In that case, a TTL, extension or minimum hold time of more
+/// than a minute applies only to the names that it was used for, and to requests that themselves ask for more than a
+/// minute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum RestartGuard {
     /// With several nodes, like [`RestartGuard::Seen`], which protects a majority from one node that forgets. After a
@@ -89,9 +90,9 @@ pub const RETRY_JITTER_MS: u64 = 100;
 /// Default of [`Config::drift_ppm`]: 1 %, as on the Redis "Distributed Locks" page.
 pub const DRIFT_PPM: u64 = 10_000;
 
-/// How much longer than the node timeout an answer may take if nodes wait for replicas. A request may be behind one such
-/// wait and need another. Each lasts for half of the node timeout, and an idle server ends it only at its next tick, up to
-/// 100 ms later (`hz 10`).
+/// How much longer than the node timeout an answer may take if nodes wait for their replicas. A request may be queued
+/// behind one `WAIT` and then need its own. Each `WAIT` lasts up to half of the node timeout, and an idle server
+/// notices that timeout only at its next tick, up to 100 ms later (`hz 10`).
 const REPLICA_ALLOWANCE_MS: u64 = 200;
 
 /// Raises a stall timeout to the node timeout, because a connection must last as long as calls wait for its replies.
@@ -112,8 +113,8 @@ impl Config {
         self
     }
 
-    /// The TTL that keys need to last for `min_hold_ms` after the acquisition, which takes up to a node timeout; 0 without a
-    /// minimum. `max_ttl_ms` must not be below it.
+    /// The TTL that keys need in order to last for `min_hold_ms` after the acquisition, which itself takes up to a node
+    /// timeout; 0 if `min_hold_ms` is 0. `max_ttl_ms` must not be below this TTL.
     #[must_use]
     pub fn least_ttl_ms(&self, min_hold_ms: u64) -> u64 {
         let needed_ms = min_hold_ms.saturating_add(self.node_timeout_ms);

@@ -7,7 +7,8 @@ use super::request::HOLDER_BYTES;
 
 const DIGITS: usize = 32;
 
-/// Maximum length of a label in bytes: a token with such a label is still read as a whole.
+/// Maximum length of a label in bytes, chosen so that the whole token fits into the [`HOLDER_BYTES`] bytes that are
+/// read from a lock's key.
 pub const LABEL_BYTES_MAX: usize = HOLDER_BYTES - DIGITS - 1;
 
 /// Whether this text can be a label: not empty, not too long, and printable as it is, also between quotation marks.

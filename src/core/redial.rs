@@ -3,15 +3,16 @@
 
 use super::time::{NS_PER_MS, Now};
 
-/// Pause after the first failed attempt, which doubles after each further one up to the maximum. Also the minimum time
-/// between two attempts.
+/// Pause after the first failed connection attempt. The pause doubles after each further failure, up to one second.
+/// This is also the minimum time between two attempts.
 pub const REST_MIN_MS: u64 = 10;
 const REST_MAX_MS: u64 = 1_000;
 
 /// A connection that lasted longer than this counts as successful, whatever ended it.
 const STEADY_NS: u64 = 1_000 * NS_PER_MS;
 
-/// The relevant history of one node's connections. All times are on the wait clock.
+/// The history of one node's connections, which determines the pause before the next attempt. All times are on the wait
+/// clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Redial {
     failures: u32,
@@ -34,7 +35,7 @@ impl Redial {
         self.up_mono_ns = Some(since_mono_ns);
     }
 
-    /// The connection has answered a request, so that the server itself works.
+    /// Records that the server has answered a request on this connection, which shows that the server works.
     pub fn was_of_use(&mut self) {
         self.was_of_use = true;
     }
@@ -52,13 +53,15 @@ impl Redial {
         self.not_before(now.mono_after_ms(pause_ms))
     }
 
-    /// Returns when to try again at the earliest, because a call waits for the connection.
+    /// Returns the earliest permitted time for the next connection attempt, without backoff. Used when a call is
+    /// waiting for the connection.
     #[must_use]
     pub fn at_once(&self, now: Now) -> u64 {
         self.not_before(now.mono_ns)
     }
 
-    /// Returns when to try again if the failure does not count, because the next attempt will differ.
+    /// Returns the time for the next connection attempt after the minimum pause, without backoff. Used when the next
+    /// attempt will differ from the failed one, so that the failure predicts nothing.
     #[must_use]
     pub fn again(&self, now: Now) -> u64 {
         self.not_before(now.mono_after_ms(REST_MIN_MS))

@@ -1,4 +1,4 @@
-//! Counters. They are updated where the events occur and only grow; readers get a copy.
+//! The statistics of a handle and its nodes. Each counter is updated where its event occurs, and readers get a copy.
 
 use std::hash::{Hash, Hasher};
 
@@ -27,7 +27,7 @@ pub struct Stats {
     pub nodes: [NodeStats; MAX_NODES],
 }
 
-/// Counters of one node. They influence nothing, so that states which differ only in them have the same hash.
+/// The counters of one node. They do not affect the machine's behaviour, so they are left out of the hash of its state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeStats {
     /// Requests sent.
