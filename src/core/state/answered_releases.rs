@@ -6,31 +6,34 @@ use std::sync::Arc;
 use super::releases::PendingRelease;
 use crate::core::time::{Due, NS_PER_MS, Now};
 
-/// Maximum number of covered releases that are remembered. A new master answers them all within some tens of milliseconds.
+/// Maximum number of releases that are remembered after the replicas have confirmed them. A new master answers that
+/// many within some tens of milliseconds.
 const COVERED_MAX: usize = 4_096;
 
-/// A covered release is forgotten when one that began this much later is covered. The age does not count from the present: a
-/// failover may follow the last release of a dead master by a minute.
+/// A release that the replicas have confirmed is forgotten once they confirm one that began this much later. The age is
+/// not measured from the present, because a failover may come a minute after the last release on a dead master.
 const COVERED_NS: u64 = 10_000 * NS_PER_MS;
 
 /// The answered releases of one node. Each list begins with the oldest. A release is *covered* once a `WAIT` has shown that enough
 /// replicas have it.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct AnsweredReleases {
-    /// The latest covered releases. The replica that is promoted need not be one that has confirmed them.
+    /// The latest releases that enough replicas have confirmed. They are kept because a replica that has not confirmed
+    /// them may be promoted.
     covered: VecDeque<Arc<PendingRelease>>,
     uncovered: VecDeque<Arc<PendingRelease>>,
-    /// How many of the uncovered releases were executed no later than the last write of the current connection. `WAIT` says
-    /// nothing about the others.
+    /// How many of the oldest entries of `uncovered` were executed no later than the last write of the current
+    /// connection. `WAIT` can confirm only these entries.
     coverable: usize,
     /// The releases of an earlier master that are yet to be sent to the current one.
     to_repeat: VecDeque<Arc<PendingRelease>>,
-    /// When the uncovered releases get a `WAIT` of their own.
+    /// When a separate `WAIT` is sent for the releases that the replicas have not confirmed.
     pub wait: Due,
 }
 
 impl AnsweredReleases {
-    /// The master has answered a release. Beyond `most` uncovered releases, the oldest is dropped.
+    /// Records that the master has answered a release. If `most` releases already await confirmation by the replicas,
+    /// the oldest is dropped.
     pub fn add(&mut self, release: Arc<PendingRelease>, most: usize) {
         if self.uncovered.len() >= most {
             self.uncovered.pop_front();
@@ -63,7 +66,8 @@ impl AnsweredReleases {
         self.coverable = 0;
     }
 
-    /// Another server is the master now. The uncovered releases are repeated first, because it is most likely to lack them.
+    /// Schedules all remembered releases for repetition, because another server is the master now. Releases that the
+    /// replicas have not confirmed come first, because the new master is most likely to lack them.
     pub fn repeat_all(&mut self) {
         let earlier = std::mem::take(&mut self.to_repeat);
         let AnsweredReleases { covered, uncovered, .. } = std::mem::take(self);
@@ -75,7 +79,8 @@ impl AnsweredReleases {
         std::iter::from_fn(|| self.to_repeat.pop_front()).find(|release| may_have_key(release, now))
     }
 
-    /// Forgets the unfinished releases whose keys have expired by now.
+    /// Forgets the releases whose keys have expired by now, among those that await the replicas' confirmation or a
+    /// repetition.
     pub fn forget_expired(&mut self, now: Now) {
         let coverable = self.uncovered.range(..self.coverable).filter(|release| may_have_key(release, now));
         self.coverable = coverable.count();
@@ -83,13 +88,14 @@ impl AnsweredReleases {
         self.to_repeat.retain(|release| may_have_key(release, now));
     }
 
-    /// The newest uncovered release, if `WAIT` alone cannot cover it.
+    /// The newest release that the replicas have not confirmed, if `WAIT` cannot confirm it until the connection writes
+    /// something.
     #[must_use]
     pub fn needs_write(&self) -> Option<&PendingRelease> {
         self.uncovered.back().filter(|_| self.coverable < self.uncovered.len()).map(Arc::as_ref)
     }
 
-    /// Whether any release is uncovered.
+    /// Whether any answered release still awaits confirmation by the replicas.
     #[must_use]
     pub fn has_uncovered(&self) -> bool {
         !self.uncovered.is_empty()
@@ -101,14 +107,15 @@ impl AnsweredReleases {
         !self.to_repeat.is_empty()
     }
 
-    /// The number of releases that are uncovered or yet to be repeated.
+    /// The number of releases that await confirmation by the replicas, or are yet to be repeated on a new master.
     #[must_use]
     pub fn unfinished(&self) -> usize {
         self.uncovered.len() + self.to_repeat.len()
     }
 }
 
-/// A key that a replica has kept expires when it would have expired on the master.
+/// Whether the released key may still exist on a replica that missed the release. The key expires there when it would
+/// have expired on the master.
 fn may_have_key(release: &PendingRelease, now: Now) -> bool {
     now.mono_ns < release.expiry_mono_ns
 }

@@ -6,7 +6,7 @@ use crate::core::time::{NS_PER_MS, Now};
 /// The automatic extension of one lease.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Auto {
-    /// The TTL requested each time.
+    /// The TTL that each automatic extension requests.
     pub ttl_ms: u64,
     /// The maximum time for which the lease may be held, from its acquisition.
     pub max_hold_ms: Option<u64>,
@@ -18,7 +18,7 @@ pub struct Auto {
     pub is_at_maximum: bool,
     /// The extension in progress.
     pub op: Option<OpId>,
-    /// The program's event loop has acquired the lease.
+    /// The lease was acquired through the event-loop API, so its extension pauses if the program's event loop ends.
     pub is_of_loop: bool,
     /// The event loop that acquired the lease has ended, so the lease is not extended until another loop runs.
     pub is_paused: bool,
@@ -32,7 +32,7 @@ impl Auto {
         Auto { ttl_ms, max_hold_ms, hold_until_mono_ns, next_mono_ns: u64::MAX, ..Auto::default() }
     }
 
-    /// The TTL to request now, limited by the maximum duration. `None`: the maximum has been reached.
+    /// The TTL to request now, limited by the lease's maximum hold time. `None`: the maximum has been reached.
     #[must_use]
     pub fn ttl_now_ms(&self, now: Now) -> Option<u64> {
         let left_ns = self.hold_until_mono_ns.map_or(u64::MAX, |until| until.saturating_sub(now.mono_ns));

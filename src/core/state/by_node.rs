@@ -1,9 +1,9 @@
-//! Values for some of the nodes.
+//! A small map from nodes to values.
 
 use crate::core::request::NodeId;
 
-/// Values for some of the nodes, in the order of the nodes. An empty one uses no memory on the heap, so that operations
-/// that learn nothing about single nodes, which are most of them, stay small.
+/// A map from nodes to values, sorted by node. An empty map does not allocate, which keeps most operations small,
+/// because they store nothing about individual nodes.
 #[derive(Debug, Clone, Hash)]
 pub struct ByNode<T>(Vec<(NodeId, T)>);
 

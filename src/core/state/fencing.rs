@@ -7,11 +7,12 @@ use crate::core::request::{MAX_NODES, NodeId};
 #[derive(Debug, Clone, Hash)]
 pub struct Fencing {
     pub proposal: u64,
-    /// Fencing counters above this limit are not credible while the votes are in flight.
+    /// The highest fencing counter that is credible in a vote of this attempt.
     pub limit: u64,
     /// Whether the nodes shall report their time with their votes.
     pub with_time: bool,
-    /// The largest vote so far, once a quorum has voted; 0 before. Does not change after the lock is acquired.
+    /// The fencing token: the largest counter that the voters have reported, or 0 until a quorum has voted. Does not
+    /// change after the lock is acquired.
     pub token: u64,
     /// The minimum value of each node's counter, while the node has our key; 0: unknown.
     pub counters: [u64; MAX_NODES],

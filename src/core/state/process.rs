@@ -4,7 +4,7 @@ use crate::core::request::ServerInfo;
 use crate::core::time::{NS_PER_MS, Now};
 
 /// A process may be younger than its `uptime_in_seconds` by up to this many seconds. The uptime is the difference of
-/// two readings of a clock, truncated to seconds, and a clock counts as right if it is wrong by up to 500 ms.
+/// two readings of a clock, truncated to seconds, and the restart guard trusts a clock that is wrong by up to 500 ms.
 const UPTIME_ERROR_S: u64 = 2;
 
 /// How long a replaced master with `min-replicas-to-write` may go on taking writes: `min-replicas-max-lag` of 10 s,
@@ -32,7 +32,7 @@ pub struct Process {
     /// The minimum age that the process reported at the first connection. It is valid only if the server's clock is
     /// credible.
     claimed_age_ns: u64,
-    /// What is known of earlier processes.
+    /// What is known of earlier server processes at this node's address.
     pub past: Past,
     /// The replication id from the last promotion of the process to a master; empty if there was none.
     promotion: String,
@@ -67,7 +67,8 @@ impl Process {
         let is_possible = claimed_ns <= possible_ns;
         Process {
             met_mono_ns: now.mono_ns,
-            // The process claims to be older than the end of its predecessor: its clock was set in the meantime.
+            // If the reported uptime reaches back to when the previous process was still running, the server's clock
+            // was stepped, and the uptime is ignored.
             claimed_age_ns: if is_possible { claimed_ns } else { 0 },
             past,
             promotion: info.promotion.clone(),
@@ -80,8 +81,8 @@ impl Process {
         }
     }
 
-    /// Whether this process grants nothing any more, because its slot has moved to `successor`. A master that was
-    /// replaced in a failover does not qualify: it has no slots as far as its successor knows.
+    /// Whether this process grants nothing any more, because its hash slot has moved to `successor`. False for a master
+    /// that was replaced in a failover, because its successor does not list it among the masters with slots.
     #[must_use]
     pub fn has_given_way_to(&self, successor: &ServerInfo) -> bool {
         self.has_handed_over || successor.other_masters.contains(&self.member_id)

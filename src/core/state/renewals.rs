@@ -1,14 +1,14 @@
-//! The held leases that one node is yet to be asked about. `machine/renew.rs` asks it.
+//! The held leases whose keys are yet to be renewed or checked on one node. `machine/renew.rs` sends the requests.
 //!
-//! A new connection may concern a hundred thousand leases. They are sent in batches, each after the answer to the last one,
-//! so that no answer is late because of the others, and calls do not wait behind all of them.
+//! After a reconnection, a hundred thousand leases may need a request. The requests are sent in batches, each after the
+//! previous batch is answered, so that none times out behind the others, and calls do not wait behind all of them.
 
 use std::collections::BTreeSet;
 
 use crate::core::operation::LeaseId;
 use crate::core::time::{Due, Now};
 
-/// What to ask about a lease.
+/// The request that a node is due to get for a held lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Question {
     /// Extend the lease's key, or set it again.
@@ -24,7 +24,8 @@ pub struct Renewals {
     pub to_renew: BTreeSet<LeaseId>,
     /// The leases to check and track, because their owners want to hear of a loss at once.
     pub to_check: BTreeSet<LeaseId>,
-    /// The leases whose renewals have failed. They are repeated after all others, so that they cannot starve those.
+    /// The leases whose renewals have failed. These renewals are repeated last, so that they cannot starve the renewals
+    /// of other leases.
     failed: BTreeSet<LeaseId>,
     /// After a failure, no renewal is sent before this time.
     pub pause: Due,
@@ -41,7 +42,8 @@ impl Renewals {
         self.to_renew.is_empty() && self.to_check.is_empty() && self.failed.is_empty()
     }
 
-    /// Removes the next question, unless the current batch has `batch_max` already.
+    /// Removes and returns the next renewal or check to send. `None` if nothing is due, or if the current batch already
+    /// has `batch_max` leases.
     pub fn next(&mut self, batch_max: usize) -> Option<Question> {
         if self.batch >= batch_max {
             return None;
@@ -58,7 +60,8 @@ impl Renewals {
         self.to_renew.remove(&lease) | self.failed.remove(&lease)
     }
 
-    /// Adds a question to the current batch. `in_flight` is the number of unanswered requests, including this one.
+    /// Adds a renewal or check to the current batch. `in_flight` is the number of unanswered requests, including this
+    /// one.
     pub fn sent(&mut self, in_flight: usize) {
         (self.batch, self.unanswered) = (self.batch + 1, in_flight);
     }

@@ -10,7 +10,8 @@ use crate::core::request::{Fault, Push, Reply};
 pub enum Heard {
     /// The answer to a request.
     Reply(Reply),
-    /// The node refused a request only for its form, so the request can be sent again in another.
+    /// The node refused the command used for a request, such as `EVALSHA`, so the request can be sent again as another
+    /// command.
     Retry(Fault),
     /// A watched key has changed.
     Push(Push),

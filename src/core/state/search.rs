@@ -1,20 +1,21 @@
-//! The times of a search for the master of one node. `machine/failover.rs` has the rules.
+//! The timing of the search for a node's new master after a suspected failover. `machine/failover.rs` has the rules.
 
 use crate::core::time::{Due, NS_PER_MS, Now};
 
-/// Minimum time between two searches that no call waits for.
+/// Minimum time between two searches for a node's master, unless a call is waiting for the search.
 pub const SEARCH_INTERVAL_NS: u64 = 1_000 * NS_PER_MS;
 
 /// The state of the search for a node's master. All times are on the wait clock.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct MasterSearch {
-    /// When the next search may begin, unless a call waits for it.
+    /// The earliest time for the next search for the master. A search that a call waits for may begin sooner.
     next_mono_ns: u64,
-    /// Until this time, a failed connection attempt fails no waiting request.
+    /// Until this time, the requests that wait for a connection keep waiting if a connection attempt fails.
     insists_until_mono_ns: u64,
-    /// The same time, once a connection attempt has failed. The waiting requests fail then, without waiting for the next attempt.
+    /// When the search for the master gives up; set only after a connection attempt has failed. The requests that wait
+    /// for a connection fail at this time, without waiting for the next attempt.
     pub end: Due,
-    /// When the last connection that was left in order ended, or is expected to end.
+    /// When the last connection that was closed gracefully ended, or is expected to end.
     left_mono_ns: u64,
 }
 
@@ -28,7 +29,7 @@ impl MasterSearch {
         is_due
     }
 
-    /// The connection is being left, and ends within this time.
+    /// Records that the connection is being closed gracefully, and ends within `within_ns`.
     pub fn leave(&mut self, now: Now, within_ns: u64) {
         self.left_mono_ns = now.mono_ns.saturating_add(within_ns);
     }
@@ -38,7 +39,8 @@ impl MasterSearch {
         self.left_mono_ns = self.left_mono_ns.min(now.mono_ns);
     }
 
-    /// The server is a replica, so there is another master: connections are tried for this long.
+    /// Keeps trying to connect for `for_ns`, because the server has become a replica, so another server must be the
+    /// master.
     pub fn insist(&mut self, now: Now, for_ns: u64) {
         self.insists_until_mono_ns = now.mono_ns.saturating_add(for_ns);
     }
@@ -50,8 +52,8 @@ impl MasterSearch {
         insists
     }
 
-    /// When the connect timeout begins for a request that has waited since this time. The time that it takes to leave the old
-    /// connection does not count.
+    /// When the connect timeout begins for a request that has waited since `since`. The time that it takes to close the
+    /// old connection gracefully does not count.
     #[must_use]
     pub fn waits_from_ns(&self, since: Now) -> u64 {
         since.mono_ns.max(self.left_mono_ns)

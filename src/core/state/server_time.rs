@@ -1,11 +1,12 @@
 //! The time on the nodes: their `TIME`, advanced by the wait clock.
 //!
-//! Lease time is not suitable, because it jumps forward with the local wall clock. Only some of the readings would be
-//! from before such a jump, and the nodes would seem to disagree.
+//! The lease clock is not suitable, because it jumps forward with the local wall clock. After a jump, only the readings
+//! taken before it would be advanced by the jump, and the nodes' clocks would seem to disagree.
 
 use crate::core::time::{NS_PER_MS, Now};
 
-/// A reading is recent for this long. A clock that is wrong by 500 ppm drifts by 5 ms in this time.
+/// A reading of a node's clock counts as recent for this long. A clock that is wrong by 500 ppm drifts by 5 ms in this
+/// time.
 const RECENT_NS: u64 = 10_000 * NS_PER_MS;
 
 /// A reading of one node's clock.

@@ -8,7 +8,7 @@ use slotmap::{DefaultKey, Key, SecondaryMap};
 
 use crate::core::operation::{LeaseId, OpId};
 
-/// Cancelled wake-ups are cleaned up only if there are at least this many.
+/// Cancelled timers are purged from the whole queue and heap only if there are at least this many.
 const STALE_MIN: usize = 64;
 
 /// The owner of a timer.
@@ -23,7 +23,7 @@ pub enum Sleeper {
 }
 
 impl Sleeper {
-    /// The index of the sleeper's map in [`Timers::due`], and its key in that map.
+    /// The index of this timer owner's map in [`Timers::due`], and its key in that map.
     fn place(self) -> (usize, DefaultKey) {
         match self {
             Sleeper::Op(op) => (0, op.data().into()),
@@ -35,7 +35,7 @@ impl Sleeper {
 
 type WakeUp = (u64, Sleeper);
 
-/// At most one wake-up per sleeper, on the wait clock.
+/// The timers of operations and leases, on the wait clock. Each owner ([`Sleeper`]) has at most one wake-up.
 ///
 /// Nearly every wake-up is cancelled long before it is due, and most are requested in the order in which they are due.
 /// A wake-up is therefore appended to a queue, or pushed to a heap if it would be out of order in the queue. A

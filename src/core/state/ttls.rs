@@ -1,7 +1,8 @@
 //! The TTLs that a handle has used, from which the restart guard infers how long a forgotten lease may last.
 //!
-//! Without `max_ttl_ms`, the handle assumes that other clients use the same times as it does. An ordinary TTL says this about
-//! all names. A long one says it only about its own names: otherwise one daily job would block every lock for a day.
+//! Without `max_ttl_ms`, the handle assumes that other clients use the same times as it does. For a TTL of up to a
+//! minute, the assumption covers all names. For a longer TTL, it covers only the names that the TTL was used for:
+//! otherwise one daily job would block every lock for a day.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -11,11 +12,13 @@ use foldhash::quality::FixedState;
 use crate::core::claim::Claim;
 use crate::core::config::{Config, RestartGuard};
 
-/// A TTL, extension or minimum hold time above this is long.
+/// A TTL, extension or minimum hold time above this counts as long: the restart guard applies it only to the names that
+/// it was used for.
 pub const ORDINARY_MAX_MS: u64 = 60_000;
 
-/// Maximum number of names whose long TTLs are remembered. Beyond it, the shortest and then the oldest are forgotten. Requests
-/// that ask for a long time remain guarded for that time.
+/// Maximum number of names for which a TTL above [`ORDINARY_MAX_MS`] is remembered. Beyond this number, the names with
+/// the shortest TTLs are forgotten, the least recently used first. A request that itself asks for a long TTL is still
+/// guarded for that TTL.
 const NAMES_MAX: usize = 4_096;
 
 /// The longest TTL of a name.
@@ -31,9 +34,10 @@ struct LongTtl {
 pub struct Ttls {
     /// The longest time that counts as ordinary. A longer TTL guards only the names with which it was used.
     ordinary_max_ms: u64,
-    /// The longest TTL that concerns all names.
+    /// The longest TTL that the restart guard applies to all names.
     pub of_all_ms: u64,
-    /// The long TTLs, by a hash of the name, because names can have megabytes. A collision only guards another name too.
+    /// The TTLs above `ordinary_max_ms`, by a hash of the lock name, because a name can be megabytes long. A hash
+    /// collision merely makes the restart guard apply the TTL to another name too.
     of_names: BTreeMap<u64, LongTtl>,
     /// The number of times that a long TTL was noted.
     uses: u64,
@@ -77,13 +81,14 @@ impl Ttls {
         self.of_names.retain(|_, long| *long >= least_kept);
     }
 
-    /// Whether any name has been used with a long time.
+    /// Whether any name has been used with a TTL so long that the restart guard applies it only to that name.
     #[must_use]
     pub fn has_long(&self) -> bool {
         !self.of_names.is_empty()
     }
 
-    /// The longest of the long TTLs that concern a request for this claim with the TTL `ttl_ms`; 0 if there is none.
+    /// The longest TTL above the ordinary maximum that the restart guard applies to a request for `claim`: either
+    /// `ttl_ms`, or a TTL used earlier for one of the claim's names. 0 if there is none.
     #[must_use]
     pub fn long_ms(&self, claim: &Claim, ttl_ms: u64) -> u64 {
         if !self.has_long() {
