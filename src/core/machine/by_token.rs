@@ -1,9 +1,9 @@
 //! Releasing and extending a lock by its name and token. Usually, another process has acquired it, so that only the nodes'
 //! answers decide.
 //!
-//! The caller knows neither the other names of the lock nor its kind. Nearly always it is a plain lock, which the first request
-//! releases or extends. Only if a quorum does not have it, the nodes are asked what the token has there, and the call goes on with
-//! all of it.
+//! The caller knows neither the other names of the lock nor its kind. Nearly always it is a plain lock, which the first
+//! request releases or extends. Only if no quorum has such a plain lock are the nodes asked which names the token
+//! holds. The call then releases or extends all of those names.
 
 use super::cause::End;
 use super::{Context, Machine};
@@ -21,8 +21,8 @@ use crate::core::state::timers::Sleeper;
 use crate::core::time::Now;
 use crate::core::validity::upper_bound;
 
-/// How long a release by token stays pending for an unreachable node, at least, if `max_ttl` is not set, because the
-/// TTL of the key is unknown.
+/// The minimum time for which a release by token stays pending for an unreachable node if `max_ttl` is not set. The
+/// key's real TTL is unknown in that case.
 const UNKNOWN_TTL_MS: u64 = 3_600_000;
 
 impl Machine {
@@ -61,8 +61,8 @@ impl Machine {
     fn unlock_token(&mut self, cx: &mut Context<'_>, op: OpId, TokenOp { claim, token, own_lease, .. }: TokenOp) {
         self.end_repairs(&claim, &token);
         let ttl_ms = match self.config.max_ttl_ms {
-            // This value is not the token of one holder, so a late repetition could end the minimum hold time of the
-            // next holder.
+            // `RESTING` is not the token of one holder, so this release stays pending only briefly: a late repetition
+            // could end the minimum hold time of the next holder.
             _ if *token == *RESTING => self.config.connect_timeout_ms,
             max_ttl_ms => max_ttl_ms.unwrap_or(self.largest_ttl_ms.max(UNKNOWN_TTL_MS)),
         };
@@ -77,7 +77,7 @@ impl Machine {
         self.ask_release(cx.now, op, self.all_nodes(), &release.into());
         if let Some(lease) = own_lease {
             self.lease_ended(cx.now, lease, End::Released);
-            // The lease knows on which nodes a SET may still arrive.
+            // The lease's own release is sent too, because the lease records on which nodes a SET may still arrive.
             self.release_remains(cx.now, lease);
         }
         self.fail_attempts_with(cx, &claim, &token);
@@ -101,7 +101,7 @@ impl Machine {
     }
 
     /// Handles a node's answer to a release or extension by token. `is_plain`: the request treated the lock as a plain
-    /// one. Such an answer is ignored once the call has moved on to another kind of lock.
+    /// one. The answer to a plain request is ignored once the call has found that the lock is not a plain one.
     pub(super) fn on_by_token(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, is_plain: bool, reply: &Reply) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
         if call.search.is_none() && call.claim.plain().is_some() == is_plain {

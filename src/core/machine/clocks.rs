@@ -11,8 +11,9 @@ const PROMPT_REPLY_NS: u64 = 100 * NS_PER_MS;
 /// Timers ignore steps of lease time up to this size, because clocks are corrected by small amounts all the time.
 const LEAP_NS: u64 = NS_PER_MS;
 
-/// Jumps are handled at most this often, because each time all leases are examined. Whether a lease is valid is always
-/// computed from lease time itself; only the notification of its end can be delayed by this much.
+/// The minimum interval between two adjustments of the timers to jumps of the lease clock, because each adjustment
+/// examines all leases. A jump larger than this interval is handled at once. Whether a lease is valid is always
+/// computed from the lease clock itself, so only the notification of its end can be delayed.
 const LEAP_PAUSE_NS: u64 = 10 * NS_PER_MS;
 
 impl Machine {
@@ -21,9 +22,9 @@ impl Machine {
         self.median(self.nodes.iter().filter_map(|node| node.time.at(now)))
     }
 
-    /// Returns the median of times that nodes report. Of two middle values it takes the earlier one, so that a node
-    /// whose clock is ahead never decides. `None` if fewer than a quorum are known, because a minority could be wrong
-    /// as a whole.
+    /// Returns the median of times that nodes report. Of two middle values the earlier one is taken, so that a node
+    /// whose clock is ahead never decides. `None` if fewer than a quorum are known, because all clocks of a minority
+    /// could be wrong.
     pub(super) fn median(&self, known: impl Iterator<Item = u64>) -> Option<u64> {
         let mut places = [0; MAX_NODES];
         let count = places.iter_mut().zip(known).map(|(place, time_us)| *place = time_us).count();
@@ -32,7 +33,7 @@ impl Machine {
         (count >= self.quorum).then(|| times[(count - 1) / 2])
     }
 
-    /// Whether the clocks of a quorum were read so recently that ours has not drifted away from them.
+    /// Whether the clocks of a quorum were read so recently that the local clock has not drifted far from them since.
     pub(super) fn knows_times(&self, now: Now) -> bool {
         self.nodes.iter().filter(|node| node.time.is_recent(now)).count() >= self.quorum
     }

@@ -1,11 +1,12 @@
-//! Leaves a server that may no longer be the master, and looks for the one that is.
+//! Disconnects from a server that may no longer be the master, and looks for the current master.
 //!
-//! A server that has become a replica answers READONLY, and keeps its connections. One that was replaced without knowing it
-//! only lacks its replicas or its cluster. Either way the next connection starts at the URL again, and may lead elsewhere.
+//! A server that has become a replica answers READONLY, and keeps its connections. A master that was replaced without
+//! knowing it only reports that it lacks its replicas or its cluster. Either way the next connection starts at the URL
+//! again, and may lead elsewhere.
 //!
-//! The old connection still works, so it is left in order: new requests wait for the next connection, while those in flight get
-//! their answers. Dropping it at once would discard the releases that are queued behind a `WAIT`, and fail calls that the server
-//! is about to answer.
+//! The old connection still works, so it is closed gracefully: new requests wait for the next connection, while those
+//! in flight get their answers. Dropping it at once would discard the releases that are queued behind a `WAIT`, and
+//! fail calls that the server is about to answer.
 //!
 //! READONLY says that this one command was not executed, so a call repeats it on the next connection. The address of a hosted
 //! service may lead to the old master for another moment, so connections are tried for one connect timeout. A lock call makes a
@@ -20,8 +21,9 @@ use crate::core::state::node::{LinkState, Pending, ReplyTo};
 use crate::core::time::Now;
 
 impl Machine {
-    /// The node has answered a request with an error. Begins to leave the connection if the master may be elsewhere.
-    /// `is_late`: the request had timed out. Returns true if the request is repeated, so that its recipient gets no answer yet.
+    /// The node has answered a request with an error. Begins to close the connection gracefully if another server may
+    /// be the master. `is_late`: the request had timed out. Returns true if the request is repeated, so that its
+    /// recipient gets no answer yet.
     #[cold]
     pub(super) fn follows_master(
         &mut self,
@@ -33,15 +35,17 @@ impl Machine {
     ) -> bool {
         let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return false };
         let is_replica = fault.cause == Cause::ReadOnly;
-        // A grant that the replicas have not confirmed also has the cause `NoReplicas`, but is `Unclear`. The
-        // connection is left later, when the refusal of its `WAIT` arrives behind the attempt's release.
+        // A grant that the replicas have not confirmed also has the cause `NoReplicas`, but is `Unclear`. In that case
+        // the connection is closed later, when the failure of the grant's `WAIT` is processed, so that the attempt's
+        // release is sent first.
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
         let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
         let (node_timeout_ns, connect_timeout_ns) = (self.node_timeout_ns(), self.connect_timeout_ns());
         let node = &mut self.nodes[from];
-        // Only urgent refusals skip the interval between searches. Otherwise a release that every new connection
-        // refuses would end one connection after the other.
+        // The interval between searches for the master is skipped only if READONLY hits a grant, or a request that a
+        // call waits for. Otherwise a release that every new connection refuses would end one connection after the
+        // other.
         let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
         if node.link == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
             node.leave(cx.now, node_timeout_ns);
@@ -50,7 +54,8 @@ impl Machine {
             return false;
         }
         node.search.insist(cx.now, connect_timeout_ns);
-        // A release without a call keeps its place too. As a pending release, it would overtake a call with the same token.
+        // A release that no call waits for is repeated in its original order too. If it became a pending release, it
+        // would be sent first on the next connection, and overtake a call with the same token.
         if !is_awaited && !matches!(pending.reply_to, ReplyTo::Release { op: None, .. }) {
             return false;
         }
@@ -64,14 +69,14 @@ impl Machine {
         true
     }
 
-    /// Drops a connection that is being left.
+    /// Drops a connection that was being closed gracefully because another server may be the master.
     #[cold]
     pub(super) fn finish_leaving(&mut self, cx: &mut Context<'_>, node: NodeId) {
         self.emit(|| Output::Reset { node });
         self.node_down(cx, node, self.nodes[node].why_down());
     }
 
-    /// No master was found within the connect timeout.
+    /// Fails the requests that wait for a connection, because no master was found within the connect timeout.
     #[cold]
     pub(super) fn end_search(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];
@@ -84,7 +89,8 @@ impl Machine {
         }
     }
 
-    /// Whether the requests that wait for a connection go on waiting although one has just ended or failed with this fault.
+    /// Whether the requests that wait for a connection keep waiting, although a connection or a connection attempt has
+    /// just ended with `fault`.
     pub(super) fn goes_on_searching(&mut self, now: Now, node: NodeId, fault: &Fault) -> bool {
         let node = &mut self.nodes[node];
         match node.link {

@@ -9,9 +9,9 @@
 //! The later holder's quorum shares a node with them. That node voted for the later holder after this moment, because
 //! it grants no other key while it has one, and a holder counts a node only while its key certainly exists there. This
 //! vote is larger than the earlier token, and the later token is not smaller than any of its votes. No clock is
-//! involved; clocks only help the voters to agree. A counter may be lost, or be out of date after a failover, so no vote
-//! is below the node's time. For this reason, restarted nodes are guarded for as long as clocks may differ, and no clock or
-//! counter may be further ahead.
+//! involved; clocks only help the voters to agree. A counter may be lost, or be out of date after a failover, so no
+//! vote is below the node's time. For this reason, restarted nodes are guarded for as long as clocks may differ, and a
+//! vote is rejected if its clock or counter is further ahead than that difference.
 
 use super::{Context, Machine};
 use crate::core::operation::LeaseId;
@@ -25,8 +25,9 @@ use crate::core::time::Now;
 /// How far a clock or counter may be ahead of the nodes' median if `max_ttl` is not set.
 const AHEAD_MAX_MS: u64 = 10_000;
 
-/// How far a proposed fencing token is above the latest known time, at least and at most. A node whose time has passed
-/// the proposal when the request arrives answers with that time, so that the voters disagree and need another round.
+/// The minimum by which a proposed fencing token exceeds the latest known time of the nodes. A node whose time has
+/// passed the proposal when the request arrives answers with that time, so that the voters disagree and need another
+/// round.
 const LEAD_MIN_US: u64 = 2_000;
 pub(super) const LEAD_MAX_US: u64 = 50_000;
 
@@ -70,9 +71,10 @@ impl Machine {
         })
     }
 
-    /// Returns why the counter reported with this node's vote is not credible. Otherwise one clock that was wrong for a
-    /// moment would advance the counters permanently. But if all clocks were ahead and have been corrected, the counters
-    /// agree with each other, and the next token must follow them. Called once per vote.
+    /// Returns a fault if the fencing counter in this node's vote is too far ahead of the nodes' clocks to be credible.
+    /// Without this check, one clock that was wrong for a moment would advance the counters permanently. Counters that
+    /// are all ahead and agree with each other are accepted: all clocks were ahead and have been corrected, and the
+    /// next token must follow those counters. Called once per vote.
     pub(super) fn incredible(&mut self, now: Now, lease_id: LeaseId, node: NodeId) -> Option<Fault> {
         let lease = self.leases.get(lease_id)?;
         let fencing = lease.fencing.as_ref()?;
@@ -102,8 +104,9 @@ impl Machine {
     }
 
     /// Decides the fencing token after a quorum has voted. Returns false while nodes must still raise their counters;
-    /// their answers count as votes. A node that votes in the meantime may take the place of one that is being raised.
-    /// The final quorum is then a different one, and the token must not be smaller than any of its votes either.
+    /// their answers count as votes. A node that votes in the meantime may replace, in the quorum, a node whose counter
+    /// is still being raised. The final quorum is then a different one, and the token must not be smaller than any of
+    /// its votes either.
     pub(super) fn settle_fence(&mut self, cx: &mut Context<'_>, attempt: LeaseId) -> bool {
         let Some(lease) = self.leases.get_mut(attempt) else { return false };
         let Some(fencing) = lease.fencing.as_mut() else { return true };
@@ -114,8 +117,9 @@ impl Machine {
         !self.raise_those_below(cx, attempt)
     }
 
-    /// Raises the counters of nodes that granted the key with a number below the token. Until then they count neither
-    /// for the quorum nor for the validity. Returns true if there were any.
+    /// Raises the fencing counters of the nodes that granted the key with a counter below the fencing token. Until such
+    /// a node confirms, it counts toward neither the quorum nor the lease's validity. Returns true if there were any
+    /// such nodes.
     pub(super) fn raise_those_below(&mut self, cx: &mut Context<'_>, lease_id: LeaseId) -> bool {
         if self.leases.get(lease_id).is_none_or(|lease| lease.fencing.is_none()) {
             return false;

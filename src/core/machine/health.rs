@@ -1,4 +1,5 @@
-//! Whether a lease is in trouble, for the application's log. Nothing here sends or changes anything.
+//! Reports whether a lease is lost or its extensions fail, for the application's log. Nothing here sends or changes
+//! anything.
 
 use super::Machine;
 use crate::core::operation::LeaseId;
@@ -40,7 +41,8 @@ impl Machine {
         })
     }
 
-    /// Returns the key of a lease in trouble, the milliseconds that it has left, and why it is lost or was not extended.
+    /// For a lease that is lost or whose last extension has failed, returns its key, its remaining milliseconds, and
+    /// the reason.
     #[must_use]
     pub fn explain_health(&self, now: Now, lease_id: LeaseId) -> Option<(&Bytes, u64, Failure)> {
         let lease = self.leases.get(lease_id)?;

@@ -1,8 +1,9 @@
-//! The deadline of a lease has passed by surprise: a clock was set forward, this process did not run, or a node has lost the key.
+//! Handles a lease whose deadline has passed unexpectedly: a clock was set forward, this process did not run, or a node
+//! has lost the key.
 //!
-//! No time may have passed for the nodes. Before the lease counts as lost, those that have certainly had its key all along
-//! are asked to extend it. If a quorum of them does, nobody else can have had the lock in the meantime, and it goes on. A key
-//! that is missing is not set again, because another client may have had it.
+//! The keys may not have expired on the nodes. Before the lease counts as lost, the nodes that have certainly had its
+//! key all along are asked to extend it. If a quorum does so, nobody else can have had the lock in the meantime, and
+//! the lease continues. A missing key is not set again, because another client may have had it.
 
 use super::Machine;
 use crate::core::operation::LeaseId;
@@ -51,13 +52,15 @@ impl Machine {
 
 impl Lease {
     /// The TTL with which a lease continues after its deadline has passed unexpectedly: that of its automatic
-    /// extension, or else the rest of the time that its owner was told. `None`: the lease has ended as expected.
+    /// extension, or else the time until the deadline that was reported to its owner. `None`: the lease has ended as
+    /// expected.
     fn ttl_after_surprise(&self, now: Now) -> Option<u64> {
         let left_ms = self.told_left_ms(now);
         let late_ns = now.lease_ns.saturating_sub(self.valid_until_ns());
         let extended_ms = self.auto.as_ref().filter(|_| left_ms > 0 || late_ns >= SURPRISE_NS);
         let ttl_ms = extended_ms.and_then(|auto| auto.ttl_now_ms(now)).unwrap_or(left_ms);
-        // Another attempt with a caller's token may have set the keys.
+        // A lease with a caller's token never continues, because the keys may have been set by another attempt with
+        // that token.
         (ttl_ms > 0 && !self.is_callers_token).then_some(ttl_ms)
     }
 }

@@ -22,7 +22,8 @@ pub enum Obstacle {
     },
     /// The nodes fail, do not count toward the quorum yet, or grant the lock too late.
     Nodes(Failure),
-    /// Other clients hold the lock or are ahead in its queue. Contains the name that a node refused, if there are several.
+    /// Other clients hold the lock or are ahead in its queue. For a multi-lock, contains the name that a node reported
+    /// as taken.
     Others(Option<Bytes>),
 }
 
@@ -71,7 +72,8 @@ impl Machine {
 
     fn trouble_with_nodes(&self, now: Now, lock: &LockOp) -> Option<Failure> {
         let tally = lock.last_votes.tally();
-        // An operation that watches the key or stands in line has heard from the nodes since its last attempt.
+        // The last attempt's failure is out of date if the operation now watches the key or waits in a node's queue,
+        // because the nodes have answered it since.
         let is_current = lock.has_tried() && !matches!(lock.phase, Phase::Watching | Phase::InLine);
         let is_late = tally.done >= self.quorum;
         let has_failed = is_late || tally.not == 0 || tally.failure_status(self.nodes.len(), self.quorum).is_some();

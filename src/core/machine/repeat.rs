@@ -1,5 +1,5 @@
-//! Repeats requests that a node has certainly not executed, within the same call: the node has refused their form, has
-//! become a replica, or has said that another server of its cluster has the keys now.
+//! Repeats requests that a node has certainly not executed, within the same call: the node has refused the command that
+//! was used, has become a replica, or has said that another server of its cluster has the keys now.
 
 use super::{Context, Machine};
 use crate::core::operation::OpId;
@@ -19,9 +19,10 @@ impl Machine {
         let mut redirected = Vec::new();
         for (at, pending) in (judged..).zip(self.nodes[node].in_flight.split_off(judged)) {
             let is_awaited = self.is_awaited(now, &pending.reply_to);
-            // A repeated call must not find its key gone. So a release that was already executed, with its answer held
-            // back for the replicas, is not repeated. And a release behind a repeated request is repeated too, because
-            // as a pending release it would overtake that request.
+            // A repeated request must not find its key deleted. So a release that was already executed, and whose
+            // answer is held back until the replicas confirm, is not repeated. And a release behind a repeated request
+            // is repeated in the same order, because as a pending release it would be sent first and overtake that
+            // request.
             let is_repeated = match pending.kind {
                 RequestKind::Release => at >= answered && (is_awaited || !redirected.is_empty()),
                 _ => is_awaited,
@@ -36,7 +37,7 @@ impl Machine {
     }
 
     /// Whether a call waits for this answer, and may still look for another master. A call searches for at most one
-    /// connect timeout, because servers may send each other's clients in a circle.
+    /// connect timeout, because servers may redirect a client to each other in a loop.
     pub(super) fn is_awaited(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
         let patience_ns = self.connect_timeout_ns();
         let round = call_of(reply_to).and_then(|op| self.ops.get_mut(op)?.round());

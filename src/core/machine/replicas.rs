@@ -60,12 +60,13 @@ impl Machine {
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
         self.nodes[from].confirmations.hold(Heard::Reply(reply));
         self.process_held(cx, from, shortfall.as_ref());
-        // If the connection has ended in the meantime, both flags are cleared already.
+        // If the connection has ended in the meantime, `is_asked` and `is_needed_again` are already false.
         let confirmations = &mut self.nodes[from].confirmations;
         confirmations.is_asked = false;
         if confirmations.is_needed_again {
             self.ask_replicas(cx.now, NodeSet::of(from));
-            // The answers that are held back wait for this request, however long the host took to send it.
+            // The timeouts of the requests in flight restart, because their answers are held back until the new `WAIT`
+            // is answered, however long the host takes to send it.
             self.nodes[from].restart_timeouts(cx.now);
         }
     }
@@ -85,7 +86,7 @@ impl Machine {
     }
 
     /// Processes the replies and pushes that were held back for a `WAIT`. If `shortfall` is set, the grants among them
-    /// do not count, and it gives the reason.
+    /// do not count, and fail with that fault.
     fn process_held(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
         while let Some(heard) = self.nodes[from].confirmations.take() {
             let unconfirmed = shortfall.filter(|_| {

@@ -1,9 +1,10 @@
 //! With `min_replicas`, a release is repeated on a new master that may have missed it. Otherwise the released key would block the
 //! lock there for its whole TTL.
 //!
-//! No caller waits for the replicas to confirm a release, but it is unfinished until a `WAIT` has covered it. Usually that is the
-//! `WAIT` of the next grant. If none follows, the release gets its own, and another one every second while too few replicas
-//! confirm. Each shortfall starts a search for the master, so even an idle client finds the new one.
+//! No caller waits for the replicas to confirm a release, but it is unfinished until a `WAIT` has covered it. Usually
+//! that is the `WAIT` of the next grant. If none follows, the release gets its own, and another one every second while
+//! too few replicas confirm. Each `WAIT` that too few replicas confirm starts a search for the master, so even an idle
+//! client finds the new one.
 //!
 //! Only releases with generated tokens are repeated. A caller's token may be in use again by then, also in another process.
 
@@ -28,7 +29,8 @@ const REPEATED_AT_ONCE: usize = 256;
 const PROBE_SUFFIX: &[u8] = b":redlock-queue:replicas-checked";
 
 impl Machine {
-    /// Notes what this answer to the node's oldest request says about its releases.
+    /// Updates, from the answer to the node's oldest request, the record of which releases the master has answered and
+    /// its replicas have confirmed.
     pub(super) fn track_releases(&mut self, now: Now, from: NodeId, reply: &Reply) {
         let Node { in_flight, answered_releases: answered, limits, .. } = &mut self.nodes[from];
         let Some(Pending { reply_to, kind, queued, .. }) = in_flight.front() else { return };
@@ -38,14 +40,15 @@ impl Machine {
             if !answered.has_uncovered() {
                 answered.wait.within(now, SHARING_NS);
             }
-            // The server may have set the key only now, if it was stopped with both requests unread.
+            // The server may have set the key only now, if it was stopped before it had read the SET and the release.
             let release = if release.is_open_ended { release.renewed(*queued, now) } else { Arc::clone(release) };
             answered.add(release, limits.releases);
         }
         match reply {
             Reply::Done if *kind == RequestKind::Confirm => answered.confirmed(),
             Reply::Done | Reply::Fenced { .. } if !kind.is_harmless() => answered.written(),
-            // The server forbids the probe or `WAIT`, and asking again would not change that.
+            // The server forbids `WAIT` or the write that precedes it. Asking again would not change that, so the
+            // releases are treated as confirmed.
             Reply::Refused(fault) if fault.kind == FaultKind::Permanent && matches!(reply_to, ReplyTo::Nobody) => {
                 answered.written();
                 answered.confirmed();
@@ -54,7 +57,8 @@ impl Machine {
         }
     }
 
-    /// Asks the replicas to confirm the node's uncovered releases, now and again after a second.
+    /// Sends a `WAIT` for the releases that the node's replicas have not confirmed, and schedules the next try for a
+    /// second later.
     ///
     /// Since Redis 7.2, `WAIT` waits only for the writes of its own connection, and without any it counts even replicas that are
     /// cut off. So after a reconnection, or after a release that found no key, the client first sets a key for a millisecond.
@@ -84,7 +88,7 @@ impl Machine {
     /// Call this method before the node's state is updated to describe that server.
     pub(super) fn doubt_releases(&mut self, now: Now, at: NodeId, info: &ServerInfo) {
         let node = &mut self.nodes[at];
-        // A server that hides its `run_id` may always be another one.
+        // A server that hides its `run_id` may be a new master on every connection.
         if info.run_id.is_empty() || !node.is_same_process(info) {
             node.answered_releases.repeat_all();
             if node.answered_releases.has_more_to_repeat() {

@@ -2,7 +2,7 @@
 //! whichever key has the token. Therefore a node sees one use at a time:
 //!
 //! - A failed attempt is cleaned up only where the node has granted it. Elsewhere, a key with this token is somebody else's.
-//! - No key is set while the node owes a release of the token. So a release can be repeated as often as necessary.
+//! - No key is set until the node has confirmed all releases of the token, so a release can safely be repeated.
 //! - A release is dropped where a newer lease or attempt has asked for a key with the token.
 //!
 //! The price is that a key stays until its TTL expires if the reply to its SET is lost, or if its release was dropped.
@@ -78,8 +78,9 @@ impl Machine {
         self.leases.get(lease).is_some_and(|lease| lease.is_callers_token)
     }
 
-    /// Sends a request that may set a key with a caller's token to the nodes that owe no release of that token. On
-    /// nodes that are about to confirm such a release, the request is parked. Returns the nodes that can do neither.
+    /// Sends a request that may set a key with a caller's token to the nodes that have confirmed all releases of that
+    /// token. On nodes that are about to confirm such a release, the request is parked. Returns the nodes on which the
+    /// request can be neither sent nor parked.
     pub(super) fn ask_in_turn(&mut self, now: Now, to: NodeSet, request: &Request, reply_to: &ReplyTo) -> Refusals {
         let (mut ready, mut refusals) = (NodeSet::EMPTY, Refusals::new());
         for at in to.iter() {
@@ -156,7 +157,7 @@ impl Machine {
     }
 }
 
-/// Whether this answer of a node to a SET says that it has set the key, perhaps before something else failed.
+/// Whether this answer to a SET means that the node has set the key, or may have set it before an error.
 fn has_set_key(reply: &Reply) -> bool {
     matches!(reply, Reply::Done | Reply::Fenced { .. } | Reply::Unclear(_))
 }

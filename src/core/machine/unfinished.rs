@@ -1,6 +1,6 @@
-//! The work that a handle has started and must finish without another call: releases, and the keys of leases that were acquired
-//! or extended without some nodes. [`Machine::unfinished_at`] is the only place that finds it. The driver thread and a close
-//! (`closing.rs`) differ only in how much of it they wait for.
+//! The work that a handle has started and must finish without another call: releases, and the keys of leases that were
+//! acquired or extended without some nodes. [`Machine::unfinished_at`] is the only function that finds this work. The
+//! driver thread and a close (`closing.rs`) differ only in how much of it they wait for.
 
 use super::Machine;
 use crate::core::operation::LeaseId;
