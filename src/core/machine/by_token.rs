@@ -1,5 +1,5 @@
-//! Releasing and extending a lock by its name and token. Usually, another process has acquired it, so that only the nodes'
-//! answers decide.
+//! Releasing and extending a lock by its name and token. Usually, another process has acquired it, so that only the
+//! nodes' answers decide.
 //!
 //! The caller knows neither the other names of the lock nor its kind. Nearly always it is a plain lock, which the first
 //! request releases or extends. Only if no quorum has such a plain lock are the nodes asked which names the token

@@ -8,9 +8,10 @@
 //! in flight get their answers. Dropping it at once would discard the releases that are queued behind a `WAIT`, and
 //! fail calls that the server is about to answer.
 //!
-//! READONLY says that this one command was not executed, so a call repeats it on the next connection. The address of a hosted
-//! service may lead to the old master for another moment, so connections are tried for one connect timeout. A lock call makes a
-//! new attempt instead of repeating a request, because an earlier command of the attempt may have been executed.
+//! READONLY says that this one command was not executed, so a call repeats it on the next connection. The address of a
+//! hosted service may lead to the old master for another moment, so connections are tried for one connect timeout. A
+//! lock call makes a new attempt instead of repeating a request, because an earlier command of the attempt may have
+//! been executed.
 
 use super::{Context, Machine};
 use crate::core::operation::Output;

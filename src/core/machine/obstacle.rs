@@ -1,4 +1,5 @@
-//! What keeps a waiting lock operation from its lock, as far as this handle knows. Nothing here sends or changes anything.
+//! What keeps a waiting lock operation from its lock, as far as this handle knows. Nothing here sends or changes
+//! anything.
 
 use super::Machine;
 use crate::core::claim::Claim;

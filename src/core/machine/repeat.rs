@@ -44,8 +44,8 @@ impl Machine {
         round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns))
     }
 
-    /// Sends a request again if it matters to a call or to other clients. Otherwise its recipient gets the fault. A waiter
-    /// that could not leave the queue is removed when its ticket expires.
+    /// Sends a request again if it matters to a call or to other clients. Otherwise its recipient gets the fault. A
+    /// waiter that could not leave the queue is removed when its ticket expires.
     pub(super) fn repeat(&mut self, cx: &mut Context<'_>, to: NodeId, pending: Pending, fault: Fault) {
         match pending.reply_to {
             ReplyTo::Release { op, release } => {

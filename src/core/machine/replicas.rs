@@ -1,13 +1,13 @@
 //! With `min_replicas`, a node's grant or extension counts only after that many of its replicas have confirmed it.
 //!
-//! A replica that confirms a write still follows this master, and has the key if it takes over. A master that was replaced
-//! cannot get a confirmation from its successor. The request for a confirmation (`WAIT`) covers all earlier writes of its
-//! connection, and blocks all later requests. Therefore only one is in flight: grants that are sent in the meantime share the
-//! next one.
+//! A replica that confirms a write still follows this master, and has the key if it takes over. A master that was
+//! replaced cannot get a confirmation from its successor. The request for a confirmation (`WAIT`) covers all earlier
+//! writes of its connection, and blocks all later requests. Therefore only one is in flight: grants that are sent in
+//! the meantime share the next one.
 //!
 //! From the first grant that is not confirmed, everything that the node says is held back, and is then processed in its
-//! original order. Otherwise a grant could count after the news that its key is gone. A grant that too few replicas have
-//! confirmed is treated like one whose answer was lost: it does not count, and its key may exist.
+//! original order. Otherwise a grant could count after the news that its key is gone. A grant that too few replicas
+//! have confirmed is treated like one whose answer was lost: it does not count, and its key may exist.
 
 use super::{Context, Machine};
 use crate::core::quorum::NodeSet;

@@ -1,12 +1,13 @@
-//! With `min_replicas`, a release is repeated on a new master that may have missed it. Otherwise the released key would block the
-//! lock there for its whole TTL.
+//! With `min_replicas`, a release is repeated on a new master that may have missed it. Otherwise the released key would
+//! block the lock there for its whole TTL.
 //!
 //! No caller waits for the replicas to confirm a release, but it is unfinished until a `WAIT` has covered it. Usually
 //! that is the `WAIT` of the next grant. If none follows, the release gets its own, and another one every second while
 //! too few replicas confirm. Each `WAIT` that too few replicas confirm starts a search for the master, so even an idle
 //! client finds the new one.
 //!
-//! Only releases with generated tokens are repeated. A caller's token may be in use again by then, also in another process.
+//! Only releases with generated tokens are repeated. A caller's token may be in use again by then, also in another
+//! process.
 
 use std::sync::Arc;
 
@@ -60,8 +61,9 @@ impl Machine {
     /// Sends a `WAIT` for the releases that the node's replicas have not confirmed, and schedules the next try for a
     /// second later.
     ///
-    /// Since Redis 7.2, `WAIT` waits only for the writes of its own connection, and without any it counts even replicas that are
-    /// cut off. So after a reconnection, or after a release that found no key, the client first sets a key for a millisecond.
+    /// Since Redis 7.2, `WAIT` waits only for the writes of its own connection, and without any it counts even replicas
+    /// that are cut off. So after a reconnection, or after a release that found no key, the client first sets a key for
+    /// a millisecond.
     #[cold]
     pub(super) fn cover_releases(&mut self, now: Now, at: NodeId) {
         self.repeat_releases(now, at);

@@ -1,7 +1,8 @@
-//! Tokens that callers choose. Such a token may be used again, and a node cannot tell one use from another: a release deletes
-//! whichever key has the token. Therefore a node sees one use at a time:
+//! Tokens that callers choose. Such a token may be used again, and a node cannot tell one use from another: a release
+//! deletes whichever key has the token. Therefore a node sees one use at a time:
 //!
-//! - A failed attempt is cleaned up only where the node has granted it. Elsewhere, a key with this token is somebody else's.
+//! - A failed attempt is cleaned up only where the node has granted it. Elsewhere, a key with this token is somebody
+//!   else's.
 //! - No key is set until the node has confirmed all releases of the token, so a release can safely be repeated.
 //! - A release is dropped where a newer lease or attempt has asked for a key with the token.
 //!

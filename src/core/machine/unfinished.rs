@@ -21,15 +21,15 @@ pub(super) struct Unfinished {
     /// attempt has set a key.
     pub may_need_more: bool,
     pub has_release_in_flight: bool,
-    /// The node or its replicas may still have keys that were released. Keys that should have expired do not count, even if it
-    /// is unknown whether they have, because the node may never come back.
+    /// The node or its replicas may still have keys that were released. Keys that should have expired do not count,
+    /// even if it is unknown whether they have, because the node may never come back.
     pub keeps_released_keys: bool,
 }
 
 impl Machine {
-    /// Whether the handle has started something that it must finish without another call: a release that a quorum has not
-    /// confirmed, a request that waits for a connection which is likely to be ready soon, or one whose answer may call for
-    /// another request. With `min_replicas`, the replicas must have confirmed a release too.
+    /// Whether the handle has started something that it must finish without another call: a release that a quorum has
+    /// not confirmed, a request that waits for a connection which is likely to be ready soon, or one whose answer may
+    /// call for another request. With `min_replicas`, the replicas must have confirmed a release too.
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
         let mut keeping = 0;

@@ -1,4 +1,5 @@
-//! The releases that a master has answered, but that its successor may lack. `machine/replicated_releases.rs` has the rules.
+//! The releases that a master has answered, but that its successor may lack. `machine/replicated_releases.rs` has the
+//! rules.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,8 +15,8 @@ const COVERED_MAX: usize = 4_096;
 /// not measured from the present, because a failover may come a minute after the last release on a dead master.
 const COVERED_NS: u64 = 10_000 * NS_PER_MS;
 
-/// The answered releases of one node. Each list begins with the oldest. A release is *covered* once a `WAIT` has shown that enough
-/// replicas have it.
+/// The answered releases of one node. Each list begins with the oldest. A release is *covered* once a `WAIT` has shown
+/// that enough replicas have it.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct AnsweredReleases {
     /// The latest releases that enough replicas have confirmed. They are kept because a replica that has not confirmed
@@ -42,8 +43,8 @@ impl AnsweredReleases {
         self.uncovered.push_back(release);
     }
 
-    /// The current connection has written to the master. Replicas receive writes in order, so those that confirm this write also
-    /// have all earlier releases.
+    /// The current connection has written to the master. Replicas receive writes in order, so those that confirm this
+    /// write also have all earlier releases.
     pub fn written(&mut self) {
         self.coverable = self.uncovered.len();
     }
