@@ -20,7 +20,7 @@ pub(super) struct Capabilities {
     /// The handshake commands that the node has ever answered.
     answered: Steps,
     left_out: Steps,
-    /// The server refused the command that would replace a script.
+    /// The server refused `DELEX` or `DELIFEQ`, so releases need a Lua script.
     needs_scripts: bool,
     /// When the node's refusals were first recorded, on the wait clock. They are forgotten after [`LEFT_OUT_NS`].
     since_mono_ns: u64,
@@ -28,7 +28,8 @@ pub(super) struct Capabilities {
     trial: Steps,
     /// The peer sent something on a connection that it then closed. So it is running, and a command caused the close.
     is_proven: bool,
-    /// The commands to leave out if the next connection, which sends them once more, is closed as well.
+    /// Handshake commands that are suspected of making the peer close connections. The next handshake sends them once
+    /// more; if the peer closes that connection too, they are left out.
     guess: Option<Steps>,
     /// The command that was unanswered when the peer closed the last connection.
     closed_over: Option<&'static str>,
@@ -85,9 +86,9 @@ impl Capabilities {
         None
     }
 
-    /// After a handshake has succeeded without some commands, returns whether another must try them once more. The
-    /// earlier closes may not have been caused by these commands: proxies also close connections without a byte while
-    /// their server is not running yet.
+    /// After a handshake has succeeded without some commands, returns whether to reconnect and send those commands once
+    /// more. They may not be the reason why the peer closed earlier connections: proxies also close connections without
+    /// a byte while their server is not running yet.
     pub(super) fn must_try_all(&mut self) -> bool {
         let is_guess = !self.trial.is_empty() && !self.is_proven;
         if is_guess {
@@ -120,7 +121,7 @@ impl Capabilities {
         }
     }
 
-    /// The server refused the command that would replace a script.
+    /// Records that the server refused `DELEX` or `DELIFEQ`, so that later connections release with a Lua script.
     pub(super) fn needs_scripts(&mut self) {
         self.needs_scripts = true;
     }

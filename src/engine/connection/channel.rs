@@ -12,7 +12,7 @@ use crate::redis::frame::Cutter;
 /// Maximum number of bytes queued for sending to one node. If more accumulate, the connection is abandoned.
 const OUTGOING_BYTES_MAX: usize = 64 << 20;
 
-/// Empty buffers of up to this size are always kept.
+/// A buffer with up to this capacity is never shrunk when it is emptied.
 const BUFFER_KEPT_BYTES: usize = 64 * 1024;
 
 /// The stream to one server, with its buffers for sending and receiving.
@@ -43,7 +43,7 @@ impl Channel {
         }
     }
 
-    /// Whether the channel has nothing left to send, so that there is only data to read.
+    /// Whether no bytes are waiting for the socket to become writable.
     #[inline]
     pub(super) fn is_flowing(&self) -> bool {
         !self.is_blocked && !self.stream.wants_write()
@@ -53,8 +53,8 @@ impl Channel {
     /// changed.
     pub(super) fn drive(&mut self) -> (bool, Result<(), Fault>) {
         let driven = if self.stream.wants_write() { self.stream.drive() } else { Ok(Progress::Open) };
-        // Bytes that were queued since the last flush do not count as blocked, because some thread is about to send
-        // them.
+        // Bytes that were queued since the last flush do not make the channel wait for a writable socket, because some
+        // thread is about to send them.
         let is_blocked = self.is_blocked && self.sent < self.outgoing.len() || self.stream.wants_write();
         (std::mem::replace(&mut self.is_blocked, is_blocked) != is_blocked, driven.map(|_| ()))
     }
@@ -82,7 +82,7 @@ impl Channel {
         self.cutter.cut(&self.incoming[self.consumed..])
     }
 
-    /// Removes the next frame, whose length is known, and lets `answer` append to what is sent next.
+    /// Passes the next frame, which has `length` bytes, and the output buffer to `answer`, and then removes the frame.
     pub(super) fn answer<R>(&mut self, length: usize, answer: impl FnOnce(&[u8], &mut Vec<u8>) -> R) -> R {
         let answered = answer(&self.incoming[self.consumed..][..length], &mut self.outgoing);
         self.consume(length);
@@ -98,7 +98,8 @@ impl Channel {
         }
     }
 
-    /// Removes a frame that [`Channel::next_frame`] may have begun to examine, but has not returned.
+    /// Removes a frame that the caller has parsed without [`Channel::next_frame`], and resets the frame parser, which
+    /// may have scanned a part of that frame.
     pub(super) fn consume_uncut(&mut self, length: usize) {
         if self.cutter.has_begun() {
             self.cutter = Cutter::new();
@@ -126,7 +127,7 @@ impl Channel {
             return Err(Fault::new(FaultKind::Unreachable, "does not accept more requests"));
         } else if self.sent >= BUFFER_KEPT_BYTES.max(self.outgoing.len() / 2) {
             // Drops the sent bytes, because the buffer would grow without limit if the peer always accepts only a
-            // little. This moves no more bytes than were sent since the last time.
+            // little. The cost is amortized: no more bytes are moved than are dropped.
             self.outgoing.drain(..self.sent);
             self.sent = 0;
         }
@@ -155,7 +156,8 @@ impl Channel {
         self.stream.has_outdated_tls()
     }
 
-    /// Closes the connection at once, also for the server.
+    /// Aborts the connection and discards unsent data. The server sees the close even if a forked child has a duplicate
+    /// of the descriptor.
     pub(super) fn abandon(&mut self) {
         self.stream.abandon();
     }

@@ -28,7 +28,8 @@ enum Phase {
     Resting {
         until_mono_ns: u64,
     },
-    /// The attempt waits for the credential provider. Without new credentials by then, it fails with this fault.
+    /// The attempt waits for the credential provider. Without new credentials by `until_mono_ns`, the attempt fails
+    /// with `fault`.
     Unprovided {
         fault: Fault,
         until_mono_ns: u64,
@@ -94,8 +95,8 @@ pub(super) struct Dialer {
     phase: Phase,
     /// An abandoned connection that may still be open on the server.
     abandoned: Option<Identity>,
-    /// The last connection that was abandoned on a server to which a slot was moving. It is closed whenever that server
-    /// is reached.
+    /// The last abandoned connection to a server that was importing a hash slot. Any later handshake with that server
+    /// closes the connection with `CLIENT KILL`.
     pub(super) abandoned_importer: Option<Identity>,
     pub(super) redial: Redial,
     pub(super) capabilities: Capabilities,
@@ -143,7 +144,7 @@ impl Dialer {
         }
     }
 
-    /// Performs the next step that requires no waiting. `None`: there is none, or the login has begun.
+    /// Advances the connection attempt by one step, without blocking. `Some`: an attempt has begun or failed.
     pub(super) fn advance(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
         match &mut self.phase {
             Phase::Resting { until_mono_ns } | Phase::Unprovided { until_mono_ns, .. }
@@ -203,8 +204,8 @@ impl Dialer {
         let has_changed = stream.interest() != interest;
         let has_moved = has_changed || stream.heard_bytes() != heard;
         let progress = match driven {
-            // The timeout runs even while no thread watches the connection, but progress that has arrived is handled
-            // first.
+            // An overdue attempt fails only if it has made no progress, because the timeout also runs while no thread
+            // polls the socket.
             Ok(Progress::Pending) if is_overdue && !has_moved => {
                 let fault = too_slow(connect_timeout_ns, &stream.stage().to_string());
                 return self.fail(now, registration, fault);
@@ -256,7 +257,7 @@ impl Dialer {
         }
     }
 
-    /// Reads a part of the server's greeting. Returns true if there may be more.
+    /// Reads from the socket once during the handshake. Returns true if there may be more.
     pub(super) fn receive(&mut self) -> Result<bool, Fault> {
         self.channel_mut().map_or(Ok(false), Channel::receive)
     }
@@ -268,8 +269,8 @@ impl Dialer {
         }
     }
 
-    /// Ends a login that takes too long. Call this after reading: this process may have been paused since the server
-    /// answered.
+    /// Ends a login that takes too long. Call this only after reading from the socket, because the server may have
+    /// answered in time while this process was paused.
     pub(super) fn limit_login(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
         let Phase::Greeting { since_mono_ns, .. } = &self.phase else { return None };
         let is_due = now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns);
@@ -279,7 +280,7 @@ impl Dialer {
         Some(self.down(now, registration, too_slow(self.connect_timeout_ns, "logging in")))
     }
 
-    /// Processes the received part of the server's greeting. `Some`: the connection is ready.
+    /// Processes the handshake replies that have arrived. `Some`: the connection is ready.
     pub(super) fn continue_handshake(
         &mut self,
         now: Now,
@@ -368,11 +369,12 @@ impl Dialer {
 
     /// Directs the next connection to `place`, which the connected server has named as the node's new address.
     pub(super) fn send_on(&mut self, place: ServerAddress) {
-        // The limit on redirections is only reported for handshakes.
+        // The only error is the limit on redirections. It is ignored here, and reported only when a handshake is
+        // redirected.
         let _ = self.route.send_on(place, 0);
     }
 
-    /// Returns a dialer for the server to which our slot is moving, with the same login.
+    /// Returns a dialer for the cluster server that is importing the node's hash slot, with the node's login.
     pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
         let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
         let connect_timeout_ms = self.connect_timeout_ns / NS_PER_MS;
@@ -403,7 +405,7 @@ impl Dialer {
         }
     }
 
-    /// Closes the connection being made, also on the server.
+    /// Aborts the connection that is being made, and stops polling its descriptor.
     fn hang_up(&mut self, registration: &mut Registration) {
         registration.withdraw();
         match &mut self.phase {

@@ -23,7 +23,7 @@ const CLIENT_HELLO: &[u8] = b"\x16\x03\x01\x00\x31\x01\x00\x00\x2d\x03\x03\
 /// One attempt to find out whether a port speaks the other protocol, TLS or plain.
 pub(super) struct Probe {
     stream: Stream,
-    /// The URL requires TLS, so that the plain protocol is tried here.
+    /// The URL requires TLS, so the probe tries plain RESP. If false, the probe tries TLS.
     wants_tls: bool,
     asked: usize,
     heard: Vec<u8>,
@@ -40,7 +40,8 @@ impl Probe {
         if self.wants_tls { b"PING\r\n" } else { CLIENT_HELLO }
     }
 
-    /// Advances the probe. `Some`: it has ended, and contains a fault if the port speaks another protocol.
+    /// Advances the probe. Returns `None` while it is running, `Some(Some(fault))` if the port speaks another protocol,
+    /// and `Some(None)` if the probe has ended without recognising one.
     pub(super) fn advance(&mut self) -> Option<Option<Fault>> {
         match self.step() {
             Ok(false) => None,

@@ -36,21 +36,21 @@ pub enum Lifetime {
 
 /// The schedule of requests to the provider. All times are on the wait clock.
 pub(super) struct Provider {
-    /// When the next request opens, or when the open one did.
+    /// When the next request to the provider is due. A time in the past means that the request is still unanswered.
     due_ns: u64,
-    /// The event loop has been told about the open request.
+    /// The event loop has been told about the unanswered request for credentials.
     is_announced: bool,
     answered_ns: u64,
-    /// Since when every answer has been a failure or expired credentials.
+    /// Since when the provider has only failed or supplied expired credentials.
     failing_since_ns: Option<u64>,
-    /// Why the last answer was a failure.
+    /// The provider's error message, if its last answer was a failure.
     pub(super) failure: Option<Box<str>>,
-    /// Wakes the thread that waits for requests.
+    /// Wakes the application's thread that waits for credential requests.
     notifier: Arc<Notifier>,
 }
 
 impl Provider {
-    /// Creates a schedule whose first request is open from the start.
+    /// Creates a schedule whose first request to the provider is due at once.
     pub(super) fn new(notifier: Arc<Notifier>) -> Provider {
         Provider { due_ns: 0, is_announced: false, answered_ns: 0, failing_since_ns: None, failure: None, notifier }
     }
@@ -65,7 +65,7 @@ impl Provider {
         (!self.is_announced && self.due_ns != u64::MAX).then_some(self.due_ns)
     }
 
-    /// Returns true once for each request that has opened.
+    /// Returns true once for each request to the provider that has become due, so that the event loop is told once.
     pub(super) fn announce(&mut self, now: Now) -> bool {
         self.due_ns <= now.mono_ns && !std::mem::replace(&mut self.is_announced, true)
     }
@@ -108,8 +108,8 @@ impl Provider {
     }
 }
 
-/// The back-off before the provider is asked again: half of the time for which logins have been failing, so that it
-/// grows exponentially without a counter.
+/// The back-off before the provider is asked again: half of the time for which the provider or the logins have been
+/// failing, so that the back-off grows exponentially without a counter.
 fn pause_ns(now: Now, since_ns: u64) -> u64 {
     (now.mono_ns.saturating_sub(since_ns) / 2).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS)
 }

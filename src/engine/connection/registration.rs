@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::net::Fd;
 use crate::net::sys::{Epoll, Interest};
 
-/// The registration of one node's connection.
+/// Tracks which descriptor and events of one node's connection are registered for polling.
 #[derive(Default)]
 pub(super) struct Registration {
     /// Increases whenever the descriptor or the events to wait for change.

@@ -1,7 +1,8 @@
 //! Keeps the login of one node up to date: with credentials that the application sets, or with a password file.
 //!
-//! A refused login is normally a configuration error, which ends waiting calls. While fresh credentials may be on their way,
-//! it is only a temporary failure. None of this applies to Sentinels, which always use the login in the URL.
+//! A refused login is normally a configuration error, which ends waiting calls. While fresh credentials may be on their
+//! way, a refusal is only a temporary failure. Only data nodes get new credentials: Sentinels always use the login in
+//! the URL.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use super::route::FAILOVER_NS;
 /// How often the password file is compared with the password in use, while requests are being sent.
 const FILE_CHECK_MS: u64 = 1_000;
 
-/// How long to wait before offering a password from the file again. Each refusal adds an entry to the server's ACL LOG.
+/// How long to wait before retrying a password from the file that the server has refused. Each refusal adds an entry to
+/// the server's ACL LOG.
 const FILE_RETRY_MS: u64 = 5_000;
 
 /// Where the credentials of a node come from, and what the server has said about them.
@@ -53,8 +55,8 @@ impl Renewal {
         }
     }
 
-    /// Returns the state for a connection to the server that takes over the node's slot. It shares the password file,
-    /// but only the main connection asks the provider.
+    /// Returns the state for a connection to the cluster server that is importing the node's hash slot. That connection
+    /// uses the node's password file, but only the main connection asks the credential provider.
     pub(super) fn for_importer(&self) -> Renewal {
         Renewal { file: self.file().cloned(), ..Renewal::default() }
     }
@@ -90,7 +92,7 @@ impl Renewal {
         self.file()?.other_than(login.password.as_ref())
     }
 
-    /// Returns whether it is time to look at the file again.
+    /// Returns whether it is time to read the password file again, and if so schedules the next check.
     #[inline]
     pub(super) fn is_file_check_due(&mut self, now: Now) -> bool {
         let is_due = self.file.is_some() && self.next_file_check_ns <= now.mono_ns;
@@ -110,7 +112,8 @@ impl Renewal {
         (self.has_logged_in, self.refused_since_ns) = (true, None);
     }
 
-    /// The server has refused the login. Asks the provider, and returns the fault to report.
+    /// The server has refused the login. Brings the next request to the credential provider forward, and returns the
+    /// fault to report, which is temporary while fresh credentials may still arrive.
     pub(super) fn refused(&mut self, now: Now, fault: Fault) -> Fault {
         let since_ns = *self.refused_since_ns.get_or_insert(now.mono_ns);
         let is_recent = self.has_logged_in && now.mono_ns.saturating_sub(since_ns) < FAILOVER_NS;
@@ -144,7 +147,7 @@ impl Renewal {
         (is_hopeful && is_first).then(|| now.mono_ns.saturating_add(PROVIDER_WAIT_MS * NS_PER_MS))
     }
 
-    /// Adds the provider's error to a fault, if its last answer was one.
+    /// Appends the credential provider's error message to `fault`, if the provider's last answer was a failure.
     pub(super) fn with_failure(&self, fault: Fault) -> Fault {
         let Some(reason) = self.provider.as_ref().and_then(|provider| provider.failure.as_ref()) else { return fault };
         let mut text = format!("{}; the credential provider failed: {reason}", fault.text);

@@ -1,7 +1,7 @@
-//! The way to a node's server: the hosts in its URL, and where Sentinels or a cluster say that it is.
+//! Chooses the address of a node's server, from the hosts in its URL and the redirections of Sentinels or a cluster.
 //!
-//! Every connection starts at the URL again, because after a failure the server may be another one. Other members of a
-//! cluster are asked only if nobody answers there.
+//! Every connection starts at the URL again, because a failover may have moved the node to another server. Other
+//! members of a cluster are asked only if no host in the URL answers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,11 +18,12 @@ use crate::redis::url::SEVERAL;
 /// redirect the client forever.
 const HOPS_MAX: u32 = 4;
 
-/// How long an address may lead to the old master after a failover. A replica that is there for longer was put into the
-/// list by mistake. A renewed password may also reach its file this much later than the server.
+/// How long an address may lead to the old master after a failover. An address that leads to a replica for longer is a
+/// configuration error. A refused login gets the same grace period, because a new password may reach the client later
+/// than the server.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
-/// An address where connections to a node may begin.
+/// An address that is dialled first to reach a node, before any redirection.
 pub(super) struct Seed {
     host: String,
     port: u16,
@@ -54,12 +55,13 @@ pub(super) struct Route {
     /// The index of the seed that is tried next. Sentinels take turns, because one that is cut off from the others goes
     /// on naming the old master.
     current: usize,
-    /// How many seeds have failed since one has answered.
+    /// How many seeds in a row have failed in the current pass over the seeds.
     failed: usize,
     /// The host and port to which the current connection was redirected, if it was.
     place: Option<(String, u16)>,
-    /// The target of a redirection that is yet to be followed. `hops` counts the redirections in a row.
+    /// The target of a redirection that is yet to be followed.
     next: Option<Arc<Endpoint>>,
+    /// The number of redirections in a row.
     hops: u32,
     /// For how long the Sentinels have known the next server as the master.
     master_for_s: u64,
@@ -93,7 +95,8 @@ impl Route {
         Route { sentinels: Some(login), ..self }
     }
 
-    /// Returns where the connection that begins now goes.
+    /// Returns the endpoint for a new connection attempt: the target of a pending redirection, or else the current
+    /// seed.
     pub(super) fn depart(&mut self) -> Arc<Endpoint> {
         if let Some(next) = self.next.take() {
             return next;
@@ -180,8 +183,8 @@ impl Route {
         }
     }
 
-    /// Refuses a replica that may be there because of a failover. The address of a managed service, and the Sentinels,
-    /// learn of it later than the servers.
+    /// Fails with a temporary fault if the server is a replica and a recent failover may be the cause. Sentinels and
+    /// the address of a managed service can still lead to the old master for a while after a failover.
     fn check_role(&mut self, now: Now, info: &mut ServerInfo) -> Result<(), Fault> {
         if !info.is_replica {
             self.has_met_master = true;
@@ -204,8 +207,8 @@ impl Route {
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
         if self.sentinels.is_none() && self.last >= own {
-            // Another member is asked next time, because this one may be cut off from the others and name a dead
-            // master.
+            // Another cluster member is asked next time, because the one that was just tried may be cut off from the
+            // others and name a dead master.
             self.seeds[own..].rotate_left(1);
         }
         if self.place.is_some() {
@@ -218,8 +221,8 @@ impl Route {
         self.failed != 0
     }
 
-    /// Adds to a fault which server it concerns, if this is not the only one in the URL. The reason of the last Sentinel
-    /// stands for all.
+    /// Adds the server's address to the text of a fault, unless the route has only one address. If all Sentinels have
+    /// failed, only the fault of the last one is reported.
     pub(super) fn explain(&self, fault: Fault) -> Fault {
         let last = &self.seeds[self.last];
         let (intro, host, port) = match &self.place {

@@ -1,12 +1,13 @@
 //! Requests for a slot that is being moved to another server of the cluster.
 //!
-//! Until all keys have arrived there, or for ever after an interrupted move, the old server answers ASK for those that it does
-//! not have. Such a command is repeated at the new server, behind ASKING
-//! (<https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>, "ASK redirection"). Until it is answered, the
-//! old server's next replies wait: requests are answered in their order, and a release follows its SET on either server.
+//! During the migration, which never ends if it was interrupted, the old server answers ASK for keys that it does not
+//! have. The command is then repeated on the new server, after ASKING
+//! (<https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>, "ASK redirection"). Until the new
+//! server has answered, further replies of the old server are held back, so that requests are answered in order and a
+//! release follows its SET on either server.
 //!
-//! `WAIT` covers only the writes of its own connection. If commands were redirected since the last one, it is repeated
-//! at the new server too, and the smaller number of replicas counts.
+//! `WAIT` covers only the writes of its own connection. If commands were redirected since the last `WAIT`, the next
+//! `WAIT` is repeated on the new server too, and the smaller number of replicas counts.
 
 use super::super::channel::Channel;
 use super::super::dialer::{Dialer, Dialled};
@@ -32,12 +33,13 @@ pub(super) struct AskRedirect {
     command: Vec<u8>,
     stage: Stage,
     other: Option<Other>,
-    /// The handshake information of a new connection to the new server, until the restart guard has received it.
+    /// The result of the handshake with the server that is importing the slot, kept until it is passed to the restart
+    /// guard.
     pub(super) met: Option<ServerInfo>,
     unconfirmed: Unconfirmed,
     /// While `WAIT` is repeated: how many replicas of the old server have confirmed.
     old_replicas: Option<u64>,
-    /// Bytes of the old server may remain in its TLS session, for which no descriptor becomes readable.
+    /// Unread data from the old server may remain in the TLS session's buffer, where polling does not detect it.
     pub(super) has_more: bool,
     /// The credentials have changed since the connection to the new server was prepared.
     pub(super) has_old_login: bool,
@@ -48,23 +50,23 @@ enum Stage {
     /// No command is being repeated.
     #[default]
     Idle,
-    /// The command is sent when the connection is ready.
+    /// The redirected command waits for the connection to the new server.
     Connecting,
-    /// The command has been sent. The answer to ASKING comes first.
+    /// ASKING and the redirected command have been sent, and the reply to ASKING has not arrived yet.
     Asking,
     Awaited,
     /// The command cannot be sent, because no connection to the new server could be made.
     Failed(Fault),
 }
 
-/// The commands that were redirected since the last `WAIT`.
+/// Whether commands were redirected since the last `WAIT`, and whether their replication can still be confirmed.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Unconfirmed {
     #[default]
     None,
-    /// All were sent on the current connection to the new server, where a `WAIT` can confirm them.
+    /// All redirected commands were sent on the current connection to the new server, where a `WAIT` can confirm them.
     Reachable,
-    /// Some were sent on a connection that has ended, so that nothing can confirm them.
+    /// Some redirected commands were sent on a connection that has ended, so that nothing can confirm them.
     Lost,
 }
 
@@ -127,7 +129,7 @@ impl AskRedirect {
         }
         match &mut self.other {
             Some(other) if other.place == place => {
-                // Idle connections may have been closed.
+                // The server may have closed the connection while it was idle. A read detects that.
                 if other.channel.as_mut().is_some_and(|channel| channel.receive().is_err()) {
                     other.channel = None;
                     other.dialer.lost(now, None);
@@ -146,7 +148,7 @@ impl AskRedirect {
         self.advance(now, registration)
     }
 
-    /// Performs the next steps that require no waiting.
+    /// Continues to connect to the new server, or sends it the redirected command, as far as possible without blocking.
     pub(super) fn advance(&mut self, now: Now, registration: &mut Registration) -> Result<(), Fault> {
         let Some(Other { dialer, channel, .. }) = &mut self.other else { return Ok(()) };
         if let Some(channel) = channel {
@@ -193,7 +195,8 @@ impl AskRedirect {
         }
     }
 
-    /// Returns the answer to the repeated command once it has arrived. Then the old server's next replies count.
+    /// Returns the answer to the repeated command once it has arrived. That ends the redirection, and the old server's
+    /// replies are processed again.
     pub(super) fn answer(
         &mut self,
         now: Now,
@@ -216,8 +219,9 @@ impl AskRedirect {
                 continue;
             }
             if let Some((fault, _)) = farewell(frame, false, true) {
-                // The move has ended, or another server takes over: the next connection finds out. Unlike after
-                // a redirection by the old server, the requests behind this one may have been executed.
+                // The migration has ended, or the slot is going to yet another server; reconnecting finds out which.
+                // The fault is `Unreachable`, not a definite refusal as after MOVED from the old server, because the
+                // old server may have executed the requests that followed the redirected one.
                 return Err(Fault::new(FaultKind::Unreachable, fault.text));
             }
             let answer = interpret(frame)?;
@@ -276,7 +280,8 @@ impl AskRedirect {
         }
     }
 
-    /// Closes the connection to the new server. Returns its identity, because it may still be open there.
+    /// Closes the connection to the new server. Returns the connection's identity for `CLIENT KILL`, because the server
+    /// may not notice the close.
     pub(super) fn abandon(&mut self) -> Option<Identity> {
         let Some(Other { channel: Some(channel), identity, .. }) = &mut self.other else { return None };
         channel.abandon();

@@ -1,7 +1,8 @@
 //! Logs in again on an open connection, between the requests that are in flight.
 //!
-//! The algorithm never sees this AUTH, so its reply and that of its marker are picked out of the stream by position. If the
-//! server refuses it, the connection keeps its previous login (<https://redis.io/docs/latest/commands/auth/>).
+//! The AUTH is followed by a HELLO as a marker, because some servers do not answer a refused AUTH. The state machine
+//! sees neither command, so their replies are picked out of the stream by position. If the server refuses the AUTH, the
+//! connection keeps its previous login (<https://redis.io/docs/latest/commands/auth/>).
 
 use super::{Connection, Link};
 use crate::core::request::{Fault, FaultKind};
@@ -14,17 +15,19 @@ use crate::redis::secret::Secret;
 /// The position of an AUTH among the requests of a connection. There is at most one at a time.
 #[derive(Default)]
 pub(super) struct Relogin {
-    /// The number of requests that were queued and that were answered.
+    /// The number of requests that were queued on the connection, not counting repeated logins.
     pub(super) asked: u64,
+    /// The number of requests that were answered on the connection, not counting repeated logins.
     pub(super) answered: u64,
-    /// While an AUTH or its marker is unanswered: the number of requests that were queued before the AUTH.
+    /// While an AUTH or the HELLO that follows it is unanswered: the number of requests that were queued before the
+    /// AUTH.
     awaited_at: Option<u64>,
-    /// The AUTH itself has been answered.
+    /// The AUTH has been answered, and only the reply to the HELLO that follows it is outstanding.
     has_verdict: bool,
     /// The password of the AUTH, if it is from the password file. New connections use it only once the server has
     /// accepted it, because the file may change before the server does.
     from_file: Option<Secret>,
-    /// The connection uses RESP3, which the marker must not change.
+    /// The connection uses RESP3, so the HELLO that follows an AUTH must ask for RESP3 to keep the protocol.
     is_resp3: bool,
 }
 
@@ -33,13 +36,13 @@ impl Relogin {
         Relogin { is_resp3, ..Relogin::default() }
     }
 
-    /// Whether the next reply belongs to the repeated AUTH, or to the marker command that is sent behind it.
+    /// Whether the next reply belongs to the repeated AUTH, or to the HELLO that follows it as a marker.
     #[inline]
     pub(super) fn is_next(&self) -> bool {
         self.awaited_at == Some(self.answered)
     }
 
-    /// Counts a frame if it completes a request.
+    /// Counts a request as answered if `incoming` completes one. Returns `incoming` unchanged.
     pub(super) fn count(&mut self, incoming: Incoming) -> Incoming {
         self.answered += u64::from(matches!(incoming, Incoming::Reply(_) | Incoming::Retry(..)));
         incoming
@@ -69,22 +72,26 @@ impl Link {
         is_failing
     }
 
-    /// When this node's next request to the credential provider opens, or when the open one did; `u64::MAX`: never.
+    /// When this node's next request to the credential provider is due. A time in the past: the request is still
+    /// unanswered. `u64::MAX`: never.
     pub(crate) fn wants_credentials_mono_ns(&self) -> u64 {
         self.dialer.renewal.provider.as_ref().map_or(u64::MAX, |provider| provider.due_mono_ns())
     }
 
-    /// When this node's request to the credential provider opens, unless the event loop has already been told about it.
+    /// When this node's request to the credential provider is due, unless the event loop has already been told about
+    /// it.
     pub(crate) fn unannounced_mono_ns(&self) -> Option<u64> {
         self.dialer.renewal.provider.as_ref()?.unannounced_mono_ns()
     }
 
-    /// Returns true once for each open request to the credential provider, so that the event loop is told once.
+    /// Returns true once for each request to the credential provider that has become due, so that the event loop is
+    /// told once.
     pub(crate) fn announce_request(&mut self, now: Now) -> bool {
         self.dialer.renewal.provider.as_mut().is_some_and(|provider| provider.announce(now))
     }
 
-    /// Logs in again if the password file has changed. Some services close a connection whose token has expired.
+    /// Logs in again if the password file has changed, because some services close a connection when the token that it
+    /// logged in with expires.
     #[inline]
     pub(crate) fn follow_password_file(&mut self, now: Now) {
         if self.dialer.renewal.is_file_check_due(now) {
@@ -127,8 +134,8 @@ impl Link {
         }
     }
 
-    /// Handles the server's answer to AUTH or its marker. The text of the answer is never shown, because it may quote
-    /// the password.
+    /// Handles the server's answer to a repeated AUTH, or to the HELLO that follows it as a marker. The text of the
+    /// answer is never shown, because it may quote the password.
     pub(super) fn auth_answered(&mut self, now: Now, is_accepted: bool, is_marker: bool) {
         let Some(Connection { channel, relogin, .. }) = &mut self.connection else { return };
         let had_verdict = std::mem::replace(&mut relogin.has_verdict, true);
