@@ -15,8 +15,8 @@ const TOKENS_PER_CALL: usize = 16;
 /// become the same tokens in both copies.
 const KEPT_NS: u64 = NS_PER_MS;
 
-/// Tokens come from the kernel, jitter from a generator seeded per handle. A forked child cannot use either: calls on
-/// its parent's handle are refused before they come here.
+/// The source of randomness: owner tokens come from the kernel, and jitter from a generator seeded per handle. A forked
+/// child cannot repeat its parent's values, because all its calls on the parent's handle are refused.
 #[derive(Debug)]
 pub struct SystemEntropy {
     jitter: StdRng,

@@ -12,7 +12,8 @@ use crate::core::time::{NS_PER_MS, Now};
 /// may end earlier than expected, as soon as the clocks of more nodes are known.
 const GUARD_LOOK_NS: u64 = 1_000 * NS_PER_MS;
 
-/// A change to report, with the node's note.
+/// A change of a node's state to report. `note` describes the node's problem for an operator, and is empty if there is
+/// none.
 #[derive(Debug)]
 pub(crate) enum News {
     /// The node connected, or disconnected for the reason in the note.
@@ -55,7 +56,7 @@ impl NodeNews {
         self.due_mono_ns
     }
 
-    /// Notices that the time for the next check has come.
+    /// Marks the nodes' problems for another check if the periodic check is due.
     pub(crate) fn tick(&mut self, now: Now) {
         if self.due_mono_ns.is_some_and(|due| due <= now.mono_ns) {
             self.due_mono_ns = None;
@@ -79,7 +80,8 @@ impl NodeNews {
             self.flaws[node] = None;
             return Some(News::Link { node, is_up, note: note(node) });
         }
-        // With fewer nodes than a quorum the clocks cannot be compared, and nobody gets a lock anyway.
+        // Problems are reported only while a quorum is connected. With fewer nodes, the restart guard cannot compare
+        // their clocks, and nobody gets a lock anyway.
         if std::mem::take(&mut self.is_stale) && self.up.len() >= quorum(machine.node_count()) {
             for node in 0..machine.node_count() {
                 let flaw = machine.flaw(now, node);

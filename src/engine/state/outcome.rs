@@ -11,7 +11,7 @@ use super::cell::LeaseCell;
 /// The result of an operation, with the data from the state that its caller needs.
 pub(crate) type Finished = Result<Success, Failure>;
 
-/// What a thread gets that waited for an operation.
+/// The result that a blocking call receives when its operation ends.
 #[derive(Debug)]
 pub(crate) struct Returned {
     pub(crate) finished: Finished,

@@ -14,7 +14,7 @@ const TOPICS_MAX: usize = 64;
 pub(super) struct ReportLimit(Vec<Topic>);
 
 struct Topic {
-    /// Completes the summary "12 more …".
+    /// The words that follow the count in the topic's summary, such as "locks were lost" in "12 more locks were lost".
     text: Box<str>,
     level: Level,
     period_end_mono_ns: u64,

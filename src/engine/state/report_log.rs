@@ -19,8 +19,8 @@ use crate::engine::report::{Level, Report, Subject};
 /// Waits for a lock that are shorter than this are not reported.
 const LONG_WAIT_MS: u64 = 2_000;
 
-/// A program that lets go of a lost lease within this time has noticed the loss, and needs no warning. The time is a
-/// little less than the half second between two rounds of requests for reports.
+/// A program that releases or drops a lost lease within this time has noticed the loss, and needs no warning. The time
+/// is a little less than the half-second interval at which programs poll for reports.
 const NOTICE_NS: u64 = 400 * NS_PER_MS;
 
 /// What has been reported about the leases of a handle.
@@ -29,10 +29,11 @@ pub(super) struct ReportLog {
     /// For each lease, the owner's choice whether its loss is reported. By default only the loss of an auto-extending
     /// lease is reported.
     choices: SecondaryMap<LeaseId, bool>,
-    /// The leases that were in trouble when they were last examined.
+    /// The leases that were lost or could not be extended when they were last examined, and what was reported about
+    /// each.
     troubles: SecondaryMap<LeaseId, Trouble>,
     limit: ReportLimit,
-    /// The reports of the last examination that have not been fetched. The limit bounds their number.
+    /// Reports about leases that the program has not fetched yet. The rate limit bounds their number.
     ready: VecDeque<Report>,
 }
 
@@ -77,7 +78,8 @@ impl State {
         log.limit.has_summaries() || !log.ready.is_empty() || !self.is_closed && is_busy()
     }
 
-    /// Counts a warning of the program, and returns whether it may be logged. Nobody would fetch the summary of a closed handle.
+    /// Counts a warning of the program, and returns whether it may be logged. A closed handle admits every warning,
+    /// because nobody would fetch a summary of suppressed ones.
     pub(crate) fn admit_report(&mut self, now: Now, topic: &str) -> bool {
         self.is_closed || self.report_log.limit.admit(now, Level::Warning, topic)
     }

@@ -26,7 +26,7 @@ use crate::engine::wait_report::WaitReport;
 /// How long the same lock and obstacle are not reported again. A thousand threads may be waiting for one lock.
 const REPEAT_NS: u64 = 60_000 * NS_PER_MS;
 
-/// How long the result of an inspection is used.
+/// How long the result of looking up a lock's holders is cached.
 const SIGHTING_NS: u64 = 3_000 * NS_PER_MS;
 
 /// Maximum number of inspections that are in progress or remembered. Further reports follow later.
@@ -75,8 +75,8 @@ impl State {
         for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
             let (log, kind) = (&self.wait_log, discriminant(&obstacle));
             let is_repeat = log.told.contains_key(&(claim.clone(), kind));
-            // An obstacle in this handle is reported for every call, because any of them may be waiting for its own
-            // lease.
+            // A wait for a lease of this handle is reported for every call, even as a repeat, because any of the
+            // callers may hold that lease itself and be deadlocked.
             if log.reported.get(op) == Some(&kind) || is_repeat && !matches!(obstacle, Obstacle::Own { .. }) {
                 continue;
             }
@@ -97,8 +97,8 @@ impl State {
         waits.filter_map(describe).collect()
     }
 
-    /// Returns the waiting calls, and whether each has waited for `after_ms`. Those that have waited for most of that time are
-    /// included, so that their holder is known when their report is due.
+    /// Returns the waiting calls, and whether each has waited for `after_ms`. Calls are included after five eighths of
+    /// that time, so that the lock's holder has been looked up when the report is due.
     fn long_waits(&mut self, now: Now, after_ms: u64) -> Vec<(OpId, Claim, Obstacle, bool)> {
         self.wait_log.forget_old(now);
         let after_ns = after_ms.saturating_mul(NS_PER_MS);

@@ -18,7 +18,7 @@ pub(super) enum Waiter {
     Thread(u64),
     /// The event queue.
     Queue(Submission),
-    /// The log of waits, which inspects this key.
+    /// The `WaitLog`, which looks up the holder of this key for a report about a long wait.
     WaitLog(Bytes),
     /// A future with this tag.
     Task(u64, Arc<Promise>),

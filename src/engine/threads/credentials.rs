@@ -13,8 +13,9 @@ use crate::engine::error::Error;
 use crate::engine::state::State;
 
 impl Shared {
-    /// Gives the provider's answer to one node, or to all of them, and sends what follows from it. `answer` returns whether it
-    /// has made the node's last login failure obsolete, and has started another attempt.
+    /// Passes new credentials or a provider's failure to one node, or to all, by calling `answer` on each link, and
+    /// sends the resulting commands. `answer` returns true if the node's last login failure is obsolete because another
+    /// connection attempt follows.
     pub(crate) fn answer_for(
         self: &Arc<Shared>,
         node: Option<usize>,
@@ -40,7 +41,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The nodes that want credentials, as bits.
+    /// The nodes that want credentials: bit n stands for node n.
     pub(crate) fn credentials_wanted(&self) -> Result<u32, Error> {
         let state = self.enter_quietly()?;
         Ok(if state.is_closed { 0 } else { state.wanting_credentials(self.clock.now()) })

@@ -1,4 +1,4 @@
-//! The third way of waiting: a future, for any executor.
+//! Lets a future wait for an operation, on any executor.
 //!
 //! The task sends its own request, and the driver reads the reply and wakes the task. If an event loop calls `process`,
 //! the driver leaves the reading to that loop for as long as it keeps up, which saves a switch between threads.
@@ -26,8 +26,8 @@ pub(crate) struct Started {
     /// The operation is a wait, which is cancelled if its future is dropped. Other operations go on, because they end
     /// within the node timeout anyway.
     is_wait: bool,
-    /// The operation waits for the end of a lease. That seldom needs a request, so it neither joins a batch nor ends
-    /// one.
+    /// The operation waits for the end of a lease. Such a wait seldom sends anything, so it takes no part in the
+    /// batching of requests.
     is_watch: bool,
     sender: Sender,
     has_yielded: bool,
@@ -76,7 +76,8 @@ impl Shared {
         started.promise.take(waker).map_or(Poll::Pending, |finished| Poll::Ready(Ok(finished)))
     }
 
-    /// The future was dropped. A wait ends, a lease that nobody has seen is released, and what is queued is sent.
+    /// Cleans up after a dropped future: cancels the operation if it is a wait, releases a lease that was granted but
+    /// never fetched, and sends queued requests.
     pub(crate) fn abandon(self: &Arc<Shared>, started: &Started) {
         if self.is_forked() {
             return;
@@ -120,8 +121,8 @@ impl Shared {
     }
 }
 
-/// Fails all futures when the driver ends after a panic in any thread. Nothing else would wake them, and work that
-/// waits for the loss of its lock would go on without the lock.
+/// Fails all futures when the driver ends after a panic in any thread. Nothing else would wake the futures, so a task
+/// that watches for the loss of its lock would keep working without the lock.
 pub(super) struct LastWake<'s>(pub(super) &'s Shared);
 
 impl Drop for LastWake<'_> {

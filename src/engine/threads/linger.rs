@@ -1,8 +1,9 @@
 //! Keeps a connection open for a moment after its handle was closed.
 //!
-//! A close that does not wait passes its releases to the kernel and ends the connection. A server that reads on executes them all.
-//! But one that is blocked in `WAIT` sees the end first, and discards the requests behind the `WAIT`. Such a connection is
-//! therefore ended by a thread of its own, when the `WAIT` must be over. Nothing helps if the process ends before.
+//! A close that does not wait passes its releases to the kernel and ends the connection. Normally the server still
+//! reads and executes all the releases. But if the connection is blocked in `WAIT`, the server notices the disconnect
+//! first, and discards the requests behind the `WAIT`. A separate thread therefore keeps such a connection open until
+//! the `WAIT` must be over. If the process exits earlier, the server may still discard the releases.
 
 use std::thread::{self, Builder};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use crate::engine::connection::LastRequests;
 use crate::net::sys::SignalsBlocked;
 
-/// Ends these connections after this time. Without a thread, they end at once.
+/// Closes `connections` after `time_ns` on a new thread, or at once if no thread can be started.
 pub(super) fn linger(connections: Vec<LastRequests>, time_ns: u64) {
     if connections.is_empty() || cfg!(target_family = "wasm") {
         return;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::shared::Shared;
 
-/// Shared by the clones of a handle and its leases. Dropping the last one closes the handle, unless it is already
-/// closed. The driver thread holds only a reference to [`Shared`].
+/// Keeps a handle open. The handle's clones and leases share one `Owner`, which closes the handle when the last of them
+/// is dropped. The driver thread refers only to [`Shared`], so it does not keep the handle open.
 pub(crate) struct Owner(Arc<Shared>);
 
 impl Owner {
