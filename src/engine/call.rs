@@ -24,8 +24,8 @@ type Convert<T> = fn(Success, &Arc<Owner>) -> Option<T>;
 /// A call that has started, as a future for any executor. The handle's background thread reads the replies.
 ///
 /// # Cancel safety
-/// It may be dropped at any time, which never blocks. A wait then ends and leaves no key behind, even if the lock has just
-/// been granted. Releases and extensions go on.
+/// The future may be dropped at any time, which never blocks. Dropping it cancels a wait, and leaves no key behind even
+/// if the lock has just been granted. Releases and extensions continue in the background.
 pub struct Call<T> {
     shared: Arc<Owner>,
     /// The operation in progress; `None` once its result has been fetched.
@@ -134,7 +134,7 @@ impl Redlock {
         })
     }
 
-    /// Calls [`Lease::stop_extending`] for every lease that is held.
+    /// Turns off auto-extension for every lease that is held, as [`Lease::stop_extending`] does for one.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
@@ -172,8 +172,9 @@ impl Lease {
     /// Starts to watch the lease for `timeout_ms` milliseconds (−1: no limit). The future fails with [`Status::Lost`]
     /// and the reason as soon as the lease ends, and succeeds if it is still held at the timeout.
     ///
-    /// The nodes are asked to watch a lease with auto-extension only when it has been held for up to 75 ms, so that short work
-    /// costs no further request. A deletion of its key before that is noticed then.
+    /// For a lease with auto-extension, the request that makes the nodes watch the key is delayed until up to 75 ms
+    /// after the acquisition, so that a briefly held lock costs no further request. If the key is deleted during that
+    /// delay, the loss is noticed when the delay ends.
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].

@@ -17,9 +17,9 @@ pub(crate) struct Notifiers {
     pub(crate) provider: Arc<Notifier>,
 }
 
-/// Ends all current and future operations that carry it: once cancelled, it stays cancelled. A canceller can serve any
-/// number of operations on any number of handles, and remembers these handles until it is dropped. Clones share one
-/// state.
+/// A cancellation token. Cancelling it ends all current and future operations that were given it, and cannot be undone.
+/// A canceller can serve any number of operations on any number of handles, and remembers these handles until it is
+/// dropped. Clones share one state.
 #[derive(Debug, Clone, Default)]
 pub struct Canceller(Arc<Shared>);
 
@@ -64,8 +64,8 @@ impl Canceller {
         self.0.is_cancelled.load(Ordering::SeqCst)
     }
 
-    /// Notifies the handle with these notifiers from now on. A caller that then checks [`Canceller::is_cancelled`] cannot
-    /// miss a cancellation.
+    /// Registers a handle's `notifiers`, so that [`Canceller::cancel`] wakes the handle's threads. A caller that then
+    /// checks [`Canceller::is_cancelled`] cannot miss a cancellation.
     pub(crate) fn subscribe(&self, notifiers: &Arc<Notifiers>) {
         let mut next = &self.0.first;
         loop {

@@ -29,8 +29,8 @@ impl Defaults {
     /// Parses the values of the two variables. Pass `None` for a variable that is unset, or whose option the program has set,
     /// because an explicit option wins. An empty value counts as unset.
     ///
-    /// The TTL needs a unit, as in `30s` or `1h30m`. A bare number is ignored with a warning, because some applications use
-    /// that name for milliseconds.
+    /// The TTL needs a unit, as in `30s` or `1h30m`. A bare number is ignored with a warning, because some applications
+    /// have a `REDLOCK_TTL` of their own, in milliseconds.
     ///
     /// # Errors
     /// [`Status::Config`], with the name of the variable, for any other wrong value.
@@ -73,7 +73,7 @@ fn is_in_number(character: char) -> bool {
     character.is_ascii_digit() || character == '.'
 }
 
-/// Unlike `str::parse`, this refuses signs, exponents, `inf` and `NaN`.
+/// Parses a decimal number. Unlike `str::parse`, it refuses signs, exponents, `inf` and `NaN`.
 fn decimal(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| text.chars().all(is_in_number))
 }

@@ -35,7 +35,7 @@ pub enum Subject {
     NotExtended,
     /// A lease was lost, and the program has neither released nor dropped it.
     Lost,
-    /// Too many similar reports were left out.
+    /// The report counts similar reports that the rate limit has suppressed.
     Summary,
 }
 

@@ -13,9 +13,10 @@ impl Redlock {
     /// Returns the next report about a long wait, a failing auto-extension or a lost lease. Call it about twice a second, until
     /// it returns `None`, while a lock call is in progress or [`Redlock::expects_reports`] is true. It does not block.
     ///
-    /// Waits are reported after two seconds, as by [`Redlock::next_wait_report`], so use only one of the two methods. A failing
-    /// extension is reported once, and again only after a success. [`Lease::report_loss`] says which losses are reported. Of each
-    /// kind, five reports in ten seconds have a level, and a summary counts the others.
+    /// Waits are reported after two seconds, as by [`Redlock::next_wait_report`], so use only one of the two methods. A
+    /// failing extension is reported once, and again only after a success. [`Lease::report_loss`] says which losses are
+    /// reported. Reports are rate-limited: only five of each kind in ten seconds have a [`Report::level`] and should be
+    /// logged, and a summary counts the others.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
@@ -30,8 +31,9 @@ impl Redlock {
         self.shared.with_reports(|state, now, _| state.expects_reports(now)).unwrap_or(false)
     }
 
-    /// Applies the limit of the reports to a warning of the application, and returns whether to log it. The warnings that are
-    /// left out come back as a summary, in which `topic` completes the words "12 more".
+    /// Applies the rate limit for reports to one of the application's own warnings, and returns whether to log the
+    /// warning. [`Redlock::next_report`] later counts the suppressed warnings in a summary, such as "12 more `topic` in
+    /// the last 10 s".
     #[must_use]
     pub fn admit_report(&self, topic: &str) -> bool {
         self.shared.with_reports(|state, now, _| state.admit_report(now, topic)).unwrap_or(true)
@@ -51,8 +53,9 @@ impl Redlock {
         self.shared.with_reports(|state, now, prefix_bytes| state.next_wait_report(now, after_ms, prefix_bytes))
     }
 
-    /// Like [`Redlock::next_wait_report`], but describes all such calls each time, as a progress display needs. What it says
-    /// about other clients can be three seconds old, and a call is left out while its holder is being looked up.
+    /// Like [`Redlock::next_wait_report`], but describes every call that has waited for `after_ms` milliseconds, even
+    /// if it was reported before, as a progress display needs. The information about other clients can be three seconds
+    /// old, and a call is left out while the holder of its lock is being looked up.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].

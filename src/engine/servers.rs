@@ -12,7 +12,8 @@ const SEPARATORS: [char; 2] = [',', ';'];
 #[must_use]
 pub fn split_servers(list: &str) -> Vec<String> {
     let list = list.trim_start_matches('\u{feff}').trim();
-    // The first and the last quote may also belong to the first and the last URL.
+    // Quotes at both ends enclose the whole list only if it is a JSON array or contains no other quotes. In `"a" "b"`,
+    // they belong to the individual URLs.
     let whole = Some(unquoted(list)).filter(|inner| inner.starts_with('[') || !inner.contains(['"', '\'']));
     let list = whole.unwrap_or(list);
     let list = list.strip_prefix('[').and_then(|list| list.strip_suffix(']')).unwrap_or(list);

@@ -30,7 +30,7 @@ pub enum WaitReason {
 pub struct WaitReport {
     /// The tag of the request.
     pub tag: u64,
-    /// The lock name. For a multi-lock, it is the name that is in the way.
+    /// The lock name. For a multi-lock, it is the name that blocks the call.
     pub resource: Vec<u8>,
     /// Why the call is waiting.
     pub reason: WaitReason,
@@ -40,7 +40,7 @@ pub struct WaitReport {
     pub holder: Option<String>,
     /// The milliseconds until the holder's lease expires unless it is extended, if they are known.
     pub remaining_ms: Option<u64>,
-    /// The owner tokens of this handle's leases that are in the way.
+    /// The owner tokens of this handle's leases that block the call.
     pub own_tokens: Vec<Vec<u8>>,
     /// The same lock and obstacle were reported for another call within the last minute, so this report need not be
     /// logged.
