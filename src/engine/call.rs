@@ -142,8 +142,8 @@ impl Redlock {
         self.shared.stop_extending_all()
     }
 
-    /// The number of locks that may stay taken if the process ends now, because too few nodes have confirmed their release.
-    /// It is 0 if the handle belongs to the parent process.
+    /// The number of locks that may stay taken if the process ends now, because too few nodes have confirmed their
+    /// release. It is 0 if the handle belongs to the parent process.
     #[must_use]
     pub fn unconfirmed_releases(&self) -> usize {
         self.shared.unconfirmed_releases()

@@ -26,8 +26,8 @@ impl Defaults {
     /// The name of the variable for the default TTL.
     pub const TTL: &str = "REDLOCK_TTL";
 
-    /// Parses the values of the two variables. Pass `None` for a variable that is unset, or whose option the program has set,
-    /// because an explicit option wins. An empty value counts as unset.
+    /// Parses the values of the two variables. Pass `None` for a variable that is unset, or whose option the program
+    /// has set, because an explicit option wins. An empty value counts as unset.
     ///
     /// The TTL needs a unit, as in `30s` or `1h30m`. A bare number is ignored with a warning, because some applications
     /// have a `REDLOCK_TTL` of their own, in milliseconds.

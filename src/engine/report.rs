@@ -6,7 +6,8 @@ use super::wait_report::WaitReport;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// The level at which to log the message. `None`: do not log it, because it repeats another or a summary will count it.
+    /// The level at which to log the message. `None`: do not log it, because it repeats another or a summary will count
+    /// it.
     pub level: Option<Level>,
     /// A complete line, such as `12 more locks were lost in the last 10 s`.
     pub message: String,

@@ -10,8 +10,9 @@ use super::report::Report;
 use super::wait_report::WaitReport;
 
 impl Redlock {
-    /// Returns the next report about a long wait, a failing auto-extension or a lost lease. Call it about twice a second, until
-    /// it returns `None`, while a lock call is in progress or [`Redlock::expects_reports`] is true. It does not block.
+    /// Returns the next report about a long wait, a failing auto-extension or a lost lease. Call it about twice a
+    /// second, until it returns `None`, while a lock call is in progress or [`Redlock::expects_reports`] is true. It
+    /// does not block.
     ///
     /// Waits are reported after two seconds, as by [`Redlock::next_wait_report`], so use only one of the two methods. A
     /// failing extension is reported once, and again only after a success. [`Lease::report_loss`] says which losses are
@@ -24,8 +25,8 @@ impl Redlock {
         self.shared.with_reports(|state, now, prefix_bytes| state.next_report(now, prefix_bytes))
     }
 
-    /// Whether [`Redlock::next_report`] may have something to say although no further lock call is made: a call is waiting, a
-    /// lease could be reported, or a summary is pending.
+    /// Whether [`Redlock::next_report`] may have something to say although no further lock call is made: a call is
+    /// waiting, a lease could be reported, or a summary is pending.
     #[must_use]
     pub fn expects_reports(&self) -> bool {
         self.shared.with_reports(|state, now, _| state.expects_reports(now)).unwrap_or(false)
@@ -39,13 +40,13 @@ impl Redlock {
         self.shared.with_reports(|state, now, _| state.admit_report(now, topic)).unwrap_or(true)
     }
 
-    /// Returns the next report about a call that has been waiting for a lock for at least `after_ms` milliseconds. Call it
-    /// about twice a second while calls are waiting, until it returns `None`.
+    /// Returns the next report about a call that has been waiting for a lock for at least `after_ms` milliseconds. Call
+    /// it about twice a second while calls are waiting, until it returns `None`.
     ///
-    /// A call is reported once, and again when a different kind of obstacle is in its way. The same lock and obstacle are
-    /// reported once a minute, except that every call that waits for a lease of this handle is reported. The method does not
-    /// block and makes no attempt to take the lock. If other clients are in the way, it sends one read-only query for the
-    /// holder, and a later call returns the report.
+    /// A call is reported once, and again when a different kind of obstacle is in its way. The same lock and obstacle
+    /// are reported once a minute, except that every call that waits for a lease of this handle is reported. The method
+    /// does not block and makes no attempt to take the lock. If other clients are in the way, it sends one read-only
+    /// query for the holder, and a later call returns the report.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
@@ -65,9 +66,9 @@ impl Redlock {
 }
 
 impl Lease {
-    /// Sets whether [`Redlock::next_report`] reports the loss or expiry of this lease. By default it does so for auto-extending
-    /// leases, because the others may be meant to expire. [`Lease::stop_extending`] turns the report off. A lease that is released
-    /// or dropped within half a second of its loss is not reported.
+    /// Sets whether [`Redlock::next_report`] reports the loss or expiry of this lease. By default it does so for
+    /// auto-extending leases, because the others may be meant to expire. [`Lease::stop_extending`] turns the report
+    /// off. A lease that is released or dropped within half a second of its loss is not reported.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].

@@ -5,8 +5,8 @@ const SEPARATORS: [char; 2] = [',', ';'];
 /// Splits a list of URLs, such as the value of `REDLOCK_SERVERS`, at white space, commas and semicolons.
 ///
 /// A byte order mark, the brackets of a JSON array, and quotes around the list or around a URL are removed (Docker's
-/// `--env-file` keeps such quotes). A comma or semicolon separates only if a scheme follows it, so it may also be part of a
-/// password or of a list of Sentinels. The URLs are not checked.
+/// `--env-file` keeps such quotes). A comma or semicolon separates only if a scheme follows it, so it may also be part
+/// of a password or of a list of Sentinels. The URLs are not checked.
 ///
 /// For example, `redis://a:6379, redis+sentinel://b,c/master` is a list of two URLs.
 #[must_use]

@@ -1,5 +1,5 @@
-//! Reports that say why a call is still waiting for a lock. Without them, a wrong address or a full server would look like a
-//! lock that is held forever.
+//! Reports that say why a call is still waiting for a lock. Without them, a wrong address or a full server would look
+//! like a lock that is held forever.
 
 use crate::core::claim::{RESTING, SHARED};
 use crate::core::label::label_of;

@@ -1,4 +1,5 @@
-//! Makes the connections to one node: waits between attempts, connects, and logs in. `failure.rs` finds out why a server refuses.
+//! Makes the connections to one node: waits between attempts, connects, and logs in. `failure.rs` finds out why a
+//! server refuses.
 
 use std::sync::Arc;
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::sys::Notifier;
 
-/// How long a connection attempt waits for the provider. Fetching a first token often takes several requests over HTTPS.
+/// How long a connection attempt waits for the provider. Fetching a first token often takes several requests over
+/// HTTPS.
 pub(super) const PROVIDER_WAIT_MS: u64 = 5_000;
 
 /// How often the provider is asked again for credentials of unknown lifetime. The shortest tokens in common use last 15
@@ -24,8 +25,8 @@ const PAUSE_MAX_NS: u64 = 30_000 * NS_PER_MS;
 /// How long credentials remain valid.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Lifetime {
-    /// The expiry is unknown. If the password is a JSON Web Token, its `exp` claim is used. Otherwise, the handle asks its
-    /// provider again after five minutes.
+    /// The expiry is unknown. If the password is a JSON Web Token, its `exp` claim is used. Otherwise, the handle asks
+    /// its provider again after five minutes.
     #[default]
     Unknown,
     /// The credentials expire after this time. The handle asks its provider again after 80 % of it.

@@ -139,8 +139,9 @@ impl Renewal {
         self.lacks_credentials() || self.refused_since_ns.is_some()
     }
 
-    /// Until when a connection attempt waits for the provider instead of failing, so that even a call that makes a single
-    /// attempt survives an expired token. It waits only for the first credentials, and after the first of a series of refusals.
+    /// Until when a connection attempt waits for the provider instead of failing, so that even a call that makes a
+    /// single attempt survives an expired token. It waits only for the first credentials, and after the first of a
+    /// series of refusals.
     pub(super) fn patience_mono_ns(&self, now: Now) -> Option<u64> {
         let is_hopeful = self.provider.as_ref().is_some_and(|provider| provider.failure.is_none());
         let is_first = self.set_ns.is_none() || self.refused_since_ns == Some(now.mono_ns);

@@ -1,8 +1,9 @@
 //! Decides which waiting calls to report, and when.
 //!
-//! The core knows whether its own leases, the nodes or other clients are in the way. It does not know who those clients are,
-//! because waiting reads only how long a key lasts. Therefore a report about other clients is preceded by one read-only
-//! inspection, which all calls for the same lock share. A handle whose reports nobody fetches sends nothing for them.
+//! The core knows whether its own leases, the nodes or other clients are in the way. It does not know who those clients
+//! are, because waiting reads only how long a key lasts. Therefore a report about other clients is preceded by one
+//! read-only inspection, which all calls for the same lock share. A handle whose reports nobody fetches sends nothing
+//! for them.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::{Discriminant, discriminant};

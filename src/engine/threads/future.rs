@@ -3,8 +3,8 @@
 //! The task sends its own request, and the driver reads the reply and wakes the task. If an event loop calls `process`,
 //! the driver leaves the reading to that loop for as long as it keeps up, which saves a switch between threads.
 //!
-//! Tasks that were woken together send together: the first one queues its request and yields once, the others only queue
-//! theirs, and the first one sends them all when it comes back. A task that fills the batch sends it before that.
+//! Tasks that were woken together send together: the first one queues its request and yields once, the others only
+//! queue theirs, and the first one sends them all when it comes back. A task that fills the batch sends it before that.
 
 use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};

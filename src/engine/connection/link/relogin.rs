@@ -50,7 +50,8 @@ impl Relogin {
 }
 
 impl Link {
-    /// Replaces the credentials, also on the open connection. Returns whether the previous ones were missing or refused.
+    /// Replaces the credentials, also on the open connection. Returns whether the previous ones were missing or
+    /// refused.
     pub(crate) fn set_credentials(&mut self, now: Now, credentials: &Credentials) -> bool {
         let was_failing = self.dialer.renewal.is_failing();
         self.dialer.set_credentials(now, credentials);
