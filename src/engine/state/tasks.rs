@@ -15,15 +15,15 @@ use super::outcome::{Finished, Success};
 /// How long the driver goes on reading after an operation of a task has ended, so that the next one need not wake it.
 const LINGER_NS: u64 = 10 * NS_PER_MS;
 
-/// A batch of requests is sent as soon as it has one from every fourth task. The server then works on one batch while the tasks
-/// prepare the next. With a single batch, each side would wait for the other.
+/// The number of batches into which the requests of many tasks are split. The server then works on one batch while the
+/// tasks prepare the next. With a single batch, each side would wait for the other.
 const BATCHES: usize = 4;
 
 /// A smaller batch is never sent early, because the additional system calls would cost more than they gain.
 const BATCH_MIN: usize = 16;
 
-/// When a task has yielded and no other has joined its batch, the number of expected tasks is reduced by one in this
-/// many.
+/// When a task has yielded and no other has joined its batch, the number of tasks that are expected to send requests
+/// soon shrinks by the fraction `1 / GIVE_UP_ONE_IN`.
 const GIVE_UP_ONE_IN: usize = 16;
 
 /// Where a future finds its result, without taking the state mutex.
@@ -92,7 +92,8 @@ pub(crate) struct Tasks {
     returning: usize,
     /// While a task gathers a batch of requests, the number of other tasks that have joined the batch.
     joined: Option<usize>,
-    /// The results in which leases were handed out, so that a close finds those that were not fetched.
+    /// The promise through which each lease was delivered, so that closing the handle can release the leases that no
+    /// future has fetched.
     granted: SecondaryMap<LeaseId, Weak<Promise>>,
     /// The wakers to call once the mutex is free, because a waker may run any code.
     woken: Vec<Waker>,
@@ -142,8 +143,8 @@ impl Tasks {
         self.attended_until_mono_ns.is_some()
     }
 
-    /// Decides who sends the request that a task has just queued. Requests wait for each other only while the driver is about
-    /// to look again, because the executor of the gathering task may be blocked.
+    /// Decides who sends the request that a task has just queued. Requests are batched only while the driver is due to
+    /// wake soon, so that the driver can send the batch if the executor of the gathering task is blocked.
     pub(crate) fn choose_sender(&mut self) -> Sender {
         let may_wait = self.returning > 0 && self.attended_until_mono_ns.is_some_and(|until| until != u64::MAX);
         let joined = self.joined.map_or(0, |joined| joined + 1);
@@ -162,8 +163,8 @@ impl Tasks {
     }
 
     /// Ends a batch, whose requests are being sent. If no other task has joined it, fewer tasks are expected from now
-    /// on. Some still are, because they may be in the queue of another worker thread, and would otherwise each send
-    /// alone.
+    /// on. The estimate does not drop to zero, because tasks may be queued on another worker thread, and each of them
+    /// would then send its request alone.
     pub(crate) fn end_gathering(&mut self) {
         if self.joined.take() == Some(0) {
             self.returning -= self.returning.div_ceil(GIVE_UP_ONE_IN);
