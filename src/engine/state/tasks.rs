@@ -19,8 +19,12 @@ const LINGER_NS: u64 = 10 * NS_PER_MS;
 /// tasks prepare the next. With a single batch, each side would wait for the other.
 const BATCHES: usize = 4;
 
-/// A smaller batch is never sent early, because the additional system calls would cost more than they gain.
-const BATCH_MIN: usize = 16;
+/// Few tasks send in two batches instead of [`BATCHES`], until a batch has this many requests.
+const SMALL_BATCH: usize = 16;
+
+/// A batch with fewer requests than this is never sent early, because the additional system calls would cost more than
+/// they gain.
+const BATCH_MIN: usize = 4;
 
 /// When a task has yielded and no other has joined its batch, the number of tasks that are expected to send requests
 /// soon shrinks by the fraction `1 / GIVE_UP_ONE_IN`.
@@ -148,7 +152,8 @@ impl Tasks {
     pub(crate) fn choose_sender(&mut self) -> Sender {
         let may_wait = self.returning > 0 && self.attended_until_mono_ns.is_some_and(|until| until != u64::MAX);
         let joined = self.joined.map_or(0, |joined| joined + 1);
-        let batch = (self.count.saturating_add(self.returning) / BATCHES).max(BATCH_MIN);
+        let tasks = self.count.saturating_add(self.returning);
+        let batch = (tasks / BATCHES).max(tasks.div_ceil(2).clamp(BATCH_MIN, SMALL_BATCH));
         self.joined = (may_wait && joined + 1 < batch).then_some(joined);
         match self.joined {
             None => Sender::Now,
@@ -220,7 +225,8 @@ mod tests {
     #[test]
     fn many_tasks_send_in_several_batches_and_few_in_one() {
         assert_eq!(batches(woken(1)), [1]);
-        assert_eq!(batches(woken(8)), [8]);
+        assert_eq!(batches(woken(4)), [4]);
+        assert_eq!(batches(woken(8)), [4, 4]);
         assert_eq!(batches(woken(40)), [16, 16, 8]);
         assert_eq!(batches(woken(1_000)), [250; 4]);
     }
