@@ -34,7 +34,7 @@ impl Candidates {
         for _ in 0..keys_max.div_ceil(SCAN_COUNT) {
             let (next, keys) = probe.scan(cursor, &pattern)?;
             let reads: Vec<_> = keys.iter().map(|key| [b"GETRANGE", &key[..], b"0", last_byte.as_bytes()]).collect();
-            for (key, value) in keys.iter().zip(probe.ask_all::<Vec<u8>, _>(&reads)?) {
+            for (key, value) in keys.iter().zip(probe.ask_all::<Vec<u8>, 4>(&reads)?) {
                 match value {
                     Ok(value) => self.examine(key, &value, prefix.as_bytes()),
                     // The application has just replaced this key, or it belongs to another user.
