@@ -14,7 +14,6 @@
 //! been executed.
 
 use super::{Context, Machine};
-use crate::core::operation::Output;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply};
 use crate::core::state::lease::Trace;
@@ -73,8 +72,7 @@ impl Machine {
     /// Drops a connection that was being closed gracefully because another server may be the master.
     #[cold]
     pub(super) fn finish_leaving(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        self.emit(|| Output::Reset { node });
-        self.node_down(cx, node, self.nodes[node].why_down());
+        self.drop_connection(cx, node, self.nodes[node].why_down());
     }
 
     /// Fails the requests that wait for a connection, because no master was found within the connect timeout.
