@@ -19,9 +19,11 @@ pub struct Config {
     pub retry_count: Option<u64>,
     /// Wait for a held lock by means of invalidation pushes on nodes that support them.
     pub wake: bool,
-    /// The waiters of all processes form a queue on one node. Requires `wake`, and nodes that send invalidation pushes.
+    /// Whether the waiters for a lock, from all processes, take turns through a queue that is stored on one node.
+    /// Requires `wake`, and nodes that send invalidation pushes.
     pub queue: bool,
-    /// Pause before an attempt is repeated, unless a push announces that the lock may be free.
+    /// The pause before a failed attempt is repeated. An invalidation push for the lock's key ends the pause early,
+    /// because the lock may then be free.
     pub retry_delay_ms: u64,
     /// Maximum random time added to every pause.
     pub retry_jitter_ms: u64,
@@ -45,8 +47,9 @@ pub struct Limits {
     /// Maximum number of unanswered requests on one connection, and of requests that wait for a connection to be made.
     /// The latter are all sent when the connection is ready.
     pub in_flight: usize,
-    /// Maximum number of pending releases for one node, including those in flight. Room is reserved before a key is
-    /// set, so that the key's release can always be remembered.
+    /// Maximum number of releases that one node has yet to confirm, including those in flight. Before a key is set,
+    /// room for its release is reserved within this limit, so that the release can always be stored until it is
+    /// confirmed.
     pub releases: usize,
 }
 
@@ -56,16 +59,18 @@ impl Default for Limits {
     }
 }
 
-/// The rule for how soon a node may vote after a restart, in which it may have forgotten leases. A guarded node must
-/// first run for `max_ttl_ms`. If that option is not set, the node must run for the largest TTL requested from this
-/// handle, which protects only leases up to that length. In that case, a TTL, extension or minimum hold time of more
-/// than a minute applies only to the names that it was used for, and to requests that themselves ask for more than a
-/// minute.
+/// The rule for how soon a node counts toward the quorum again after a restart, in which it may have forgotten leases.
+/// The node must first run for `max_ttl_ms`, so that those leases have expired.
+///
+/// If `max_ttl_ms` is not set, the node must run for the largest TTL that callers have requested from this handle,
+/// which protects only leases up to that length. A TTL, extension or minimum hold time of more than a minute is then
+/// treated separately, so that it does not block all locks: it prolongs the wait only for the lock names that it was
+/// used with. A request that itself asks for more than a minute also waits until the node has run for that long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum RestartGuard {
-    /// With several nodes, like [`RestartGuard::Seen`], which protects a majority from one node that forgets. After a
-    /// restart of a single node, this handle waits only for the locks whose holders it has seen, for as long as their
-    /// leases could still last.
+    /// With several nodes, this is the same as [`RestartGuard::Seen`], which keeps one node that has lost its data from
+    /// giving a second client a majority. If there is only one node and it restarts, this handle avoids only the locks
+    /// that it saw held before the restart, for as long as those leases could still last.
     #[default]
     Auto,
     /// Every node votes at once.
@@ -95,13 +100,15 @@ pub const DRIFT_PPM: u64 = 10_000;
 /// notices that timeout only at its next tick, up to 100 ms later (`hz 10`).
 const REPLICA_ALLOWANCE_MS: u64 = 200;
 
-/// Raises a stall timeout to the node timeout, because a connection must last as long as calls wait for its replies.
+/// Returns the stall timeout (how long a reply may be overdue before the connection is abandoned), raised to at least
+/// the node timeout. A connection must not be abandoned while calls still wait for its replies.
 pub(crate) fn stall_timeout_for(node_timeout_ms: u64, stall_timeout_ms: u64) -> u64 {
     stall_timeout_ms.max(node_timeout_ms)
 }
 
 impl Config {
-    /// Makes the grants of each node count only after its number of replicas in `min_replicas` have confirmed them.
+    /// Sets for each node how many of its replicas must confirm a grant before the grant counts. Also lengthens the
+    /// timeouts to allow for these confirmations.
     #[must_use]
     pub fn with_min_replicas(mut self, min_replicas: &[u64]) -> Config {
         if min_replicas.iter().any(|&replicas| replicas > 0) {
@@ -113,8 +120,9 @@ impl Config {
         self
     }
 
-    /// The TTL that keys need in order to last for `min_hold_ms` after the acquisition, which itself takes up to a node
-    /// timeout; 0 if `min_hold_ms` is 0. `max_ttl_ms` must not be below this TTL.
+    /// The TTL that a lock's keys need in order to last for `min_hold_ms` after the acquisition has completed. It
+    /// includes one node timeout for the acquisition itself. Returns 0 if `min_hold_ms` is 0. The option `max_ttl_ms`
+    /// must not be below this TTL.
     #[must_use]
     pub fn least_ttl_ms(&self, min_hold_ms: u64) -> u64 {
         let needed_ms = min_hold_ms.saturating_add(self.node_timeout_ms);

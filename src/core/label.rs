@@ -11,7 +11,8 @@ const DIGITS: usize = 32;
 /// read from a lock's key.
 pub const LABEL_BYTES_MAX: usize = HOLDER_BYTES - DIGITS - 1;
 
-/// Whether this text can be a label: not empty, not too long, and printable as it is, also between quotation marks.
+/// Whether this text can be the label in a token (the readable part that names the holder). It must not be empty or too
+/// long, and must not contain characters that need escaping, such as control characters or quotation marks.
 #[must_use]
 pub fn is_label(text: &str) -> bool {
     (1..=LABEL_BYTES_MAX).contains(&text.len()) && text.escape_debug().eq(text.chars())

@@ -1,9 +1,10 @@
-//! Releasing and extending a lock by its name and token. Usually, another process has acquired it, so that only the
-//! nodes' answers decide.
+//! Releases or extends a lock by its name and token, without a lease. Usually another process has acquired the lock, so
+//! this handle knows nothing about it, and the result depends only on the nodes' answers.
 //!
-//! The caller knows neither the other names of the lock nor its kind. Nearly always it is a plain lock, which the first
-//! request releases or extends. Only if no quorum has such a plain lock are the nodes asked which names the token
-//! holds. The call then releases or extends all of those names.
+//! The caller passes one name, and does not say which kind of lock it is or whether it has more names. Nearly always it
+//! is a plain lock (exclusive, with one name), so the first request assumes that. Only if too few nodes have a plain
+//! lock with this token does the call ask the nodes for the names that the token holds. The call then releases or
+//! extends all of those names.
 
 use super::cause::End;
 use super::{Context, Machine};
@@ -61,8 +62,9 @@ impl Machine {
     fn unlock_token(&mut self, cx: &mut Context<'_>, op: OpId, TokenOp { claim, token, own_lease, .. }: TokenOp) {
         self.end_repairs(&claim, &token);
         let ttl_ms = match self.config.max_ttl_ms {
-            // `RESTING` is not the token of one holder, so this release stays pending only briefly: a late repetition
-            // could end the minimum hold time of the next holder.
+            // `RESTING` is not the token of one holder, but the value of every key that was released within its minimum
+            // hold time. So this release is retried only briefly: a late retry could end the minimum hold time of the
+            // next holder.
             _ if *token == *RESTING => self.config.connect_timeout_ms,
             max_ttl_ms => max_ttl_ms.unwrap_or(self.largest_ttl_ms.max(UNKNOWN_TTL_MS)),
         };
@@ -77,7 +79,8 @@ impl Machine {
         self.ask_release(cx.now, op, self.all_nodes(), &release.into());
         if let Some(lease) = own_lease {
             self.lease_ended(cx.now, lease, End::Released);
-            // The lease's own release is sent too, because the lease records on which nodes a SET may still arrive.
+            // The token belongs to a lease of this handle, so that lease is also released in the ordinary way. Only the
+            // lease records on which nodes one of its SETs may still arrive.
             self.release_remains(cx.now, lease);
         }
         self.fail_attempts_with(cx, &claim, &token);
@@ -87,7 +90,8 @@ impl Machine {
     fn extend_token(&mut self, cx: &mut Context<'_>, op: OpId, call: TokenOp, ttl_ms: u64) {
         self.ttls.note(&call.claim, ttl_ms, ttl_ms);
         if let Some(lease) = call.own_lease.map(|lease| &mut self.leases[lease]) {
-            // The lease's release must stay pending for as long as the key may exist.
+            // This extension may make the key live longer. The lease records the TTL, because a later release of the
+            // lease must be retried for as long as the key may exist.
             lease.largest_ttl_ms = lease.largest_ttl_ms.max(ttl_ms);
         }
         if self.token_extensions.len() == self.token_extensions.capacity() {
@@ -105,8 +109,8 @@ impl Machine {
     pub(super) fn on_by_token(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, is_plain: bool, reply: &Reply) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
         if call.search.is_none() && call.claim.plain().is_some() == is_plain {
-            // The restart guard applies to this extension, because a caller that knows only a token cannot know whether
-            // the lock is still held.
+            // Unlike the extension of a lease, an extension by token is subject to the restart guard, because a caller
+            // that has only the token cannot know whether the lock is still held.
             let extended_ms = call.ttl_ms.filter(|_| *reply == Reply::Done);
             let own_ttl_ms = extended_ms.map(|ttl_ms| self.ttls.long_ms(&call.claim, ttl_ms));
             let guard = own_ttl_ms.and_then(|own_ttl_ms| self.guarded(cx.now, from, own_ttl_ms));
@@ -115,7 +119,8 @@ impl Machine {
         }
     }
 
-    /// Handles a node's answer to the question which names the token holds.
+    /// Handles a node's reply that lists the lock names held by a token. A release or extension by token asks for this
+    /// list if it has not found a plain lock.
     pub(super) fn on_names(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, reply: &Reply) {
         let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return };
         let Some(Search { found, .. }) = &mut call.search else { return };
@@ -167,9 +172,10 @@ impl Machine {
         }
     }
 
-    /// Sets the key again on the nodes that lacked it, after a quorum has extended the lock by its token. Otherwise the
-    /// lock would not survive the restart of the next node. Returns whether the call waits for these nodes, which it
-    /// does for up to the node timeout, because the caller may be a process that ends at once.
+    /// After a quorum has confirmed an extension by token, sets the key again on the nodes that lacked it. Otherwise
+    /// the lock could lose its quorum as soon as one more node restarts. Returns whether the call must still wait for
+    /// the answers of these nodes. It waits for up to the node timeout, because the calling process may exit as soon as
+    /// the call returns.
     fn repairs(&mut self, cx: &mut Context<'_>, op: OpId, ttl_ms: u64) -> bool {
         let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
         let due = call.round.asked.mono_after_ms(self.config.node_timeout_ms);
@@ -180,8 +186,8 @@ impl Machine {
         call.not_again.insert_all(lacking);
         let (claim, token, own_lease) = (call.claim.clone(), call.token.clone(), call.own_lease);
         for node in lacking.iter() {
-            // A lease with this token may not have been known when the call began, because its attempt was still in
-            // progress.
+            // Look again for a lease of this handle with this token. Such a lease was not found at the start of the
+            // call if it was still being acquired then.
             let has_token = |lease: &Lease| lease.token == token && lease.claim.overlaps(&claim);
             let own_lease = own_lease.or_else(|| self.leases_that(has_token).first().copied());
             if let Some(lease) = own_lease.and_then(|lease| self.leases.get_mut(lease)) {
@@ -197,7 +203,8 @@ impl Machine {
         self.ops[op].round().is_some_and(|round| !round.awaited.is_empty())
     }
 
-    /// The lock is being released: extensions in progress must not set its keys again.
+    /// Keeps the extensions by token that are in progress for this lock from setting missing keys again, because the
+    /// lock is being released.
     fn end_repairs(&mut self, claim: &Claim, token: &Bytes) {
         self.token_extensions.retain(|&op| {
             let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
@@ -216,7 +223,8 @@ impl Machine {
         }
     }
 
-    /// Removes a node's confirmation from all extensions by token in progress, because the node may have lost its keys.
+    /// Counts the node as failed in every unfinished extension by token that it has already confirmed, because the node
+    /// may have lost its keys since.
     pub(super) fn revoke_token_extensions(&mut self, cx: &mut Context<'_>, restarted: NodeId, fault: &Fault) {
         let is_hit =
             |call: &TokenOp| call.ttl_ms.is_some() && call.search.is_none() && call.round.done.contains(restarted);

@@ -12,7 +12,7 @@ pub struct Census {
     pub leases: usize,
     /// Resources with waiters or holders.
     pub resources: usize,
-    /// Lock keys that are or will be set with callers' tokens.
+    /// Lock keys that leases or attempts use with a token that the caller chose.
     pub callers_tokens: usize,
     /// Timers.
     pub timers: usize,
@@ -20,7 +20,7 @@ pub struct Census {
     pub parked: usize,
     /// Unanswered requests.
     pub in_flight: usize,
-    /// Pending releases, and those that no replica has confirmed.
+    /// Releases that a node has yet to confirm, plus releases that a master has confirmed but its replicas have not.
     pub pending_releases: usize,
 }
 

@@ -1,4 +1,5 @@
-//! The clocks of the nodes, and jumps of lease time relative to the wait clock.
+//! Estimates the time on the nodes' clocks, and handles forward jumps of the local lease clock relative to the wait
+//! clock.
 
 use super::Machine;
 use crate::core::request::{MAX_NODES, NodeId};
@@ -8,12 +9,14 @@ use crate::core::time::{NS_PER_MS, Now};
 /// A reply that took longer than this is not used to estimate the server's clock.
 const PROMPT_REPLY_NS: u64 = 100 * NS_PER_MS;
 
-/// Timers ignore steps of lease time up to this size, because clocks are corrected by small amounts all the time.
+/// The timers of leases are not adjusted for jumps of the lease clock up to this size, because system clocks are
+/// corrected by small amounts all the time.
 const LEAP_NS: u64 = NS_PER_MS;
 
-/// The minimum interval between two adjustments of the timers to jumps of the lease clock, because each adjustment
-/// examines all leases. A jump larger than this interval is handled at once. Whether a lease is valid is always
-/// computed from the lease clock itself, so only the notification of its end can be delayed.
+/// The minimum interval between two adjustments of the leases' timers after jumps of the lease clock. Adjustments are
+/// limited because each one examines all leases. A jump larger than this interval is still handled at once. The limit
+/// can only delay the notification that a lease has ended, because validity is always computed from the lease clock
+/// itself.
 const LEAP_PAUSE_NS: u64 = 10 * NS_PER_MS;
 
 impl Machine {
@@ -43,22 +46,25 @@ impl Machine {
         self.nodes[node].time.at(now)
     }
 
-    /// Records the time that a node reported in reply to a request queued at `queued`. The reading is dated to that
-    /// moment, so the estimate is ahead by about the time that the next request needs to reach the node.
+    /// Records the clock time that a node reported in reply to a request. If the reply was prompt, the node is assumed
+    /// to have read its clock at `queued`, when the request was queued. The estimate of the node's clock is then ahead
+    /// by about the one-way latency, and so predicts what that clock will show when a later request arrives.
     pub(super) fn learn_time(&mut self, now: Now, from: NodeId, queued: Now, time_us: u64) {
         let was_prompt = now.mono_ns.saturating_sub(queued.mono_ns) <= PROMPT_REPLY_NS;
         let read = if was_prompt { queued } else { now };
         self.nodes[from].time = ServerTime::new(time_us, read.mono_ns);
     }
 
-    /// Whether lease time has jumped ahead so far that leases end before their timers expire.
+    /// Whether the timers of the leases must be adjusted now, because the lease clock has jumped ahead of the wait
+    /// clock, so that leases would end before their timers expire.
     pub(super) fn has_lease_time_leapt(&self, now: Now) -> bool {
         let leap_ns = now.lease_ns.saturating_sub(now.mono_ns).saturating_sub(self.lease_ahead_ns);
         let is_time = now.mono_ns >= self.leapt_mono_ns.saturating_add(LEAP_PAUSE_NS);
         leap_ns > LEAP_PAUSE_NS || leap_ns > LEAP_NS && is_time
     }
 
-    /// Notifies the owners of leases that ended because of a jump of lease time, and extends the others sooner.
+    /// After a forward jump of the lease clock, notifies the owners of the leases that the jump has ended, and brings
+    /// the automatic extensions of the other leases forward.
     pub(super) fn follow_leap(&mut self, now: Now) {
         if self.has_lease_time_leapt(now) {
             self.lease_ahead_ns = now.lease_ns.saturating_sub(now.mono_ns);

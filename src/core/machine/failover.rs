@@ -1,17 +1,17 @@
 //! Disconnects from a server that may no longer be the master, and looks for the current master.
 //!
-//! A server that has become a replica answers READONLY, and keeps its connections. A master that was replaced without
-//! knowing it only reports that it lacks its replicas or its cluster. Either way the next connection starts at the URL
-//! again, and may lead elsewhere.
+//! A server that has become a replica answers READONLY, and keeps its connections open. A master that was replaced
+//! without knowing it only reports that too few replicas are reachable, or that the cluster is down. In both cases the
+//! client reconnects, starting from the node's configured URL, which may now lead to another server.
 //!
 //! The old connection still works, so it is closed gracefully: new requests wait for the next connection, while those
 //! in flight get their answers. Dropping it at once would discard the releases that are queued behind a `WAIT`, and
 //! fail calls that the server is about to answer.
 //!
-//! READONLY says that this one command was not executed, so a call repeats it on the next connection. The address of a
-//! hosted service may lead to the old master for another moment, so connections are tried for one connect timeout. A
-//! lock call makes a new attempt instead of repeating a request, because an earlier command of the attempt may have
-//! been executed.
+//! READONLY means that the command was not executed, so the call repeats it on the next connection. The address of a
+//! hosted service may still lead to the old master for a moment, so the client keeps reconnecting for one connect
+//! timeout. A lock call makes a new attempt instead of repeating a request, because an earlier command of the attempt
+//! may have been executed.
 
 use super::{Context, Machine};
 use crate::core::quorum::NodeSet;
@@ -21,9 +21,9 @@ use crate::core::state::node::{LinkState, Pending, ReplyTo};
 use crate::core::time::Now;
 
 impl Machine {
-    /// The node has answered a request with an error. Begins to close the connection gracefully if another server may
-    /// be the master. `is_late`: the request had timed out. Returns true if the request is repeated, so that its
-    /// recipient gets no answer yet.
+    /// Handles an error reply that may mean that another server is now the master, and in that case begins to close the
+    /// connection gracefully. `is_late`: the request had already timed out. Returns true if the request will be
+    /// repeated on the next connection, so that the error must not be passed on to the operation.
     #[cold]
     pub(super) fn follows_master(
         &mut self,
@@ -35,17 +35,19 @@ impl Machine {
     ) -> bool {
         let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return false };
         let is_replica = fault.cause == Cause::ReadOnly;
-        // A grant that the replicas have not confirmed also has the cause `NoReplicas`, but is `Unclear`. In that case
-        // the connection is closed later, when the failure of the grant's `WAIT` is processed, so that the attempt's
-        // release is sent first.
+        // Only a definite refusal (`Refused`) with one of these causes closes the connection here. A grant that too few
+        // replicas have confirmed also has the cause `NoReplicas`, but arrives as `Unclear`. For such a grant, the
+        // connection is closed later, when the failure of its `WAIT` is processed, so that the failed attempt's release
+        // is still sent on this connection.
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
         let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
         let (node_timeout_ns, connect_timeout_ns) = (self.node_timeout_ns(), self.connect_timeout_ns());
         let node = &mut self.nodes[from];
-        // The interval between searches for the master is skipped only if READONLY hits a grant, or a request that a
-        // call waits for. Otherwise a release that every new connection refuses would end one connection after the
-        // other.
+        // Reconnections in search of the master are normally rate-limited. The limit is bypassed only if READONLY is
+        // the answer to a request that sets or extends a key, or to a request that a call waits for. If every READONLY
+        // bypassed it, a background release that is refused on each new connection would cause an endless series of
+        // reconnections.
         let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
         if node.link == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
             node.leave(cx.now, node_timeout_ns);
@@ -54,8 +56,9 @@ impl Machine {
             return false;
         }
         node.search.insist(cx.now, connect_timeout_ns);
-        // A release that no call waits for is repeated in its original order too. If it became a pending release, it
-        // would be sent first on the next connection, and overtake a call with the same token.
+        // A release is repeated even if no call waits for it, so that it keeps its position among the repeated
+        // requests. Otherwise it would be stored as a pending release. Pending releases are sent first on the next
+        // connection, so it could overtake an earlier request with the same token.
         if !is_awaited && !matches!(pending.reply_to, ReplyTo::Release { op: None, .. }) {
             return false;
         }

@@ -1,17 +1,22 @@
 //! Fencing tokens over N masters: numbers that grow from one holder to the next, so that the resource can reject a late
 //! holder with a smaller number (Martin Kleppmann, "How to do distributed locking", 2016).
 //!
-//! Every node has a counter beside the lock key. With its vote, a node increases the counter, to our proposal if that
-//! is larger, and reports it. If all voters of a quorum report the same number, this is the token. Otherwise the token
-//! is the largest of their numbers, and every voter below it must raise its counter before the lock counts as acquired.
+//! Every node stores a counter beside the lock key. The client proposes a fencing token in its request. A node that
+//! grants the lock increments its counter, raises it to the proposal if that is larger, and reports the counter with
+//! its vote. If all voters of a quorum report the same number, that number is the fencing token. Otherwise the token is
+//! the largest of their numbers, and every voter with a smaller number must raise its counter before the lock counts as
+//! acquired.
 //!
-//! Why tokens grow: at some moment, a quorum of nodes had the earlier holder's key and a counter of at least its token.
-//! The later holder's quorum shares a node with them. That node voted for the later holder after this moment, because
-//! it grants no other key while it has one, and a holder counts a node only while its key certainly exists there. This
-//! vote is larger than the earlier token, and the later token is not smaller than any of its votes. No clock is
-//! involved; clocks only help the voters to agree. A counter may be lost, or be out of date after a failover, so no
-//! vote is below the node's time. For this reason, restarted nodes are guarded for as long as clocks may differ, and a
-//! vote is rejected if its clock or counter is further ahead than that difference.
+//! Why tokens grow: at some moment, every node of a quorum had the earlier holder's key, and a counter of at least the
+//! earlier token. The later holder's quorum includes one of these nodes. That node voted for the later holder after
+//! that moment, because a node does not grant a lock while it has another holder's key, and a holder counts a node only
+//! while the holder's key certainly exists there. So the counter in that vote is larger than the earlier token, and the
+//! later token is at least as large as that counter. This argument needs no clock.
+//!
+//! Clocks help the voters to report the same number. They are also the fallback for a counter that is lost, or is out
+//! of date after a failover: a node never reports a number below its current time in microseconds. For this fallback to
+//! be safe, the restart guard excludes a restarted node for as long as the nodes' clocks may differ, and a vote is
+//! rejected if the node's clock or counter is ahead by more than that difference.
 
 use super::{Context, Machine};
 use crate::core::operation::LeaseId;
@@ -25,9 +30,9 @@ use crate::core::time::Now;
 /// How far a clock or counter may be ahead of the nodes' median if `max_ttl` is not set.
 const AHEAD_MAX_MS: u64 = 10_000;
 
-/// The minimum by which a proposed fencing token exceeds the latest known time of the nodes. A node whose time has
-/// passed the proposal when the request arrives answers with that time, so that the voters disagree and need another
-/// round.
+/// The minimum by which a proposed fencing token is ahead of the fastest node's clock, in microseconds. Tokens are
+/// based on time: a node whose clock has passed the proposal when the request arrives answers with its own time
+/// instead. The voters then report different numbers, and agreeing on a token takes another round.
 const LEAD_MIN_US: u64 = 2_000;
 pub(super) const LEAD_MAX_US: u64 = 50_000;
 
@@ -54,16 +59,19 @@ impl Machine {
         newest_us.max(self.highest_fence.saturating_add(1))
     }
 
-    /// How far a proposed fencing token is ahead of the nodes' clocks. A server that has forgotten such a token could
-    /// repeat it, so the lead stays within a hundredth of the TTL, which the restart guard easily covers. A single node
-    /// gets the minimum, because it may have no guard and need not agree with other nodes.
+    /// How far a proposed fencing token is ahead of the nodes' clocks, in microseconds. A server that loses its counter
+    /// starts again from its clock, and could then repeat a token that is ahead of that clock. So the lead is a
+    /// hundredth of the largest TTL, within fixed bounds, which is far less than the time for which the restart guard
+    /// excludes such a server. With only one node, the minimum lead is used, because the restart guard may not apply,
+    /// and there are no other nodes that must report the same token.
     fn lead_us(&self) -> u64 {
         let covered_us = if self.nodes.len() > 1 { self.largest_ttl_ms.saturating_mul(US_PER_MS) / 100 } else { 0 };
         covered_us.clamp(LEAD_MIN_US, LEAD_MAX_US)
     }
 
-    /// Returns the limit above which fencing counters will not be credible when their votes arrive. It is the limit of
-    /// [`Machine::incredible`], plus an allowance for the time until then.
+    /// Returns an upper limit for plausible fencing counters, which is sent to the nodes with a request. It is the
+    /// limit that [`Machine::incredible`] applies to votes, plus an allowance for the time that may pass until the
+    /// votes arrive.
     pub(super) fn counter_limit(&self, median_us: Option<u64>) -> u64 {
         median_us.map_or(COUNTER_MAX, |median_us| {
             let under_way_us = self.config.stall_timeout_ms.saturating_mul(US_PER_MS);
@@ -71,15 +79,17 @@ impl Machine {
         })
     }
 
-    /// Returns a fault if the fencing counter in this node's vote is too far ahead of the nodes' clocks to be credible.
-    /// Without this check, one clock that was wrong for a moment would advance the counters permanently. Counters that
-    /// are all ahead and agree with each other are accepted: all clocks were ahead and have been corrected, and the
-    /// next token must follow those counters. Called once per vote.
+    /// Returns a fault if the fencing counter in this node's vote is implausibly far ahead of the nodes' clocks.
+    /// Counters follow the clocks and never decrease, so without this check, one clock that was wrong for a moment
+    /// would advance all counters permanently. As an exception, a counter is accepted if the median of the voters'
+    /// counters is similarly far ahead. That happens when all clocks were ahead and have been corrected, and the next
+    /// token must then continue from those counters. Called once per vote.
     pub(super) fn incredible(&mut self, now: Now, lease_id: LeaseId, node: NodeId) -> Option<Fault> {
         let lease = self.leases.get(lease_id)?;
         let fencing = lease.fencing.as_ref()?;
         let counter = fencing.counters[node];
-        // A counter up to the proposal is credible, because the handle has seen tokens that high.
+        // A counter that does not exceed the fencing token that this handle proposed is always accepted, because the
+        // proposal is based on tokens and clock times that the handle has already accepted.
         if fencing.credible.contains(node) || counter <= fencing.proposal {
             return None;
         }
@@ -103,10 +113,10 @@ impl Machine {
         None
     }
 
-    /// Decides the fencing token after a quorum has voted. Returns false while nodes must still raise their counters;
-    /// their answers count as votes. A node that votes in the meantime may replace, in the quorum, a node whose counter
-    /// is still being raised. The final quorum is then a different one, and the token must not be smaller than any of
-    /// its votes either.
+    /// Decides the fencing token after a quorum has voted: it is the largest counter that the voters have reported.
+    /// Returns false if some voters must first raise their counters to the token. Their confirmations count as votes,
+    /// and this method then runs again. Meanwhile, a late vote from another node may complete a different quorum. The
+    /// token is therefore recomputed each time, because it must not be smaller than any counter in the final quorum.
     pub(super) fn settle_fence(&mut self, cx: &mut Context<'_>, attempt: LeaseId) -> bool {
         let Some(lease) = self.leases.get_mut(attempt) else { return false };
         let Some(fencing) = lease.fencing.as_mut() else { return true };

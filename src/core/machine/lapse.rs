@@ -11,13 +11,15 @@ use crate::core::quorum::NodeSet;
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::time::{NS_PER_MS, Now};
 
-/// A lease whose end is noticed at least this late has ended unexpectedly, because the process did not run. If the end
-/// is noticed sooner, the extensions have simply failed.
+/// If the expiry of an auto-extending lease is noticed at least this long after its deadline, the process must have
+/// been paused, and the nodes are asked whether the lease is still held. If the expiry is noticed sooner, the process
+/// was running and its extensions failed, so the lease is lost.
 const SURPRISE_NS: u64 = 20 * NS_PER_MS;
 
 impl Machine {
-    /// Asks the nodes whether a lease is still held although its deadline has passed, unless they have been asked.
-    /// Returns whether such an inquiry is in progress.
+    /// If a lease's deadline has passed unexpectedly, as after a pause or a clock jump, starts an inquiry: an extension
+    /// that shows whether the nodes still have the lease's keys. Does not start a second inquiry. Returns whether an
+    /// inquiry is in progress.
     #[cold]
     pub(super) fn is_in_question(&mut self, now: Now, lease_id: LeaseId) -> bool {
         if let Some(op) = self.leases.get(lease_id).and_then(|lease| lease.inquiry) {
@@ -29,13 +31,15 @@ impl Machine {
         let op = self.begin_extension(now, lease_id, ttl_ms, true);
         self.leases[lease_id].inquiry = Some(op);
         self.ask_extension(now, op, witnesses, request);
-        // The operation is judged at once, because no answer will come if no node could be asked.
+        // The extension's result is evaluated right away: if the request could not be sent to any node, no answer will
+        // arrive to trigger that evaluation.
         self.runnable.push_back(op);
         true
     }
 
-    /// The nodes that can prove that a lease is still held although its deadline has passed, and the TTL to ask them
-    /// for. `None`: the lease has ended.
+    /// For a lease whose deadline has passed unexpectedly, returns the nodes that have had its key all along, and the
+    /// TTL for an extension on them. If a quorum confirms that extension, the lease is still held. `None`: the lease
+    /// has ended, either as expected or because too few such nodes remain.
     pub(super) fn surprise(&self, now: Now, lease_id: LeaseId) -> Option<(NodeSet, u64)> {
         let lease = self.leases.get(lease_id).filter(|lease| lease.stage == Stage::Held)?;
         let witnesses = self.all_nodes().filter(|node| lease.is_witness(node));
@@ -51,9 +55,10 @@ impl Machine {
 }
 
 impl Lease {
-    /// The TTL with which a lease continues after its deadline has passed unexpectedly: that of its automatic
-    /// extension, or else the time until the deadline that was reported to its owner. `None`: the lease has ended as
-    /// expected.
+    /// The TTL to request for a lease whose deadline has passed unexpectedly, as after a pause or a clock jump. For an
+    /// auto-extending lease, this is the TTL of its extensions. For other leases, it is the time left until the
+    /// deadline that was last reported to the owner. `None`: the lease must not continue, usually because it has
+    /// expired as expected.
     fn ttl_after_surprise(&self, now: Now) -> Option<u64> {
         let left_ms = self.told_left_ms(now);
         let late_ns = now.lease_ns.saturating_sub(self.valid_until_ns());

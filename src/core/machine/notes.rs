@@ -34,7 +34,7 @@ impl Machine {
         }
     }
 
-    /// Returns the note on this node, if there is a problem.
+    /// Returns a description of this node's problem for operators, or `None` if the node has no problem.
     #[must_use]
     pub fn node_note(&self, now: Now, node: NodeId) -> Option<Box<str>> {
         let state = &self.nodes[node];

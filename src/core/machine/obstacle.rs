@@ -49,7 +49,8 @@ impl Machine {
         };
         let lock = lock_of(op)?;
         let claim = &lock.params.claim;
-        // Only the first operation in the queue of this handle talks to the nodes.
+        // If several operations of this handle wait for the same lock, only the first one sends requests to the nodes.
+        // So the obstacle is taken from what that operation has learned.
         let first = self.resources.first(claim).filter(|_| lock.is_queued).and_then(lock_of);
         let lock = first.filter(|first| first.has_tried() || !lock.has_tried()).unwrap_or(lock);
         let own = claim.names().find_map(|key| self.own_obstacle(now, claim, key));
@@ -73,8 +74,8 @@ impl Machine {
 
     fn trouble_with_nodes(&self, now: Now, lock: &LockOp) -> Option<Failure> {
         let tally = lock.last_votes.tally();
-        // The last attempt's failure is out of date if the operation now watches the key or waits in a node's queue,
-        // because the nodes have answered it since.
+        // The last attempt's failure is out of date if the operation now waits for an invalidation push or for its turn
+        // in the lock's queue, because the nodes must have answered later requests for it to get there.
         let is_current = lock.has_tried() && !matches!(lock.phase, Phase::Watching | Phase::InLine);
         let is_late = tally.done >= self.quorum;
         let has_failed = is_late || tally.not == 0 || tally.failure_status(self.nodes.len(), self.quorum).is_some();

@@ -1,4 +1,4 @@
-//! Waits for connections.
+//! The operation that waits until a quorum of nodes is connected.
 
 use super::{Context, Machine};
 use crate::core::operation::{Completion, OpId};
@@ -16,7 +16,8 @@ impl Machine {
         op
     }
 
-    /// The node's last login failure is obsolete, so new operations wait for the attempt that begins now.
+    /// Forgets the node's last login failure, because fresh credentials have arrived. New operations then wait for the
+    /// next connection attempt, instead of failing with the old error.
     pub fn forget_login_failure(&mut self, node: usize) {
         self.nodes[node].forget_failure();
     }

@@ -10,19 +10,21 @@ use crate::core::state::ops::Op;
 use crate::core::time::Now;
 
 impl Machine {
-    /// Removes and returns the requests in flight that calls wait for, after the node has redirected its oldest request
-    /// and will redirect the later ones. They are repeated on the next connection. A lock call makes a new attempt
-    /// instead, because the first command of a fenced request may have been executed.
+    /// Called when a cluster node has answered its oldest request with MOVED, and will do the same for the later ones.
+    /// Removes and returns the requests in flight that calls wait for, so that they can be repeated on the next
+    /// connection. The requests of lock attempts are not among them: a lock call makes a new attempt instead, because a
+    /// request with a fencing token consists of several commands, and the first may have been executed.
     #[cold]
     pub(super) fn take_redirected(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
         let (judged, answered) = (self.nodes[node].judged, self.nodes[node].confirmations.answers());
         let mut redirected = Vec::new();
         for (at, pending) in (judged..).zip(self.nodes[node].in_flight.split_off(judged)) {
             let is_awaited = self.is_awaited(now, &pending.reply_to);
-            // A repeated request must not find its key deleted. So a release that was already executed, and whose
-            // answer is held back until the replicas confirm, is not repeated. And a release behind a repeated request
-            // is repeated in the same order, because as a pending release it would be sent first and overtake that
-            // request.
+            // A repeated request must not find that a release which was sent after it has deleted its key. This leads
+            // to two rules for releases. First, a release is not repeated if the node has already executed it, and its
+            // answer is only being held back until the replicas confirm. Second, a release that follows a repeated
+            // request is repeated too, in the same order. Otherwise it would be stored as a pending release, which is
+            // sent first on the next connection, and would overtake that request.
             let is_repeated = match pending.kind {
                 RequestKind::Release => at >= answered && (is_awaited || !redirected.is_empty()),
                 _ => is_awaited,
@@ -36,16 +38,17 @@ impl Machine {
         redirected
     }
 
-    /// Whether a call waits for this answer, and may still look for another master. A call searches for at most one
-    /// connect timeout, because servers may redirect a client to each other in a loop.
+    /// Whether a call waits for this answer, and still has time to repeat its request on another master. A call follows
+    /// redirections for at most one connect timeout, because servers may redirect a client to each other in a loop.
     pub(super) fn is_awaited(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
         let patience_ns = self.connect_timeout_ns();
         let round = call_of(reply_to).and_then(|op| self.ops.get_mut(op)?.round());
         round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns))
     }
 
-    /// Sends a request again if it matters to a call or to other clients. Otherwise its recipient gets the fault. A
-    /// waiter that could not leave the queue is removed when its ticket expires.
+    /// Sends a request again that the node has not executed, if a call waits for it or it affects other clients, as a
+    /// release does. Any other request fails with `fault`. If a waiter's request to leave a lock's queue never gets
+    /// through, the waiter's place is freed when its ticket expires.
     pub(super) fn repeat(&mut self, cx: &mut Context<'_>, to: NodeId, pending: Pending, fault: Fault) {
         match pending.reply_to {
             ReplyTo::Release { op, release } => {
@@ -94,7 +97,8 @@ impl Machine {
     }
 }
 
-/// Returns the operation that waits for an answer with this recipient. Returns `None` for a vote.
+/// Returns the operation that waits for the answer addressed to `reply_to`. Returns `None` if there is no such
+/// operation, and also for the vote on a lock attempt.
 fn call_of(reply_to: &ReplyTo) -> Option<OpId> {
     match *reply_to {
         ReplyTo::Extension { op, .. } | ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) => Some(op),

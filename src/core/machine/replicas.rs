@@ -1,13 +1,14 @@
 //! With `min_replicas`, a node's grant or extension counts only after that many of its replicas have confirmed it.
 //!
-//! A replica that confirms a write still follows this master, and has the key if it takes over. A master that was
-//! replaced cannot get a confirmation from its successor. The request for a confirmation (`WAIT`) covers all earlier
-//! writes of its connection, and blocks all later requests. Therefore only one is in flight: grants that are sent in
-//! the meantime share the next one.
+//! A replica that confirms a write is still replicating this master, and will have the key if it is promoted. So a
+//! master that was replaced in a failover cannot get a confirmation from the replica that replaced it. The request for
+//! a confirmation (`WAIT`) covers all earlier writes of its connection, and blocks all later requests. Therefore only
+//! one `WAIT` is in flight per node, and the grants that are sent in the meantime share the next `WAIT`.
 //!
-//! From the first grant that is not confirmed, everything that the node says is held back, and is then processed in its
-//! original order. Otherwise a grant could count after the news that its key is gone. A grant that too few replicas
-//! have confirmed is treated like one whose answer was lost: it does not count, and its key may exist.
+//! While a grant awaits confirmation, its reply and all later replies and pushes of the node are held back. They are
+//! then processed in their original order. Otherwise a grant could be counted after a later message has reported that
+//! its key is gone. A grant that too few replicas have confirmed is treated like one whose answer was lost: it does not
+//! count, but its key may exist.
 
 use super::{Context, Machine};
 use crate::core::quorum::NodeSet;
@@ -17,7 +18,8 @@ use crate::core::state::replicas::Heard;
 use crate::core::state::sending;
 use crate::core::time::Now;
 
-/// Maximum number of pushes that are held back. If a node sends more, its grants are not confirmed.
+/// Maximum number of invalidation pushes from one node that are buffered while a `WAIT` is unanswered. If the node
+/// sends more, the grants that await this `WAIT` are treated as unconfirmed.
 const PUSHES_HELD_MAX: usize = 65_536;
 
 impl Machine {
@@ -35,8 +37,8 @@ impl Machine {
         }
     }
 
-    /// Handles a reply or push from a node with `min_replicas`. From the first unconfirmed grant on, everything is held
-    /// back until the `WAIT` is answered.
+    /// Handles a reply or push from a node with `min_replicas`. A reply that grants or extends a lock is held back
+    /// until the `WAIT` that follows it is answered, and so are all replies and pushes after that reply.
     #[inline(never)]
     pub(super) fn hear_replicated(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         let awaited = self.awaited(from);
@@ -60,13 +62,15 @@ impl Machine {
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
         self.nodes[from].confirmations.hold(Heard::Reply(reply));
         self.process_held(cx, from, shortfall.as_ref());
-        // If the connection has ended in the meantime, `is_asked` and `is_needed_again` are already false.
+        // Processing the held replies may have closed the connection. That resets `is_asked` and `is_needed_again`, so
+        // no further `WAIT` is sent below.
         let confirmations = &mut self.nodes[from].confirmations;
         confirmations.is_asked = false;
         if confirmations.is_needed_again {
             self.ask_replicas(cx.now, NodeSet::of(from));
-            // The timeouts of the requests in flight restart, because their answers are held back until the new `WAIT`
-            // is answered, however long the host takes to send it.
+            // The timeouts of the requests in flight start again, because their answers are held back until the new
+            // `WAIT` is answered. These requests must not time out merely because the engine is slow to send that
+            // `WAIT`.
             self.nodes[from].restart_timeouts(cx.now);
         }
     }

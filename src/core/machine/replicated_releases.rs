@@ -1,13 +1,13 @@
 //! With `min_replicas`, a release is repeated on a new master that may have missed it. Otherwise the released key would
 //! block the lock there for its whole TTL.
 //!
-//! No caller waits for the replicas to confirm a release, but it is unfinished until a `WAIT` has covered it. Usually
-//! that is the `WAIT` of the next grant. If none follows, the release gets its own, and another one every second while
-//! too few replicas confirm. Each `WAIT` that too few replicas confirm starts a search for the master, so even an idle
-//! client finds the new one.
+//! No caller waits for the replicas to confirm a release, but the handle remembers the release until a later `WAIT` has
+//! succeeded. Usually that is the `WAIT` of the next grant. If no grant follows, a `WAIT` is sent just for the release,
+//! and is repeated every second while too few replicas confirm. Each such failure also starts a search for the current
+//! master, so even an idle client notices a failover.
 //!
-//! Only releases with generated tokens are repeated. A caller's token may be in use again by then, also in another
-//! process.
+//! Only releases with tokens that the library generated are repeated. A token that the caller chose may be in use again
+//! by the time of the repetition, even in another process.
 
 use std::sync::Arc;
 
@@ -18,20 +18,23 @@ use crate::core::state::node::{Node, Pending, ReplyTo};
 use crate::core::state::search::SEARCH_INTERVAL_NS;
 use crate::core::time::{NS_PER_MS, Now};
 
-/// How long a release waits to share the `WAIT` of a later request. A `WAIT` for the release alone would delay that
-/// request.
+/// How long the handle delays the `WAIT` for a release, in the hope that a later request brings a `WAIT` that covers
+/// both. A separate `WAIT` for the release would block the connection, and delay that later request.
 const SHARING_NS: u64 = 20 * NS_PER_MS;
 
-/// Releases are repeated only while fewer requests than this are in flight, so that calls do not time out behind them.
+/// Releases are repeated on a new master only while fewer requests than this are in flight, so that the requests of new
+/// calls do not time out behind them.
 const REPEATED_AT_ONCE: usize = 256;
 
-/// The suffix of the probe key, which is written so that `WAIT` has a write to confirm. The key looks like a place in
-/// the queue of a lock, so that no caller can lock it, and an ACL that permits the queue permits the probe too.
+/// The suffix of the probe key, a dummy key that is written so that `WAIT` has a write to confirm. The suffix makes the
+/// key look like one of the keys of a lock's queue. So no caller can use it as a lock name, and an ACL that permits the
+/// queue's keys permits the probe key too.
 const PROBE_SUFFIX: &[u8] = b":redlock-queue:replicas-checked";
 
 impl Machine {
-    /// Updates, from the answer to the node's oldest request, the record of which releases the master has answered and
-    /// its replicas have confirmed.
+    /// Keeps track of the releases that the master has executed but its replicas have not yet confirmed. `reply` is the
+    /// answer to the node's oldest request: an answered release is added to the record, and a successful `WAIT`
+    /// confirms the releases in the record.
     pub(super) fn track_releases(&mut self, now: Now, from: NodeId, reply: &Reply) {
         let Node { in_flight, answered_releases: answered, limits, .. } = &mut self.nodes[from];
         let Some(Pending { reply_to, kind, queued, .. }) = in_flight.front() else { return };
@@ -41,7 +44,9 @@ impl Machine {
             if !answered.has_uncovered() {
                 answered.wait.within(now, SHARING_NS);
             }
-            // The server may have set the key only now, if it was stopped before it had read the SET and the release.
+            // If the key's SET went unanswered, the server may have been paused, and may have executed the SET only
+            // just before this release. A replica may then have the key for longer than expected, so the release is
+            // remembered for longer too, by the time that its answer took.
             let release = if release.is_open_ended { release.renewed(*queued, now) } else { Arc::clone(release) };
             answered.add(release, limits.releases);
         }
@@ -61,9 +66,9 @@ impl Machine {
     /// Sends a `WAIT` for the releases that the node's replicas have not confirmed, and schedules the next try for a
     /// second later.
     ///
-    /// Since Redis 7.2, `WAIT` waits only for the writes of its own connection, and without any it counts even replicas
-    /// that are cut off. So after a reconnection, or after a release that found no key, the client first sets a key for
-    /// a millisecond.
+    /// Since Redis 7.2, `WAIT` waits only for the writes of its own connection. If there were none, it succeeds at
+    /// once, and counts even replicas that are unreachable. So after a reconnection, or after a release that found no
+    /// key and therefore wrote nothing, the client first sets a dummy key with a TTL of one millisecond.
     #[cold]
     pub(super) fn cover_releases(&mut self, now: Now, at: NodeId) {
         self.repeat_releases(now, at);
@@ -86,21 +91,24 @@ impl Machine {
         }
     }
 
-    /// Schedules the node's answered releases for repetition if the server that has just connected may be a new master.
-    /// Call this method before the node's state is updated to describe that server.
+    /// If the server that has just connected may be a new master, schedules the releases that the previous master
+    /// answered to be sent again, because they may not have been replicated. Call this method before the node's state
+    /// is updated to describe the new server.
     pub(super) fn doubt_releases(&mut self, now: Now, at: NodeId, info: &ServerInfo) {
         let node = &mut self.nodes[at];
         // A server that hides its `run_id` may be a new master on every connection.
         if info.run_id.is_empty() || !node.is_same_process(info) {
             node.answered_releases.repeat_all();
             if node.answered_releases.has_more_to_repeat() {
-                // The timer ensures that the releases are forgotten on expiry, even if the connection is lost for good.
+                // The timer discards these releases once their keys have expired, even if the node never becomes
+                // reachable again.
                 node.answered_releases.wait.within(now, SEARCH_INTERVAL_NS);
             }
         }
     }
 
-    /// Repeats more releases of an earlier master, as far as the connection has room.
+    /// Sends the node's new master the next of the releases that it may have missed in a failover, as far as the
+    /// connection has room.
     pub(super) fn repeat_releases(&mut self, now: Now, to: NodeId) {
         let most = REPEATED_AT_ONCE.min(self.config.limits.in_flight / 2);
         while self.nodes[to].answered_releases.has_more_to_repeat()

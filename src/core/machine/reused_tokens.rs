@@ -1,10 +1,11 @@
-//! Tokens that callers choose. Such a token may be used again, and a node cannot tell one use from another: a release
-//! deletes whichever key has the token. Therefore a node sees one use at a time:
+//! Handles tokens that callers choose. Such a token may be used again, and a node cannot tell one use from another: a
+//! release deletes whichever key has the token. These rules keep the uses of a token apart on each node:
 //!
-//! - A failed attempt is cleaned up only where the node has granted it. Elsewhere, a key with this token is somebody
-//!   else's.
-//! - No key is set until the node has confirmed all releases of the token, so a release can safely be repeated.
-//! - A release is dropped where a newer lease or attempt has asked for a key with the token.
+//! - The key of a failed attempt is deleted only on the nodes that granted that attempt. On other nodes, a key with
+//!   this token belongs to another use of the token.
+//! - No key is set on a node until the node has confirmed all earlier releases with the token, so a release can safely
+//!   be repeated.
+//! - An old release is not sent to a node on which a newer lease or attempt has asked for a key with the token.
 //!
 //! The price is that a key stays until its TTL expires if the reply to its SET is lost, or if its release was dropped.
 
@@ -22,13 +23,13 @@ use crate::core::state::round::Refusals;
 use crate::core::time::Now;
 
 impl Machine {
-    /// The held leases and the attempts that use a caller's token for a name of this claim.
+    /// The held leases and the attempts in progress that use `token`, which a caller chose, for any name of this claim.
     pub(super) fn users_of(&self, now: Now, claim: &Claim, token: &Bytes) -> impl Iterator<Item = LeaseId> {
         self.callers_tokens.of(claim, token).filter(move |&lease| self.leases[lease].uses_token(now))
     }
 
-    /// Fails the attempts in progress that use a token which is being released everywhere, because their keys are
-    /// deleted as soon as they are set.
+    /// Fails this handle's attempts in progress that use the same lock and token as a release that is being sent to all
+    /// nodes. That release would delete their keys right after they are set.
     pub(super) fn fail_attempts_with(&mut self, cx: &mut Context<'_>, claim: &Claim, token: &Bytes) {
         for user in self.users_of(cx.now, claim, token).collect::<Vec<LeaseId>>() {
             if let Some(&Lease { stage: Stage::Attempt(op), claim: ref its, .. }) = self.leases.get(user)
@@ -39,8 +40,8 @@ impl Machine {
         }
     }
 
-    /// Deletes the keys of a failed attempt on the nodes that have granted them, and arranges the same for grants that
-    /// are still to come.
+    /// Cleans up after a failed attempt with a token that the caller chose. Deletes the keys on the nodes that have
+    /// granted the attempt. On nodes that have not answered yet, the keys are deleted later if the answer is a grant.
     pub(super) fn abandon_with_callers_token(&mut self, now: Now, attempt: LeaseId, lease: &Lease) {
         let release = lease.release(now, &self.config, false);
         for node in lease.may_hold().without(lease.granted).iter() {
@@ -63,8 +64,8 @@ impl Machine {
         self.release_on(now, on, release, None);
     }
 
-    /// Counts a node as having set the attempt's key if its error may have come after the SET, so that the key is
-    /// cleaned up there.
+    /// If a node answers an attempt with an error that may have occurred after the key was set, records the node as
+    /// having the key. The cleanup after a failed attempt then deletes the key there too.
     pub(super) fn note_partial_grant(&mut self, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
         if let ReplyTo::Vote { lease, .. } = *reply_to
             && let Some(lease) = self.leases.get_mut(lease).filter(|_| has_set_key(reply))
@@ -79,9 +80,9 @@ impl Machine {
         self.leases.get(lease).is_some_and(|lease| lease.is_callers_token)
     }
 
-    /// Sends a request that may set a key with a caller's token to the nodes that have confirmed all releases of that
-    /// token. On nodes that are about to confirm such a release, the request is parked. Returns the nodes on which the
-    /// request can be neither sent nor parked.
+    /// Sends a request that may set a key with a token that the caller chose. A node gets the request only after it has
+    /// confirmed all earlier releases with that token. If such a release is in flight to a node, the request is queued
+    /// (parked) until the node answers. Returns the nodes for which the request can be neither sent nor queued.
     pub(super) fn ask_in_turn(&mut self, now: Now, to: NodeSet, request: &Request, reply_to: &ReplyTo) -> Refusals {
         let (mut ready, mut refusals) = (NodeSet::EMPTY, Refusals::new());
         for at in to.iter() {
@@ -113,8 +114,9 @@ impl Machine {
         Ok(!node.in_flight.iter().filter_map(|sent| sent.reply_to.release()).any(is_owed))
     }
 
-    /// Continues the requests that wait for a caller's token, after the node has answered a release with that token, or
-    /// the SET of an attempt that has failed meanwhile.
+    /// Called when a node has answered a request that kept later requests with the same caller-chosen token waiting.
+    /// That request is either a release, or the SET of an attempt that has failed in the meantime. Deletes the key if
+    /// that SET may have set it, and then resumes the waiting requests.
     #[cold]
     pub(super) fn turn_is_over(
         &mut self,
@@ -131,7 +133,8 @@ impl Machine {
         self.resume_turns(cx, from, &release.token);
     }
 
-    /// Re-examines the requests with this token that are parked on the node: each is sent, parked again or failed.
+    /// Re-examines the requests with this token that wait for the node to confirm an earlier release. Each of them is
+    /// sent, keeps waiting, or fails.
     pub(super) fn resume_turns(&mut self, cx: &mut Context<'_>, at: NodeId, token: &Bytes) {
         let node = &mut self.nodes[at];
         if node.link != LinkState::Up || node.parked.is_empty() {

@@ -1,6 +1,7 @@
-//! The work that a handle has started and must finish without another call: releases, and the keys of leases that were
-//! acquired or extended without some nodes. [`Machine::unfinished_at`] is the only function that finds this work. The
-//! driver thread and a close (`closing.rs`) differ only in how much of it they wait for.
+//! The work that a handle has started and must finish without another call from the application. It consists of
+//! completing releases, and of setting a lease's keys on the nodes that its acquisition or extension did not wait for.
+//! [`Machine::unfinished_at`] is the only function that finds this work. Both the driver thread and the closing of a
+//! handle (`closing.rs`) use it, and differ only in how much of the work they wait for.
 
 use super::Machine;
 use crate::core::operation::LeaseId;
@@ -21,15 +22,17 @@ pub(super) struct Unfinished {
     /// attempt has set a key.
     pub may_need_more: bool,
     pub has_release_in_flight: bool,
-    /// The node or its replicas may still have keys that were released. Keys that should have expired do not count,
-    /// even if it is unknown whether they have, because the node may never come back.
+    /// The node or its replicas may still have keys whose release they have not confirmed. A release is ignored here
+    /// once its key's TTL has passed, even if the key might still exist, because the node may never come back to
+    /// confirm it.
     pub keeps_released_keys: bool,
 }
 
 impl Machine {
-    /// Whether the handle has started something that it must finish without another call: a release that a quorum has
-    /// not confirmed, a request that waits for a connection which is likely to be ready soon, or one whose answer may
-    /// call for another request. With `min_replicas`, the replicas must have confirmed a release too.
+    /// Whether the handle has started something that it must finish without another call from the application. That is
+    /// a release that no quorum has confirmed, a request that waits for a connection which is likely to be ready soon,
+    /// or a request whose answer may require a follow-up request. With `min_replicas`, a release counts as confirmed
+    /// only once the replicas have confirmed it too.
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
         let mut keeping = 0;
@@ -84,15 +87,17 @@ impl Machine {
         self.nodes.iter().any(Node::expects_connection)
     }
 
-    /// Keeps the parked requests that set a lease's keys, when its owner is about to free the lease without releasing
-    /// it. So the nodes that are being connected still get the keys.
+    /// Called when the owner frees a lease without releasing it. Detaches from the lease those of its requests that set
+    /// or extend its keys and still wait for a connection. They are then sent although the lease no longer exists, so
+    /// the nodes that are being connected still get the keys.
     pub(super) fn leave_keys(&mut self, left: LeaseId) {
         for node in 0..self.nodes.len() {
             for at in 0..self.nodes[node].parked.len() {
                 let reply_to = &self.nodes[node].parked[at].reply_to;
                 let is_its = match *reply_to {
                     ReplyTo::Vote { lease, .. } => lease == left,
-                    // An extension in progress still needs the answer.
+                    // The request of an extension that is still in progress is not detached from the lease, because
+                    // that operation needs the answer.
                     ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
                     _ => false,
                 };
