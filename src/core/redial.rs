@@ -1,5 +1,6 @@
-//! Decides when to connect to a node again: at once after a connection that answered a request or lasted long enough,
-//! otherwise after pauses that double. There is always a minimum time between two connection attempts.
+//! Decides when to reconnect to a node. If the last connection got an answer to a request or lasted long enough, the
+//! client reconnects at once. Otherwise it pauses first, and the pause doubles with each failure. There is always a
+//! minimum time between two connection attempts.
 
 use super::time::{NS_PER_MS, Now};
 
@@ -61,7 +62,8 @@ impl Redial {
     }
 
     /// Returns the time for the next connection attempt after the minimum pause, without backoff. Used when the next
-    /// attempt will differ from the failed one, so that the failure predicts nothing.
+    /// attempt will leave out a handshake command that may have caused the failure, so that there is no reason to
+    /// expect another failure.
     #[must_use]
     pub fn again(&self, now: Now) -> u64 {
         self.not_before(now.mono_after_ms(REST_MIN_MS))

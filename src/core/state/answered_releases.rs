@@ -1,5 +1,5 @@
-//! The releases that a master has answered, but that its successor may lack. `machine/replicated_releases.rs` has the
-//! rules.
+//! Remembers the releases that a master has executed, so that they can be repeated after a failover: the new master may
+//! not have received them. `machine/replicated_releases.rs` has the rules.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,28 +7,30 @@ use std::sync::Arc;
 use super::releases::PendingRelease;
 use crate::core::time::{Due, NS_PER_MS, Now};
 
-/// Maximum number of releases that are remembered after the replicas have confirmed them. A new master answers that
-/// many within some tens of milliseconds.
+/// Maximum number of releases that are remembered after the replicas have confirmed them. They are all sent again after
+/// a failover, and the new master needs only some tens of milliseconds for this many.
 const COVERED_MAX: usize = 4_096;
 
-/// A release that the replicas have confirmed is forgotten once they confirm one that began this much later. The age is
-/// not measured from the present, because a failover may come a minute after the last release on a dead master.
+/// How long a release is remembered after the replicas have confirmed it. Its age is measured relative to the newest
+/// confirmed release, not to the present, because the failover may come a minute after the master has died and answered
+/// its last release.
 const COVERED_NS: u64 = 10_000 * NS_PER_MS;
 
-/// The answered releases of one node. Each list begins with the oldest. A release is *covered* once a `WAIT` has shown
-/// that enough replicas have it.
+/// The releases that one node has answered, kept in case a failover loses them. Each list begins with the oldest
+/// release. A release is *covered* once a `WAIT` has shown that enough replicas have received it.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct AnsweredReleases {
-    /// The latest releases that enough replicas have confirmed. They are kept because a replica that has not confirmed
-    /// them may be promoted.
+    /// The latest releases that enough replicas have confirmed. They are still kept, because a failover may promote one
+    /// of the other replicas, which may have missed them.
     covered: VecDeque<Arc<PendingRelease>>,
     uncovered: VecDeque<Arc<PendingRelease>>,
-    /// How many of the oldest entries of `uncovered` were executed no later than the last write of the current
-    /// connection. `WAIT` can confirm only these entries.
+    /// How many entries at the front of `uncovered` the next `WAIT` can confirm. `WAIT` confirms only what the master
+    /// has executed up to the last write on the current connection, so later releases are not counted.
     coverable: usize,
-    /// The releases of an earlier master that are yet to be sent to the current one.
+    /// The releases that an earlier master has answered, and that have yet to be repeated on the current master.
     to_repeat: VecDeque<Arc<PendingRelease>>,
-    /// When a separate `WAIT` is sent for the releases that the replicas have not confirmed.
+    /// When to send a `WAIT` just for the releases that the replicas have not confirmed, unless the `WAIT` of another
+    /// request confirms them first.
     pub wait: Due,
 }
 
@@ -43,13 +45,14 @@ impl AnsweredReleases {
         self.uncovered.push_back(release);
     }
 
-    /// The current connection has written to the master. Replicas receive writes in order, so those that confirm this
-    /// write also have all earlier releases.
+    /// Records that the master has executed a write from the current connection. The next `WAIT` can then confirm all
+    /// releases so far: replication is in order, so a replica that has this write also has the earlier releases.
     pub fn written(&mut self) {
         self.coverable = self.uncovered.len();
     }
 
-    /// The replicas have confirmed all writes of the current connection.
+    /// Records that `WAIT` has succeeded: enough replicas have all writes of the current connection, and so also the
+    /// releases that came before those writes.
     pub fn confirmed(&mut self) {
         self.covered.extend(self.uncovered.drain(..std::mem::take(&mut self.coverable)));
         let newest_ns = self.covered.back().map_or(0, |newest| newest.since_mono_ns);
@@ -62,7 +65,8 @@ impl AnsweredReleases {
         }
     }
 
-    /// The connection has ended.
+    /// Records that the connection has ended. A `WAIT` on the next connection confirms no release until that connection
+    /// has written something.
     pub fn disconnected(&mut self) {
         self.coverable = 0;
     }
@@ -75,13 +79,14 @@ impl AnsweredReleases {
         self.to_repeat = uncovered.into_iter().chain(earlier).chain(covered.into_iter().rev()).collect();
     }
 
-    /// Removes the next release to repeat whose key may still exist.
+    /// Removes and returns the next release to repeat on the new master. Releases whose keys have expired by now are
+    /// discarded.
     pub fn next_to_repeat(&mut self, now: Now) -> Option<Arc<PendingRelease>> {
         std::iter::from_fn(|| self.to_repeat.pop_front()).find(|release| may_have_key(release, now))
     }
 
-    /// Forgets the releases whose keys have expired by now, among those that await the replicas' confirmation or a
-    /// repetition.
+    /// Forgets the releases whose keys have expired by now. This applies to the releases that the replicas have not
+    /// confirmed, and to those that have yet to be repeated on a new master.
     pub fn forget_expired(&mut self, now: Now) {
         let coverable = self.uncovered.range(..self.coverable).filter(|release| may_have_key(release, now));
         self.coverable = coverable.count();
@@ -89,8 +94,9 @@ impl AnsweredReleases {
         self.to_repeat.retain(|release| may_have_key(release, now));
     }
 
-    /// The newest release that the replicas have not confirmed, if `WAIT` cannot confirm it until the connection writes
-    /// something.
+    /// Returns the newest release that the replicas have not confirmed, but only if the client must write something
+    /// before `WAIT` can confirm that release. `WAIT` confirms nothing that came after the last write on the current
+    /// connection.
     #[must_use]
     pub fn needs_write(&self) -> Option<&PendingRelease> {
         self.uncovered.back().filter(|_| self.coverable < self.uncovered.len()).map(Arc::as_ref)

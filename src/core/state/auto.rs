@@ -18,7 +18,8 @@ pub struct Auto {
     pub is_at_maximum: bool,
     /// The extension in progress.
     pub op: Option<OpId>,
-    /// The lease was acquired through the event-loop API, so its extension pauses if the program's event loop ends.
+    /// The lease was acquired through the event-loop API. Its automatic extension therefore pauses if the application's
+    /// event loop stops.
     pub is_of_loop: bool,
     /// The event loop that acquired the lease has ended, so the lease is not extended until another loop runs.
     pub is_paused: bool,
@@ -32,7 +33,8 @@ impl Auto {
         Auto { ttl_ms, max_hold_ms, hold_until_mono_ns, next_mono_ns: u64::MAX, ..Auto::default() }
     }
 
-    /// The TTL to request now, limited by the lease's maximum hold time. `None`: the maximum has been reached.
+    /// The TTL to request in an extension that starts now, shortened so that the lease does not outlast its maximum
+    /// hold time. Returns `None` if that time is used up.
     #[must_use]
     pub fn ttl_now_ms(&self, now: Now) -> Option<u64> {
         let left_ns = self.hold_until_mono_ns.map_or(u64::MAX, |until| until.saturating_sub(now.mono_ns));

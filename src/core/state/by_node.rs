@@ -2,8 +2,8 @@
 
 use crate::core::request::NodeId;
 
-/// A map from nodes to values, sorted by node. An empty map does not allocate, which keeps most operations small,
-/// because they store nothing about individual nodes.
+/// A map from nodes to values, sorted by node. An empty map does not allocate. This saves memory in most operations,
+/// which never store anything about individual nodes.
 #[derive(Debug, Clone, Hash)]
 pub struct ByNode<T>(Vec<(NodeId, T)>);
 
@@ -24,7 +24,7 @@ impl<T> ByNode<T> {
         }
     }
 
-    /// The value of a node, to be changed. A missing value is created with its default.
+    /// Returns a mutable reference to the node's value. If the node has no value, the default is inserted first.
     pub fn of(&mut self, node: NodeId) -> &mut T
     where
         T: Default,

@@ -8,8 +8,9 @@ use crate::core::claim::Claim;
 use crate::core::operation::LeaseId;
 use crate::core::request::Bytes;
 
-/// The leases and attempts with callers' tokens, by lock key and token. A caller may use its token again, so that a
-/// pending release of an earlier attempt can concern a later one.
+/// An index of the leases and attempts whose token was chosen by the caller, by lock key and token. It is needed
+/// because a caller may reuse its token: a delayed release from an earlier attempt could then delete the key of a later
+/// one.
 #[derive(Debug, Clone, Default)]
 pub struct CallersTokens {
     users: HashMap<(Bytes, Bytes), Vec<LeaseId>, RandomState>,
@@ -32,7 +33,8 @@ impl CallersTokens {
         }
     }
 
-    /// The leases and attempts with this token, once for each lock key that they have in common with the claim.
+    /// Returns the leases and attempts that use `token` for any lock key of `claim`. A lease that shares several keys
+    /// with the claim is returned once for each of them.
     pub fn of(&self, claim: &Claim, token: &Bytes) -> impl Iterator<Item = LeaseId> {
         claim.names().filter_map(|key| self.users.get(&(key.clone(), token.clone()))).flatten().copied()
     }

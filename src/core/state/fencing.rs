@@ -1,4 +1,5 @@
-//! The votes of an attempt with a fencing token. `machine/fence.rs` explains why tokens grow.
+//! The fencing counters that the nodes report in an attempt, from which the fencing token is chosen. `machine/fence.rs`
+//! explains why each holder gets a larger fencing token than the one before.
 
 use crate::core::quorum::NodeSet;
 use crate::core::request::{MAX_NODES, NodeId};
@@ -7,18 +8,21 @@ use crate::core::request::{MAX_NODES, NodeId};
 #[derive(Debug, Clone, Hash)]
 pub struct Fencing {
     pub proposal: u64,
-    /// The highest fencing counter that is credible in a vote of this attempt.
+    /// The highest plausible value of a node's fencing counter in this attempt, judging by the nodes' clocks. The limit
+    /// is sent to the nodes, which let a higher counter expire.
     pub limit: u64,
-    /// Whether the nodes shall report their time with their votes.
+    /// Whether the nodes are asked to include their current time in their votes.
     pub with_time: bool,
     /// The fencing token: the largest counter that the voters have reported, or 0 until a quorum has voted. Does not
     /// change after the lock is acquired.
     pub token: u64,
-    /// The minimum value of each node's counter, while the node has our key; 0: unknown.
+    /// For each node, a value that its fencing counter is known to have reached while the node had this lease's key. 0
+    /// means unknown.
     pub counters: [u64; MAX_NODES],
     /// The value to which each node was last asked to set or raise its counter.
     pub wanted: [u64; MAX_NODES],
-    /// Nodes whose counters are credible.
+    /// The nodes whose reported fencing counters have passed the check that they are not implausibly far ahead of the
+    /// nodes' clocks.
     pub credible: NodeSet,
 }
 
@@ -28,7 +32,7 @@ impl Fencing {
     pub fn new(proposal: u64, limit: u64, with_time: bool) -> Box<Fencing> {
         Box::new(Fencing {
             proposal,
-            // The handle's own proposal is always credible.
+            // The fencing token that this handle proposes must never count as implausibly high.
             limit: limit.max(proposal),
             with_time,
             token: 0,
@@ -38,19 +42,19 @@ impl Fencing {
         })
     }
 
-    /// The node granted the key and reported its counter.
+    /// Records that the node has granted the lock and reported this value of its fencing counter.
     pub fn granted(&mut self, node: NodeId, counter: u64) {
         self.counters[node] = counter;
         self.credible.remove(node);
     }
 
-    /// Whether the node has ever granted the key.
+    /// Whether the node has granted the lock to this attempt, even if it has lost the key since.
     pub fn has_granted(&self, node: NodeId) -> bool {
         self.counters[node] > 0
     }
 
-    /// Records that the node has our key and has raised its counter to the value last requested. The fencing token may
-    /// already be higher.
+    /// Records that the node has the lease's key, and has raised its fencing counter to the value that was last
+    /// requested from it. The counter may still be below the fencing token, which can have grown since that request.
     pub fn raised(&mut self, node: NodeId) {
         self.counters[node] = self.counters[node].max(self.wanted[node]);
     }
