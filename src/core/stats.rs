@@ -7,7 +7,7 @@ use super::request::MAX_NODES;
 /// The counters of a handle since its creation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Rounds of SET sent to the nodes, including retries.
+    /// Attempts to acquire a lock, including retries. An attempt counts once, however many nodes it is sent to.
     pub attempts: u64,
     /// Locks acquired.
     pub acquired: u64,

@@ -1,4 +1,4 @@
-//! The calls of a handle and of its leases as futures.
+//! Futures for the calls on a handle and on its leases.
 
 use std::fmt;
 use std::pin::Pin;
@@ -18,7 +18,8 @@ use super::state::outcome::Success;
 use super::threads::future::Started;
 use super::threads::owner::Owner;
 
-/// Converts the result of an operation. `None`: the result belongs to another kind of operation.
+/// Converts the result of an operation to the output of its future. Returns `None` if the result belongs to another
+/// kind of operation, which is an internal error.
 type Convert<T> = fn(Success, &Arc<Owner>) -> Option<T>;
 
 /// A call that has started, as a future for any executor. The handle's background thread reads the replies.
@@ -30,7 +31,7 @@ pub struct Call<T> {
     shared: Arc<Owner>,
     /// The operation in progress; `None` once its result has been fetched.
     started: Option<Started>,
-    /// The key, for an error message.
+    /// The lock key that the call concerns, if any. It is used to name the lock in an error message.
     key: Option<Bytes>,
     convert: Convert<T>,
 }
@@ -81,8 +82,8 @@ impl Redlock {
     /// Starts [`Redlock::lock`].
     ///
     /// # Errors
-    /// [`Status::Invalid`], also for a request with a canceller: drop the future, or cancel it by its tag.
-    /// [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
+    /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`]. A request that has a
+    /// canceller is invalid here. To cancel the call, drop the future, or cancel the operation by the request's tag.
     pub fn start_lock(&self, request: &LockRequest) -> Result<Call<Lease>, Error> {
         if request.canceller.is_some() {
             return Err(Error::plain(Status::Invalid, "a future takes no canceller: drop it instead"));
@@ -143,7 +144,7 @@ impl Redlock {
     }
 
     /// The number of locks that may stay taken if the process ends now, because too few nodes have confirmed their
-    /// release. It is 0 if the handle belongs to the parent process.
+    /// release. Returns 0 in a forked child that has inherited the handle from its parent process.
     #[must_use]
     pub fn unconfirmed_releases(&self) -> usize {
         self.shared.unconfirmed_releases()
@@ -159,8 +160,8 @@ impl Lease {
         self.start(Operation::Unlock { lease: self.id }, 0)
     }
 
-    /// Starts an extension to `ttl_ms` milliseconds from now. Unlike [`Lease::extend`], it does not end with a
-    /// [`Lease::check`].
+    /// Starts to extend the lease to `ttl_ms` milliseconds from now. Unlike [`Lease::extend`], the future does not call
+    /// [`Lease::check`] afterwards to verify that the lease is still held.
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
@@ -169,12 +170,13 @@ impl Lease {
         self.start(Operation::Extend { lease: self.id, ttl_ms }, 0)
     }
 
-    /// Starts to watch the lease for `timeout_ms` milliseconds (−1: no limit). The future fails with [`Status::Lost`]
-    /// and the reason as soon as the lease ends, and succeeds if it is still held at the timeout.
+    /// Starts to wait for the loss of the lease, for up to `timeout_ms` milliseconds (−1: no limit). The future fails
+    /// with [`Status::Lost`] and the reason as soon as the lease ends, and succeeds if the lease is still held at the
+    /// timeout.
     ///
-    /// For a lease with auto-extension, the request that makes the nodes watch the key is delayed until up to 75 ms
-    /// after the acquisition, so that a briefly held lock costs no further request. If the key is deleted during that
-    /// delay, the loss is noticed when the delay ends.
+    /// The nodes report a deleted key through client tracking. For a lease with auto-extension, the request that turns
+    /// on tracking is delayed until up to 75 ms after the acquisition, so that a briefly held lock costs no further
+    /// request. If the key is deleted during that delay, the loss is noticed when the delay ends.
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].

@@ -3,24 +3,28 @@
 use crate::core::request::ServerInfo;
 use crate::core::time::{NS_PER_MS, Now};
 
-/// A process may be younger than its `uptime_in_seconds` by up to this many seconds. The uptime is the difference of
-/// two readings of a clock, truncated to seconds, and the restart guard trusts a clock that is wrong by up to 500 ms.
+/// A process may be younger than its `uptime_in_seconds` by up to this many seconds. The error has two sources. The
+/// server computes the uptime from two clock readings that are truncated to whole seconds, and the restart guard
+/// accepts the uptime from a server whose clock is wrong by up to 500 ms.
 const UPTIME_ERROR_S: u64 = 2;
 
-/// How long a replaced master with `min-replicas-to-write` may go on taking writes: `min-replicas-max-lag` of 10 s,
-/// which the server counts in whole seconds, once a second. Without that setting there is no limit.
+/// How long an old master may go on accepting writes after a failover, if it is configured with
+/// `min-replicas-to-write`. This is the default `min-replicas-max-lag` of 10 s plus 2 s, because the server measures
+/// the lag in whole seconds and checks it only once a second. Without `min-replicas-to-write`, there is no such limit.
 const LAG_NS: u64 = 12_000 * NS_PER_MS;
 
 /// What a handle knows of earlier processes at the address of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum Past {
-    /// This process answered the first connection attempt, so that it was there before the handle.
+    /// The current process answered the handle's first connection attempt, so it was already running when the handle
+    /// began to use the node.
     #[default]
     Found,
-    /// The first connection attempt failed, at this time on the wait clock. Another process may have been running then,
-    /// out of reach, and may have ended since.
+    /// The handle's first connection attempt failed, at this time on the wait clock. An earlier server process may have
+    /// been running but unreachable then, and may have ended since.
     Awaited { since_mono_ns: u64 },
-    /// Another process was connected, and certainly running at this time on the wait clock.
+    /// The handle was connected to an earlier server process, which was certainly still running at this time on the
+    /// wait clock.
     Replaced { alive_mono_ns: u64 },
 }
 
@@ -29,33 +33,36 @@ pub enum Past {
 pub struct Process {
     /// When this handle first connected to the process, on the wait clock.
     pub met_mono_ns: u64,
-    /// The minimum age that the process reported at the first connection. It is valid only if the server's clock is
-    /// credible.
+    /// A lower bound on the age of the process when this handle first connected, derived from the uptime that the
+    /// process reported. The bound can be trusted only if the server's clock is credible.
     claimed_age_ns: u64,
     /// What is known of earlier server processes at this node's address.
     pub past: Past,
-    /// The replication id from the last promotion of the process to a master; empty if there was none.
+    /// The replication id (`master_replid`) that the process got when it was last promoted from replica to master;
+    /// empty if it was never promoted.
     promotion: String,
     /// For how long after the promotion of this process its old master may have gone on granting leases.
     pub lag_ns: u64,
-    /// The previous master of this node may still be granting leases, because nothing says that it has handed the keys
-    /// over.
+    /// Whether the server that was this node's master before this process may still be granting leases. This is assumed
+    /// unless the cluster is known to have moved the locks' hash slot away from that server.
     pub may_have_rival: bool,
     /// The process has answered with MOVED: another server of its cluster has the keys.
     pub has_handed_over: bool,
     /// The server's id in its cluster; empty if it is in none.
     member_id: String,
-    /// Why the server's `run_id` is unknown, for messages. Its restarts then cannot be detected.
+    /// Why the server's `run_id` is unknown, as a text for messages; `None` if it is known. Without a `run_id`,
+    /// restarts of the server cannot be detected.
     pub nameless: Option<&'static str>,
-    /// The policy by which the server evicts keys when its memory is full; empty if it does not, or if this is unknown.
+    /// The server's `maxmemory-policy`; empty if that policy evicts no keys, or if it is unknown.
     pub eviction: String,
 }
 
 impl Process {
-    /// Creates the state of a process that answered now.
+    /// Creates the state of a server process to which the handle has just connected for the first time.
     #[must_use]
     pub fn met(now: Now, info: &ServerInfo, past: Past) -> Process {
-        // A replica that took over may lack the last changes of its master, however old it is.
+        // A promoted replica may lack the last writes of its old master, however long the replica has been running. Its
+        // age therefore counts from the promotion.
         let has_taken_over = !info.promotion.is_empty();
         let as_master_s = if !has_taken_over { u64::MAX } else { info.master_for_s };
         let claimed_s = info.uptime_s.min(as_master_s).saturating_sub(UPTIME_ERROR_S);
@@ -81,21 +88,24 @@ impl Process {
         }
     }
 
-    /// Whether this process grants nothing any more, because its hash slot has moved to `successor`. False for a master
-    /// that was replaced in a failover, because its successor does not list it among the masters with slots.
+    /// Whether this process grants no more locks, because the cluster has moved the locks' hash slot to the server
+    /// `successor`. Returns false if this process was replaced in a failover instead, because `successor` then does not
+    /// list it among the masters that have slots.
     #[must_use]
     pub fn has_given_way_to(&self, successor: &ServerInfo) -> bool {
         self.has_handed_over || successor.other_masters.contains(&self.member_id)
     }
 
-    /// Whether `info` shows a new promotion. The process has then been a replica in the meantime, and may have lost
-    /// everything that it confirmed before.
+    /// Whether `info` shows that the process has been promoted to master since this state was created. If so, the
+    /// process was a replica in between, and may have lost every key that it had confirmed before.
     #[must_use]
     pub fn was_replica_since(&self, info: &ServerInfo) -> bool {
         !info.promotion.is_empty() && info.promotion != self.promotion
     }
 
-    /// The time for which the process has certainly been running, or has been a master if it was promoted.
+    /// A lower bound on how long the process has been running or, if it is a promoted replica, how long it has been a
+    /// master. The time before this handle first connected is included only if `is_claim_believed`, which means that
+    /// the uptime reported by the server is trusted.
     #[must_use]
     pub fn age_ns(&self, now: Now, is_claim_believed: bool) -> u64 {
         let known_ns = now.mono_ns.saturating_sub(self.met_mono_ns);

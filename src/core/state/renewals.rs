@@ -13,7 +13,7 @@ use crate::core::time::{Due, Now};
 pub enum Question {
     /// Extend the lease's key, or set it again.
     Renew(LeaseId),
-    /// Read the lease's key, and have the node announce its next change.
+    /// Read the lease's key with client tracking, so that the node sends an invalidation message when the key changes.
     Check(LeaseId),
 }
 
@@ -22,7 +22,8 @@ pub enum Question {
 pub struct Renewals {
     /// The leases whose keys the node may have lost.
     pub to_renew: BTreeSet<LeaseId>,
-    /// The leases to check and track, because their owners want to hear of a loss at once.
+    /// The leases whose keys must be read with client tracking on this node, because their owners want to be notified
+    /// of a loss at once.
     pub to_check: BTreeSet<LeaseId>,
     /// The leases whose renewals have failed. These renewals are repeated last, so that they cannot starve the renewals
     /// of other leases.
@@ -36,7 +37,7 @@ pub struct Renewals {
 }
 
 impl Renewals {
-    /// Whether nothing is left to ask.
+    /// Whether no lease is waiting for a renewal or a check to be sent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.to_renew.is_empty() && self.to_check.is_empty() && self.failed.is_empty()
@@ -60,8 +61,8 @@ impl Renewals {
         self.to_renew.remove(&lease) | self.failed.remove(&lease)
     }
 
-    /// Adds a renewal or check to the current batch. `in_flight` is the number of unanswered requests, including this
-    /// one.
+    /// Counts a renewal or check that was just sent as part of the current batch. `in_flight` is the number of
+    /// unanswered requests on the connection, including this one. The batch is complete after that many answers.
     pub fn sent(&mut self, in_flight: usize) {
         (self.batch, self.unanswered) = (self.batch + 1, in_flight);
     }
@@ -74,7 +75,7 @@ impl Renewals {
         }
     }
 
-    /// The renewal of this lease has failed, and is repeated after a pause.
+    /// Records that the renewal of this lease has failed, and schedules it again after a pause.
     pub fn retry(&mut self, now: Now, lease: LeaseId, pause_ns: u64) {
         self.failed.insert(lease);
         self.pause.within(now, pause_ns);

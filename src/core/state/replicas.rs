@@ -1,5 +1,5 @@
-//! The messages of a node that are held back until its replicas have confirmed a grant. `machine/replicas.rs` has the
-//! rules.
+//! Holds back a node's messages until its replicas have confirmed the write with which the node granted a lock.
+//! `machine/replicas.rs` has the rules.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ pub enum Heard {
     /// The node refused the command used for a request, such as `EVALSHA`, so the request can be sent again as another
     /// command.
     Retry(Fault),
-    /// A watched key has changed.
+    /// An invalidation message: a key that the node tracks for this client has changed.
     Push(Push),
 }
 
@@ -22,9 +22,11 @@ pub enum Heard {
 pub struct Confirmations {
     /// A `WAIT` is in flight.
     pub is_asked: bool,
-    /// Grants were sent after the `WAIT` in flight, so they need another one.
+    /// Whether requests that acquire or extend a lock were sent after the `WAIT` that is in flight. That `WAIT` does
+    /// not cover them, so another one must follow.
     pub is_needed_again: bool,
-    /// The oldest grant that is not confirmed yet, and everything that the node has said since.
+    /// The messages that are held back: the oldest answer that grants a lock and that the replicas have not confirmed
+    /// yet, followed by every later message from the node.
     held: VecDeque<Heard>,
     /// How many of the held messages are answers to requests, as opposed to pushes.
     answers: usize,
@@ -44,7 +46,8 @@ impl Confirmations {
         Some(heard)
     }
 
-    /// How many of the oldest requests in flight have an answer that is being held back.
+    /// The number of answers that are being held back. They belong to the oldest requests that still count as in
+    /// flight.
     #[must_use]
     pub fn answers(&self) -> usize {
         self.answers

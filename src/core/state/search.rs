@@ -10,17 +10,20 @@ pub const SEARCH_INTERVAL_NS: u64 = 1_000 * NS_PER_MS;
 pub struct MasterSearch {
     /// The earliest time for the next search for the master. A search that a call waits for may begin sooner.
     next_mono_ns: u64,
-    /// Until this time, the requests that wait for a connection keep waiting if a connection attempt fails.
+    /// Until this time, a failed connection attempt does not fail the requests that wait for a connection. They wait
+    /// for the next connection attempt instead.
     insists_until_mono_ns: u64,
     /// When the search for the master gives up; set only after a connection attempt has failed. The requests that wait
     /// for a connection fail at this time, without waiting for the next attempt.
     pub end: Due,
-    /// When the last connection that was closed gracefully ended, or is expected to end.
+    /// When the last graceful close of a connection to the node finished. While a close is in progress, the time by
+    /// which it will finish.
     left_mono_ns: u64,
 }
 
 impl MasterSearch {
-    /// Whether a search may begin now. Returns true once per interval.
+    /// Returns whether a search for the master may begin now. If so, further calls return false until the minimum
+    /// interval between searches has passed.
     pub fn take_turn(&mut self, now: Now) -> bool {
         let is_due = now.mono_ns >= self.next_mono_ns;
         if is_due {
@@ -34,18 +37,20 @@ impl MasterSearch {
         self.left_mono_ns = now.mono_ns.saturating_add(within_ns);
     }
 
-    /// The connection has ended.
+    /// Records that the connection has ended, which also ends a graceful close that was in progress.
     pub fn disconnected(&mut self, now: Now) {
         self.left_mono_ns = self.left_mono_ns.min(now.mono_ns);
     }
 
-    /// Keeps trying to connect for `for_ns`, because the server has become a replica, so another server must be the
-    /// master.
+    /// For the next `for_ns`, lets requests keep waiting for a connection even if a connection attempt fails. Used when
+    /// the server has become a replica: another server must then be the master, so a later connection attempt is likely
+    /// to reach it.
     pub fn insist(&mut self, now: Now, for_ns: u64) {
         self.insists_until_mono_ns = now.mono_ns.saturating_add(for_ns);
     }
 
-    /// A connection attempt has failed. Returns whether another one is made before the waiting requests fail.
+    /// Handles a failed connection attempt. Returns true if the requests that wait for a connection should wait for
+    /// another connection attempt, and false if they should fail now.
     pub fn insists(&mut self, now: Now) -> bool {
         let insists = now.mono_ns < self.insists_until_mono_ns;
         self.end = if insists { Due(self.insists_until_mono_ns) } else { Due::default() };

@@ -1,7 +1,8 @@
-//! The time on the nodes: their `TIME`, advanced by the wait clock.
+//! Estimates the current time on a node: its last reply to `TIME`, plus the time that has passed on the wait clock.
 //!
-//! The lease clock is not suitable, because it jumps forward with the local wall clock. After a jump, only the readings
-//! taken before it would be advanced by the jump, and the nodes' clocks would seem to disagree.
+//! The lease clock is not suitable for this, because it jumps forward with the local wall clock. A jump would be added
+//! to the estimates for nodes that were read before it, but not for nodes that were read after it. The nodes' clocks
+//! would then seem to disagree.
 
 use crate::core::time::{NS_PER_MS, Now};
 
@@ -12,7 +13,7 @@ const RECENT_NS: u64 = 10_000 * NS_PER_MS;
 /// A reading of one node's clock.
 #[derive(Debug, Clone, Copy, Default, Hash)]
 pub struct ServerTime {
-    /// Microseconds since 1970; 0: never read, or not permitted by ACLs.
+    /// The node's time in microseconds since 1970. 0 if the clock was never read, or if ACLs do not permit `TIME`.
     time_us: u64,
     /// When the clock was read, on the wait clock.
     read_mono_ns: u64,

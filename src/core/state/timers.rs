@@ -8,17 +8,19 @@ use slotmap::{DefaultKey, Key, SecondaryMap};
 
 use crate::core::operation::{LeaseId, OpId};
 
-/// Cancelled timers are purged from the whole queue and heap only if there are at least this many.
+/// Cancelled timers are normally removed only when they become the earliest. All of them are removed in one pass when
+/// they outnumber the valid timers by more than this number.
 const STALE_MIN: usize = 64;
 
 /// The owner of a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Sleeper {
-    /// An operation: its deadline, or the end of its pause.
+    /// An operation, which is woken at its deadline or at the end of its current pause.
     Op(OpId),
-    /// A lease: to be extended, or at its end.
+    /// A lease, which is woken when it must be extended or when it ends.
     Lease(LeaseId),
-    /// An operation's place in a queue must be renewed.
+    /// A waiting operation, which is woken when it must renew its place in a lock's queue so that the place does not
+    /// expire.
     Ticket(OpId),
 }
 
@@ -38,8 +40,9 @@ type WakeUp = (u64, Sleeper);
 /// The timers of operations and leases, on the wait clock. Each owner ([`Sleeper`]) has at most one wake-up.
 ///
 /// Nearly every wake-up is cancelled long before it is due, and most are requested in the order in which they are due.
-/// A wake-up is therefore appended to a queue, or pushed to a heap if it would be out of order in the queue. A
-/// cancelled one stays there until it is the first. The maps tell which wake-ups are still valid.
+/// A wake-up is therefore appended to the queue `line`, or pushed to `heap` if it would be out of order in the queue. A
+/// cancelled wake-up is usually left there until it reaches the front. The maps in `due` hold each owner's current due
+/// time, which tells valid wake-ups from cancelled ones.
 #[derive(Debug, Clone, Default)]
 pub struct Timers {
     line: VecDeque<WakeUp>,
@@ -102,13 +105,15 @@ impl Timers {
         self.first().map(|(due, _)| due)
     }
 
-    /// Returns the earliest wake-up. [`Timers::tidy`] guarantees that it is valid.
+    /// Returns the earliest wake-up. It is never a cancelled one, because [`Timers::tidy`] removes those from the
+    /// front.
     fn first(&self) -> Option<WakeUp> {
         let of_heap = self.heap.peek().map(|Reverse(wake_up)| *wake_up);
         self.line.front().copied().into_iter().chain(of_heap).min()
     }
 
-    /// Removes cancelled wake-ups from the front, and everywhere once they are the majority.
+    /// Removes cancelled wake-ups from the front of the queue and the top of the heap. If they clearly outnumber the
+    /// valid wake-ups, removes all of them.
     fn tidy(&mut self) {
         while self.line.front().is_some_and(|wake_up| !self.counts(wake_up)) {
             self.line.pop_front();

@@ -1,8 +1,9 @@
-//! The TTLs that a handle has used, from which the restart guard infers how long a forgotten lease may last.
+//! The TTLs that a handle has used. The restart guard infers from them how long a lease may last that a restarted node
+//! has forgotten.
 //!
-//! Without `max_ttl_ms`, the handle assumes that other clients use the same times as it does. For a TTL of up to a
-//! minute, the assumption covers all names. For a longer TTL, it covers only the names that the TTL was used for:
-//! otherwise one daily job would block every lock for a day.
+//! Unless `max_ttl_ms` is configured, the handle assumes that other clients use the same TTLs as it does. It assumes
+//! that a TTL of up to a minute may be used for any lock name. It assumes a longer TTL only for the names for which it
+//! has used that TTL itself. Otherwise one daily job would block every lock for a day after a restart.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -12,40 +13,43 @@ use foldhash::quality::FixedState;
 use crate::core::claim::Claim;
 use crate::core::config::{Config, RestartGuard};
 
-/// A TTL, extension or minimum hold time above this counts as long: the restart guard applies it only to the names that
-/// it was used for.
+/// A TTL, extension or minimum hold time above this limit counts as long. After a node restarts, the restart guard
+/// applies such a duration only to the lock names that were used with it, and not to all locks.
 pub const ORDINARY_MAX_MS: u64 = 60_000;
 
 /// Maximum number of names for which a TTL above [`ORDINARY_MAX_MS`] is remembered. Beyond this number, the names with
-/// the shortest TTLs are forgotten, the least recently used first. A request that itself asks for a long TTL is still
-/// guarded for that TTL.
+/// the shortest TTLs are forgotten, and among equal TTLs the least recently used. Even for a forgotten name, the
+/// restart guard still applies the TTL that the current request asks for.
 const NAMES_MAX: usize = 4_096;
 
-/// The longest TTL of a name.
+/// The longest TTL that was used for one lock name. It is recorded only if it exceeds the ordinary maximum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct LongTtl {
     ttl_ms: u64,
-    /// The value of [`Ttls::uses`] when the name was last used with a long time.
+    /// The value of the counter [`Ttls::uses`] when the name was last used with a long TTL. It orders the names by how
+    /// recently they were used.
     last_use: u64,
 }
 
 /// The TTLs that a handle has used.
 #[derive(Debug, Clone, Hash)]
 pub struct Ttls {
-    /// The longest time that counts as ordinary. A longer TTL guards only the names with which it was used.
+    /// The longest TTL that counts as ordinary, which means that the restart guard applies it to all lock names. The
+    /// guard applies a longer TTL only to the names with which it was used.
     ordinary_max_ms: u64,
     /// The longest TTL that the restart guard applies to all names.
     pub of_all_ms: u64,
     /// The TTLs above `ordinary_max_ms`, by a hash of the lock name, because a name can be megabytes long. A hash
     /// collision merely makes the restart guard apply the TTL to another name too.
     of_names: BTreeMap<u64, LongTtl>,
-    /// The number of times that a long TTL was noted.
+    /// How many times a name has been recorded with a TTL above `ordinary_max_ms`. It serves as a logical clock for
+    /// finding the least recently used names.
     uses: u64,
 }
 
 impl Ttls {
-    /// Creates the record for a handle that has used no TTL yet. If the restart guard does not depend on the TTLs, no
-    /// time counts as long, and no names are stored.
+    /// Creates the record for a handle that has used no TTL yet. TTLs above `ordinary_max_ms` are recorded per lock
+    /// name, unless the restart guard is not in use or has a configured `max_ttl_ms`, and so does not need them.
     #[must_use]
     pub fn new(config: &Config, ordinary_max_ms: u64) -> Ttls {
         let is_guarded = match config.restart_guard {
@@ -57,7 +61,9 @@ impl Ttls {
         Ttls { ordinary_max_ms, of_all_ms: 0, of_names: BTreeMap::new(), uses: 0 }
     }
 
-    /// Records that a caller has asked for `asked_ms`, for which the keys of the claim get the TTL `ttl_ms`.
+    /// Records a TTL for the restart guard. `asked_ms` is the TTL or minimum hold time that the caller asked for, and
+    /// `ttl_ms` is the TTL that the claim's keys get as a result. `asked_ms` decides whether `ttl_ms` is recorded for
+    /// all lock names, or only for those of the claim.
     pub fn note(&mut self, claim: &Claim, asked_ms: u64, ttl_ms: u64) {
         if asked_ms <= self.ordinary_max_ms {
             self.of_all_ms = self.of_all_ms.max(ttl_ms);
@@ -73,7 +79,8 @@ impl Ttls {
         }
     }
 
-    /// Forgets a quarter of the names at once, so that few calls pay for the search.
+    /// Forgets the quarter of the recorded names that have the shortest TTLs. Finding them takes a pass over all names,
+    /// so many are forgotten at once to make that pass rare.
     #[cold]
     fn forget_some(&mut self) {
         let mut all: Vec<LongTtl> = self.of_names.values().copied().collect();
@@ -87,8 +94,9 @@ impl Ttls {
         !self.of_names.is_empty()
     }
 
-    /// The longest TTL above the ordinary maximum that the restart guard applies to a request for `claim`: either
-    /// `ttl_ms`, or a TTL used earlier for one of the claim's names. 0 if there is none.
+    /// The longest TTL that the restart guard must apply specifically to the names of `claim`. The candidates are the
+    /// request's own `ttl_ms` and the TTLs used earlier for these names, as far as they exceed `ordinary_max_ms`.
+    /// Returns 0 if there is no such TTL.
     #[must_use]
     pub fn long_ms(&self, claim: &Claim, ttl_ms: u64) -> u64 {
         if !self.has_long() {
