@@ -5,11 +5,12 @@ use crate::core::time::NS_PER_MS;
 use crate::redis::dialect::Dialect;
 use crate::redis::handshake::{Greeting, Steps};
 
-/// How long a command is not sent to a server that refused it, or that closed the connection on receiving it.
+/// How long the client avoids a command after the server has refused that command, or has closed the connection on
+/// receiving it.
 const LEFT_OUT_NS: u64 = 3_600_000 * NS_PER_MS;
 
-/// After this many failed connections in a row, the next ones test again whether the peer closes the connection on
-/// receiving an optional command.
+/// If the peer keeps closing connections, the client tries the handshake without the optional command that may be the
+/// cause. If that does not help, the client repeats the experiment each time this many more connections have failed.
 const FAILURES_BETWEEN_TRIALS: u32 = 8;
 
 /// The capabilities of one node.
@@ -22,21 +23,26 @@ pub(super) struct Capabilities {
     left_out: Steps,
     /// The server refused `DELEX` or `DELIFEQ`, so releases need a Lua script.
     needs_scripts: bool,
-    /// When the node's refusals were first recorded, on the wait clock. They are forgotten after [`LEFT_OUT_NS`].
+    /// When the client first recorded a command that the node does not accept, on the wait clock. [`LEFT_OUT_NS`] after
+    /// this time, the client tries all such commands again.
     since_mono_ns: u64,
-    /// Commands that are left out as a test, because the peer closed connections on receiving them.
+    /// Optional commands that the handshake omits as an experiment, because the peer closed earlier connections on
+    /// receiving them.
     trial: Steps,
-    /// The peer sent something on a connection that it then closed. So it is running, and a command caused the close.
+    /// There is evidence that a handshake command makes the peer close connections, and that the server is not simply
+    /// down. For example, the peer sent something before it closed a connection.
     is_proven: bool,
     /// Handshake commands that are suspected of making the peer close connections. The next handshake sends them once
-    /// more; if the peer closes that connection too, they are left out.
+    /// more to confirm the suspicion. If the peer closes that connection too, later handshakes omit these commands.
     guess: Option<Steps>,
     /// The command that was unanswered when the peer closed the last connection.
     closed_over: Option<&'static str>,
-    /// A required command on which the peer closes connections.
+    /// A handshake command that cannot be omitted, and that was unanswered when the peer closed a connection. Errors
+    /// name this command as the cause.
     culprit: Option<&'static str>,
-    /// The result of looking for another protocol on the port; `None` if this has not been done since the last
-    /// successful connection.
+    /// The result of the probe that tests whether the port speaks another protocol than the URL says, such as TLS
+    /// instead of plain RESP. `None`: there was no probe since the last successful connection. `Some(None)`: the probe
+    /// found no other protocol. Otherwise, the fault to report.
     pub(super) other_protocol: Option<Option<Fault>>,
 }
 
@@ -53,12 +59,13 @@ impl Capabilities {
         self.answered
     }
 
-    /// Decides what follows when the peer closed the connection on receiving `command`. `family`: the optional commands
-    /// to which it belongs. `has_heard`: the peer had sent something.
+    /// Decides what to do after the peer has closed the connection while the handshake's `command` was unanswered.
+    /// `family` is the group of optional commands to which `command` belongs, or `None` if `command` cannot be omitted.
+    /// `has_heard` is true if the peer had sent something. `failures` counts the failed connections in a row.
     ///
-    /// `None`: connect again at once. The first attempt repeats the same handshake, because a server that was just
-    /// restarted also closes connections; the next one leaves the command out. `Some`: no connection is possible,
-    /// because of the returned command.
+    /// Returns `None` if the caller should connect again at once. The first retry repeats the same handshake, because a
+    /// server that was just restarted also closes connections. The second retry omits `family`. Returns `Some` if the
+    /// caller should report the failure, with the name of the command to blame.
     pub(super) fn closed_over(
         &mut self,
         command: &'static str,
@@ -86,9 +93,10 @@ impl Capabilities {
         None
     }
 
-    /// After a handshake has succeeded without some commands, returns whether to reconnect and send those commands once
-    /// more. They may not be the reason why the peer closed earlier connections: proxies also close connections without
-    /// a byte while their server is not running yet.
+    /// Called after a successful handshake. Returns true if the client must reconnect and try the full handshake once
+    /// more. This is the case if commands were omitted on the mere suspicion that they made the peer close earlier
+    /// connections. The suspicion may be wrong: a proxy also closes connections without sending anything while the
+    /// server behind it is not running yet.
     pub(super) fn must_try_all(&mut self) -> bool {
         let is_guess = !self.trial.is_empty() && !self.is_proven;
         if is_guess {
@@ -97,8 +105,9 @@ impl Capabilities {
         is_guess
     }
 
-    /// Records what a successful handshake has shown, and applies earlier findings to its `greeting`. `begun_mono_ns`:
-    /// when the handshake started.
+    /// Records which commands the server answered or refused in a successful handshake, whose result is `greeting`.
+    /// Also changes `greeting` to use Lua scripts if an earlier connection has shown that releases need them.
+    /// `begun_mono_ns` is when the connection attempt started.
     pub(super) fn greeted(&mut self, begun_mono_ns: u64, greeting: &mut Greeting) {
         let run_id = &greeting.info.run_id;
         if *run_id != self.run_id && !self.run_id.is_empty() {

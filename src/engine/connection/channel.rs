@@ -49,17 +49,17 @@ impl Channel {
         !self.is_blocked && !self.stream.wants_write()
     }
 
-    /// Sends bytes that the stream has buffered, such as TLS records. Returns whether the events to wait for have
-    /// changed.
+    /// Sends bytes that the stream has buffered, such as TLS records. The returned flag is true if the events for which
+    /// the socket must be polled have changed.
     pub(super) fn drive(&mut self) -> (bool, Result<(), Fault>) {
         let driven = if self.stream.wants_write() { self.stream.drive() } else { Ok(Progress::Open) };
-        // Bytes that were queued since the last flush do not make the channel wait for a writable socket, because some
-        // thread is about to send them.
+        // Only bytes that a write could not send make the channel poll for a writable socket. Bytes that were queued
+        // since the last flush do not, because some thread is about to flush them.
         let is_blocked = self.is_blocked && self.sent < self.outgoing.len() || self.stream.wants_write();
         (std::mem::replace(&mut self.is_blocked, is_blocked) != is_blocked, driven.map(|_| ()))
     }
 
-    /// Reads received data once. Returns true if there may be more.
+    /// Reads once from the socket into the receive buffer. Returns true if more data may be ready to read.
     pub(super) fn receive(&mut self) -> Result<bool, Fault> {
         if self.consumed >= BUFFER_KEPT_BYTES {
             self.incoming.drain(..self.consumed);
@@ -82,7 +82,8 @@ impl Channel {
         self.cutter.cut(&self.incoming[self.consumed..])
     }
 
-    /// Passes the next frame, which has `length` bytes, and the output buffer to `answer`, and then removes the frame.
+    /// Calls `answer` with the next received frame, which has `length` bytes, and with the send buffer, to which the
+    /// closure may append commands. Then removes the frame from the receive buffer.
     pub(super) fn answer<R>(&mut self, length: usize, answer: impl FnOnce(&[u8], &mut Vec<u8>) -> R) -> R {
         let answered = answer(&self.incoming[self.consumed..][..length], &mut self.outgoing);
         self.consume(length);
@@ -107,8 +108,8 @@ impl Channel {
         self.consume(length);
     }
 
-    /// Passes as many bytes as possible to the kernel. The rest follows when the socket is writable again. Returns
-    /// whether the events to wait for have changed.
+    /// Passes as many queued bytes as possible to the kernel. The rest follows when the socket is writable again.
+    /// Returns whether the events for which the socket must be polled have changed.
     pub(super) fn flush(&mut self) -> Result<bool, Fault> {
         let had_rest = self.is_blocked;
         while self.sent < self.outgoing.len() {
@@ -126,8 +127,9 @@ impl Channel {
         } else if self.outgoing.len() - self.sent > OUTGOING_BYTES_MAX {
             return Err(Fault::new(FaultKind::Unreachable, "does not accept more requests"));
         } else if self.sent >= BUFFER_KEPT_BYTES.max(self.outgoing.len() / 2) {
-            // Drops the sent bytes, because the buffer would grow without limit if the peer always accepts only a
-            // little. The cost is amortized: no more bytes are moved than are dropped.
+            // Removes the bytes that were already sent from the buffer. Otherwise the buffer would grow without limit
+            // if the peer always accepts only a part of it. The cost is amortized, because the unsent bytes that must
+            // be moved are never more than the bytes that are removed.
             self.outgoing.drain(..self.sent);
             self.sent = 0;
         }
@@ -140,7 +142,8 @@ impl Channel {
         self.sent < self.outgoing.len()
     }
 
-    /// Whether bytes were queued since the last flush. Those left over because the socket was full do not count.
+    /// Whether bytes were queued since the last flush. Bytes that a flush left over because the socket was full do not
+    /// count.
     pub(super) fn has_new_outgoing(&self) -> bool {
         self.sent == 0 && !self.outgoing.is_empty() && !self.is_blocked
     }
@@ -178,7 +181,7 @@ impl Drop for Channel {
     }
 }
 
-/// Empties a buffer, and shrinks it if its capacity is far more than was just used.
+/// Empties a buffer, and shrinks it if its capacity is far larger than the data that it held.
 fn reset(buffer: &mut Vec<u8>) {
     let wanted = BUFFER_KEPT_BYTES.max(2 * buffer.len());
     buffer.clear();

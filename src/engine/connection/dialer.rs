@@ -1,5 +1,5 @@
-//! Makes the connections to one node: waits between attempts, connects, and logs in. `failure.rs` finds out why a
-//! server refuses.
+//! Makes the connections to one node: connects, logs in, and backs off between connection attempts. `failure.rs` finds
+//! out why a connection attempt has failed.
 
 use std::sync::Arc;
 
@@ -25,12 +25,13 @@ mod failure;
 
 /// The state of the current connection attempt.
 enum Phase {
-    /// No attempt is made before this time. `u64::MAX`: a connection exists, or the dialer is closed.
+    /// No connection attempt is made before `until_mono_ns`. That time is `u64::MAX` if a connection is already
+    /// established, or if the dialer is closed.
     Resting {
         until_mono_ns: u64,
     },
-    /// The attempt waits for the credential provider. Without new credentials by `until_mono_ns`, the attempt fails
-    /// with `fault`.
+    /// The connection attempt waits for the application's credential provider. If no new credentials arrive by
+    /// `until_mono_ns`, the connection attempt fails with `fault`.
     Unprovided {
         fault: Fault,
         until_mono_ns: u64,
@@ -38,7 +39,7 @@ enum Phase {
     Connecting {
         stream: Stream,
         since_mono_ns: u64,
-        /// When the host's next address is tried, if there is one.
+        /// When to give up the current IP address and try the host's next one; `u64::MAX` if there is no other.
         next_address_mono_ns: u64,
     },
     Greeting {
@@ -55,20 +56,20 @@ enum Phase {
     },
 }
 
-/// Why an attempt failed, and the command that was unanswered at that moment, if any.
+/// Why a connection attempt failed, and which handshake command was unanswered at that moment, if any.
 struct Failure {
     fault: Fault,
     command: Option<&'static str>,
     family: Option<Steps>,
-    /// The peer had sent something.
+    /// The peer had sent something on the connection before the failure.
     has_heard: bool,
 }
 
 /// What has become of a connection attempt.
 pub(super) enum Dialled {
-    /// The attempt has begun.
+    /// A connection attempt has begun.
     Begun,
-    /// The attempt has failed.
+    /// The connection attempt has failed.
     Failed(Fault),
 }
 
@@ -78,26 +79,29 @@ pub(super) struct Made {
     pub(super) info: ServerInfo,
     pub(super) dialect: Dialect,
     pub(super) is_resp3: bool,
-    /// Scripts that the server knows may be called by their digests.
+    /// The server permits `EVALSHA`, so a script that it has cached can be called by its SHA-1 digest.
     pub(super) allows_digests: bool,
     pub(super) identity: Option<Identity>,
-    /// See [`Greeting::may_be_moving`](crate::redis::handshake::Greeting::may_be_moving).
+    /// The lock keys may migrate to another server, because this server is in a cluster or may be in one. See
+    /// [`Greeting::may_be_moving`](crate::redis::handshake::Greeting::may_be_moving).
     pub(super) may_be_moving: bool,
 }
 
-/// How to connect to one node, and what earlier attempts have learned about it.
+/// Connects to one node. Holds the settings for that, and what earlier connection attempts have learned about the node.
 pub(super) struct Dialer {
     route: Route,
-    /// Where the current attempt goes.
+    /// The server that the current connection attempt connects to.
     endpoint: Arc<Endpoint>,
     pub(super) login: Login,
     pub(super) renewal: Renewal,
     connect_timeout_ns: u64,
     phase: Phase,
-    /// An abandoned connection that may still be open on the server.
+    /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
+    /// closes it with `CLIENT KILL`.
     abandoned: Option<Identity>,
-    /// The last abandoned connection to a server that was importing a hash slot. Any later handshake with that server
-    /// closes the connection with `CLIENT KILL`.
+    /// The last connection that the client aborted while following an ASK redirection, that is, a connection to the
+    /// cluster server that was importing the hash slot. Any later handshake with that server closes the aborted
+    /// connection with `CLIENT KILL`.
     pub(super) abandoned_importer: Option<Identity>,
     pub(super) redial: Redial,
     pub(super) capabilities: Capabilities,
@@ -119,7 +123,7 @@ impl Dialer {
         }
     }
 
-    /// Ends the pause before the next attempt.
+    /// Cuts short the back-off before the next connection attempt.
     pub(super) fn hurry(&mut self, now: Now) {
         if let Phase::Resting { until_mono_ns } = &mut self.phase
             && *until_mono_ns != u64::MAX
@@ -128,7 +132,8 @@ impl Dialer {
         }
     }
 
-    /// Replaces the credentials. If the last attempt has failed or waits for them, the next one begins at once.
+    /// Replaces the credentials. If the dialer is backing off after a failure, or is waiting for credentials, the next
+    /// connection attempt begins at once.
     pub(super) fn set_credentials(&mut self, now: Now, credentials: &Credentials) {
         self.renewal.set(now, &mut self.login, credentials);
         if matches!(self.phase, Phase::Unprovided { .. }) {
@@ -137,7 +142,8 @@ impl Dialer {
         self.hurry(now);
     }
 
-    /// The credential provider has failed, so an attempt that waits for it fails too.
+    /// Records that the credential provider has failed. A connection attempt that is waiting for credentials then fails
+    /// too.
     pub(super) fn provider_failed(&mut self, now: Now, reason: &str) {
         self.renewal.provider.iter_mut().for_each(|provider| provider.failed(now, reason));
         if let Phase::Unprovided { until_mono_ns, .. } = &mut self.phase {
@@ -205,8 +211,8 @@ impl Dialer {
         let has_changed = stream.interest() != interest;
         let has_moved = has_changed || stream.heard_bytes() != heard;
         let progress = match driven {
-            // An overdue attempt fails only if it has made no progress, because the timeout also runs while no thread
-            // polls the socket.
+            // A connection attempt that is past its timeout fails only if this step has made no progress. The delay may
+            // be the client's own, because the timeout also runs while no thread polls the socket.
             Ok(Progress::Pending) if is_overdue && !has_moved => {
                 let fault = too_slow(connect_timeout_ns, &stream.stage().to_string());
                 return self.fail(now, registration, fault);
@@ -215,7 +221,8 @@ impl Dialer {
             Err(fault) => return self.fail(now, registration, fault),
         };
         if is_overdue {
-            // The previous step finished while no thread was watching, so the next step gets a full timeout.
+            // The connection has made progress although the timeout has passed, so the delay arose while no thread
+            // polled the socket. The timeout starts again for the next step of connecting.
             *since_mono_ns = now.mono_ns;
         }
         if progress == Progress::Open {
@@ -250,7 +257,7 @@ impl Dialer {
         self.flush(registration).err().and_then(|fault| self.fail(now, registration, fault))
     }
 
-    /// The connection during the login.
+    /// The channel of the new connection while its handshake is in progress; `None` at any other time.
     pub(super) fn channel(&self) -> Option<&Channel> {
         match &self.phase {
             Phase::Greeting { channel, .. } => Some(channel),
@@ -289,11 +296,12 @@ impl Dialer {
     ) -> Result<Option<Made>, Fault> {
         let has_password = self.route.sentinel_login().unwrap_or(&self.login).password.is_some();
         let Phase::Greeting { channel, handshake, since_mono_ns } = &mut self.phase else { return Ok(None) };
-        // The error must not quote invalid bytes, because they may repeat the password.
+        // If the server's reply is not valid RESP, the error must not quote the reply, which may echo the password.
         let without_quotation = |fault: Fault| if has_password { Fault::new(fault.kind, "not RESP") } else { fault };
         while let Some(length) = channel.next_frame().map_err(without_quotation)? {
             if now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns) {
-                // The frame arrived while no thread was watching, so the next frame gets a full timeout.
+                // A reply is here although the connect timeout has passed, so it arrived while no thread polled the
+                // socket. The timeout starts again for the next reply.
                 *since_mono_ns = now.mono_ns;
                 handshake.frame_has_waited();
             }
@@ -309,7 +317,8 @@ impl Dialer {
                     return Ok(None);
                 }
                 if greeting.info.is_replica {
-                    // A host name may resolve to a master and its replicas, so another address is tried next.
+                    // A host name may resolve to the addresses of a master and of its replicas. This address led to a
+                    // replica, so the next connection tries another one.
                     self.endpoint.was_wrong();
                 }
                 self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
@@ -370,12 +379,13 @@ impl Dialer {
 
     /// Directs the next connection to `place`, which the connected server has named as the node's new address.
     pub(super) fn send_on(&mut self, place: ServerAddress) {
-        // The only error is the limit on redirections. It is ignored here, and reported only when a handshake is
-        // redirected.
+        // The call fails only if there were too many redirections in a row. That error is ignored here. It is reported
+        // only when the redirection comes during a handshake.
         let _ = self.route.send_on(place, 0);
     }
 
-    /// Returns a dialer for the cluster server that is importing the node's hash slot, with the node's login.
+    /// Returns a dialer for `place`, the cluster server that is importing the node's hash slot, to which an ASK
+    /// redirection points. The new dialer logs in with the same credentials as this one.
     pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
         let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
         let connect_timeout_ms = self.connect_timeout_ns / NS_PER_MS;
@@ -383,8 +393,8 @@ impl Dialer {
         Dialer { renewal: self.renewal.for_importer(), abandoned_importer: self.abandoned_importer.clone(), ..dialer }
     }
 
-    /// Schedules the next attempt after an established connection has ended. `identity` names that connection if it may
-    /// still be open on the server.
+    /// Schedules the next connection attempt after an established connection has ended. `identity` identifies the ended
+    /// connection for `CLIENT KILL`, if that connection may still be open on the server.
     pub(super) fn lost(&mut self, now: Now, identity: Option<Identity>) {
         if identity.is_some() {
             self.abandoned = identity;
@@ -398,7 +408,7 @@ impl Dialer {
         self.take_phase();
     }
 
-    /// Ends the current attempt, if there is one, and makes another one later.
+    /// Aborts the current connection attempt, if there is one, and schedules another one after the back-off.
     pub(super) fn give_up(&mut self, now: Now, registration: &mut Registration) {
         if !matches!(self.phase, Phase::Resting { .. }) {
             self.hang_up(registration);

@@ -1,7 +1,8 @@
 //! Finds out the protocol of a port that accepted a connection but sent nothing.
 //!
-//! A TLS server silently closes a connection that does not start with TLS, and a plain server waits for the end of a
-//! line that a TLS client never sends. Therefore the library tries the other protocol once, without credentials.
+//! A TLS server silently closes a connection that does not start with a TLS handshake. A server without TLS stays
+//! silent too: it waits for the end of a line, which a TLS client never sends. So the library connects once more,
+//! without credentials, and tries plain RESP if the URL asks for TLS, or TLS if the URL does not.
 
 use std::sync::Arc;
 
@@ -15,12 +16,14 @@ use crate::redis::foreign;
 /// A minimal `ClientHello` of TLS 1.2 (RFC 5246 §7.4.1.2). A server that supports TLS answers it, possibly with an
 /// alert.
 ///
-/// Record: handshake, TLS 1.0, 49 bytes. Message: ClientHello, 45 bytes, TLS 1.2, 32 random bytes, no session, three
-/// cipher suites, no compression. It ends with a line break, so that a plain server answers as well.
+/// The record header says: handshake, TLS 1.0, 49 bytes. The message says: ClientHello, 45 bytes, TLS 1.2, 32 bytes for
+/// the random field, no session, three cipher suites, no compression. A line break follows the message, so that a Redis
+/// server without TLS answers as well.
 const CLIENT_HELLO: &[u8] = b"\x16\x03\x01\x00\x31\x01\x00\x00\x2d\x03\x03\
     a second look, for who is there?\x00\x00\x06\xc0\x2f\xc0\x2b\x00\x9c\x01\x00\r\n";
 
-/// One attempt to find out whether a port speaks the other protocol, TLS or plain.
+/// One extra connection that tests whether the URL is wrong about TLS: the port may speak plain RESP although the URL
+/// asks for TLS, or the reverse.
 pub(super) struct Probe {
     stream: Stream,
     /// The URL requires TLS, so the probe tries plain RESP. If false, the probe tries TLS.
@@ -30,7 +33,8 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// Connects to the port with the protocol that has not been tried.
+    /// Starts the probe's connection to `endpoint`. The probe will try plain RESP if the endpoint uses TLS, and TLS
+    /// otherwise.
     pub(super) fn begin(endpoint: &Endpoint) -> Probe {
         let plain = Arc::new(endpoint.without_tls());
         Probe { stream: Stream::dial(&plain), wants_tls: endpoint.has_tls(), asked: 0, heard: Vec::new() }
@@ -50,7 +54,8 @@ impl Probe {
         }
     }
 
-    /// Returns true if the peer has sent something or closed the connection.
+    /// Connects, sends the probe's message and reads the answer, as far as possible without blocking. Returns true if
+    /// the peer has sent enough bytes to recognize its protocol, or has closed the connection.
     fn step(&mut self) -> Result<bool, Fault> {
         if self.stream.drive()? == Progress::Pending {
             return Ok(false);

@@ -1,24 +1,26 @@
 //! Decides when to ask the application's credential provider for one node. Nothing here does I/O or reads a clock.
 //!
-//! There are no callbacks: a request is open from its due time until the application answers it.
+//! The library never calls the provider. Instead, a request for credentials becomes due at a certain time, the
+//! application sees that it is due, and the request stays open until the application answers it.
 
 use std::sync::Arc;
 
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::sys::Notifier;
 
-/// How long a connection attempt waits for the provider. Fetching a first token often takes several requests over
-/// HTTPS.
+/// How long a connection attempt waits for the credential provider. The wait is long because a provider often needs
+/// several HTTPS requests to fetch its first access token.
 pub(super) const PROVIDER_WAIT_MS: u64 = 5_000;
 
 /// How often the provider is asked again for credentials of unknown lifetime. The shortest tokens in common use last 15
 /// minutes.
 const UNKNOWN_LIFETIME_NS: u64 = 300_000 * NS_PER_MS;
 
-/// Credentials with a shorter lifetime are as good as expired: asking again at once would return the same ones.
+/// Credentials whose remaining lifetime is shorter than this are treated as already expired. The next request to the
+/// provider then waits for a back-off, because asking again at once would return the same credentials.
 const EXPIRED_NS: u64 = 1_000 * NS_PER_MS;
 
-/// Bounds of the back-off between an answer and the next request.
+/// The minimum and maximum back-off between an answer of the credential provider and the next request to it.
 const PAUSE_MIN_NS: u64 = 250 * NS_PER_MS;
 const PAUSE_MAX_NS: u64 = 30_000 * NS_PER_MS;
 
@@ -42,7 +44,8 @@ pub(super) struct Provider {
     /// The event loop has been told about the unanswered request for credentials.
     is_announced: bool,
     answered_ns: u64,
-    /// Since when the provider has only failed or supplied expired credentials.
+    /// The start of the current series of useless answers, in which the provider has failed or has supplied expired
+    /// credentials. `None` if the last answer was usable.
     failing_since_ns: Option<u64>,
     /// The provider's error message, if its last answer was a failure.
     pub(super) failure: Option<Box<str>>,
@@ -109,8 +112,8 @@ impl Provider {
     }
 }
 
-/// The back-off before the provider is asked again: half of the time for which the provider or the logins have been
-/// failing, so that the back-off grows exponentially without a counter.
+/// The back-off before the credential provider is asked again. The provider or the logins have been failing since
+/// `since_ns`, and the back-off is half of the time since then. So it grows exponentially without a retry counter.
 fn pause_ns(now: Now, since_ns: u64) -> u64 {
     (now.mono_ns.saturating_sub(since_ns) / 2).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS)
 }

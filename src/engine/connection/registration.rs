@@ -1,4 +1,5 @@
-//! The descriptor of a node that must be watched, by threads in `ppoll` and by the event loop's epoll set.
+//! Tracks which descriptor of a node's connection must be polled, both by threads that wait in `ppoll` and by the event
+//! loop's epoll set.
 
 use std::sync::Arc;
 
@@ -20,13 +21,13 @@ impl Registration {
         self.generation
     }
 
-    /// The events to wait for have changed, but not the descriptor.
+    /// Records that the connection must be polled for other events, while its descriptor stays the same.
     pub(super) fn interest_changed(&mut self) {
         self.generation += 1;
     }
 
-    /// Removes the descriptor from the epoll set before it is closed. Otherwise a duplicate in a forked child would
-    /// keep it there.
+    /// Removes the descriptor from the epoll set. Call this before closing the descriptor: closing does not remove the
+    /// entry from the set while a forked child has a duplicate of the descriptor.
     pub(super) fn withdraw(&mut self) {
         self.generation += 1;
         if let (Some((fd, _)), Some(epoll)) = (self.current.take(), &self.epoll) {
@@ -35,7 +36,8 @@ impl Registration {
         }
     }
 
-    /// Updates the epoll set. Returns false if the kernel had no room: the update must then be repeated.
+    /// Updates the epoll set, so that this connection's entry has the descriptor and events in `wanted`. Returns false
+    /// if that fails because the kernel is out of resources; the update must then be repeated later.
     pub(super) fn update(&mut self, epoll: &Arc<Epoll>, wanted: Option<(Fd, Interest)>) -> bool {
         if wanted == self.current && self.epoll.is_some() {
             return true;

@@ -20,8 +20,8 @@ use super::route::FAILOVER_NS;
 /// How often the password file is compared with the password in use, while requests are being sent.
 const FILE_CHECK_MS: u64 = 1_000;
 
-/// How long to wait before retrying a password from the file that the server has refused. Each refusal adds an entry to
-/// the server's ACL LOG.
+/// After the server has refused a new password from the password file, how long to wait before trying that password
+/// again. Retries are spaced out because each refusal adds an entry to the server's ACL LOG.
 const FILE_RETRY_MS: u64 = 5_000;
 
 /// Where the credentials of a node come from, and what the server has said about them.
@@ -31,12 +31,12 @@ pub(super) struct Renewal {
     configured: (Option<String>, Option<Secret>),
     file: Option<PasswordFile>,
     next_file_check_ns: u64,
-    /// The application's password has replaced the one in the file.
+    /// The application has set a password, which is used instead of the one in the password file.
     is_file_replaced: bool,
     pub(super) provider: Option<Provider>,
     /// When the application last set credentials, on the wait clock.
     set_ns: Option<u64>,
-    /// The credentials have changed since they were last sent.
+    /// The credentials have changed since they were last sent to the server.
     pub(super) is_unsent: bool,
     has_logged_in: bool,
     /// Since when the server has refused every login, on the wait clock.
@@ -44,8 +44,9 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// Creates the state for a node with this login. `notifier` wakes the credential provider, if the application has
-    /// one.
+    /// Creates the state for a node whose configured credentials are in `login`. `file` is the password file, if any.
+    /// `notifier` is given if the application has a credential provider, and wakes the thread that waits for requests
+    /// to the provider.
     pub(super) fn new(login: &Login, file: Option<PathBuf>, notifier: Option<Arc<Notifier>>) -> Renewal {
         Renewal {
             configured: (login.username.clone(), login.password.clone()),
@@ -55,8 +56,9 @@ impl Renewal {
         }
     }
 
-    /// Returns the state for a connection to the cluster server that is importing the node's hash slot. That connection
-    /// uses the node's password file, but only the main connection asks the credential provider.
+    /// Returns the state for the extra connection that an ASK redirection opens, to the cluster server that is
+    /// importing the node's hash slot. The extra connection uses the node's password file, but never asks the
+    /// credential provider: only the node's main connection does.
     pub(super) fn for_importer(&self) -> Renewal {
         Renewal { file: self.file().cloned(), ..Renewal::default() }
     }
@@ -70,7 +72,8 @@ impl Renewal {
         self.file.is_some() || self.provider.is_some() || self.set_ns.is_some()
     }
 
-    /// Puts the application's credentials into the login.
+    /// Stores in `login` the `credentials` that the application has supplied. A missing user name or password falls
+    /// back to the configured one.
     pub(super) fn set(&mut self, now: Now, login: &mut Login, credentials: &Credentials) {
         let username = credentials.username.clone().or_else(|| self.configured.0.clone());
         let password = match (&credentials.password, self.file()) {
@@ -120,8 +123,8 @@ impl Renewal {
         let is_temporary = match &mut self.provider {
             Some(provider) => {
                 provider.refused(now, since_ns);
-                // The refusal is permanent only if credentials that the provider supplied after the first refusal are
-                // refused too.
+                // The refusal can be permanent only after the provider has had a chance to help: it has supplied new
+                // credentials since the first refusal, and the server has refused those too.
                 is_recent || provider.failure.is_some() || self.set_ns.is_none_or(|set_ns| set_ns <= since_ns)
             }
             None => is_recent && self.is_renewable(),
@@ -139,9 +142,10 @@ impl Renewal {
         self.lacks_credentials() || self.refused_since_ns.is_some()
     }
 
-    /// Until when a connection attempt waits for the provider instead of failing, so that even a call that makes a
-    /// single attempt survives an expired token. It waits only for the first credentials, and after the first of a
-    /// series of refusals.
+    /// Returns until when a connection attempt waits for the credential provider instead of failing; `None` if it must
+    /// not wait. Waiting lets even a lock call without retries succeed although an access token has expired. A
+    /// connection attempt waits only in two cases: the provider has not supplied any credentials yet, or the server has
+    /// just refused a login and this is the first of a series of refusals.
     pub(super) fn patience_mono_ns(&self, now: Now) -> Option<u64> {
         let is_hopeful = self.provider.as_ref().is_some_and(|provider| provider.failure.is_none());
         let is_first = self.set_ns.is_none() || self.refused_since_ns == Some(now.mono_ns);

@@ -18,9 +18,9 @@ use crate::redis::url::SEVERAL;
 /// redirect the client forever.
 const HOPS_MAX: u32 = 4;
 
-/// How long an address may lead to the old master after a failover. An address that leads to a replica for longer is a
-/// configuration error. A refused login gets the same grace period, because a new password may reach the client later
-/// than the server.
+/// The grace period after a failover, during which a node's address may still lead to the old master, now a replica. An
+/// address that leads to a replica for longer is a configuration error. A refused login is treated as temporary for the
+/// same period, because a password may be changed on the server before the client gets the new one.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
 /// An address that is dialled first to reach a node, before any redirection.
@@ -44,18 +44,19 @@ impl Seed {
 pub(super) struct Route {
     /// The hosts in the URL, which may be Sentinels, and then the other members of a cluster.
     seeds: Vec<Seed>,
-    /// The host names in the URL, which TLS also accepts in the certificates of other servers.
+    /// The host names in the URL. If the client is redirected to another server, that server's TLS certificate is also
+    /// accepted if it is valid for one of these names.
     names: Arc<[String]>,
     /// The TLS settings for servers to which the client is redirected.
     tls: Option<Arc<TlsContext>>,
-    /// The login for the Sentinels, if the seeds are Sentinels.
+    /// The login for the Sentinels, if the hosts in the URL are Sentinels.
     sentinels: Option<Login>,
-    /// The index of the seed at which the current connection began.
+    /// The index in `seeds` of the address that the current connection attempt dialled first, before any redirection.
     last: usize,
-    /// The index of the seed that is tried next. Sentinels take turns, because one that is cut off from the others goes
-    /// on naming the old master.
+    /// The index in `seeds` of the address that is dialled next. Sentinels are asked in turn, because a Sentinel that
+    /// is cut off from the others keeps reporting the old master after a failover.
     current: usize,
-    /// How many seeds in a row have failed in the current pass over the seeds.
+    /// How many addresses in `seeds` have failed in a row during the current pass through that list.
     failed: usize,
     /// The host and port to which the current connection was redirected, if it was.
     place: Option<(String, u16)>,
@@ -63,15 +64,18 @@ pub(super) struct Route {
     next: Option<Arc<Endpoint>>,
     /// The number of redirections in a row.
     hops: u32,
-    /// For how long the Sentinels have known the next server as the master.
+    /// If a Sentinel has redirected the client: for how many seconds the Sentinels have known the target server as the
+    /// master. Otherwise 0.
     master_for_s: u64,
-    /// When a replica was found where no master has been seen yet, on the wait clock.
+    /// When a connection to this node first reached a replica, on the wait clock. Unless the node has been seen as a
+    /// master before, this starts the grace period in which a failover may explain the replica.
     replica_since_mono_ns: Option<u64>,
     has_met_master: bool,
 }
 
 impl Route {
-    /// Creates a route whose connections begin at these seeds. `tls` applies to the other servers of a cluster.
+    /// Creates a route whose connections start at the addresses in `seeds`. `tls` applies to the servers to which the
+    /// client is redirected from there.
     pub(super) fn through(seeds: Vec<Seed>, tls: Option<Arc<TlsContext>>) -> Route {
         Route {
             names: seeds.iter().map(|seed| seed.host.clone()).collect(),
@@ -90,13 +94,14 @@ impl Route {
         }
     }
 
-    /// Marks the seeds as Sentinels, which are asked for the master's address with this login.
+    /// Marks the route's start addresses as Sentinels. The client logs in to them with `login`, and asks them for the
+    /// master's address.
     pub(super) fn watched(self, login: Login) -> Route {
         Route { sentinels: Some(login), ..self }
     }
 
-    /// Returns the endpoint for a new connection attempt: the target of a pending redirection, or else the current
-    /// seed.
+    /// Returns the endpoint for a new connection attempt: the target of a pending redirection, or else the start
+    /// address (seed) whose turn it is.
     pub(super) fn depart(&mut self) -> Arc<Endpoint> {
         if let Some(next) = self.next.take() {
             return next;
@@ -138,8 +143,9 @@ impl Route {
         Route::through(vec![Seed { host, port, endpoint }], None)
     }
 
-    /// Returns the host and port to dial for an announced address. An empty host means the current server. If the
-    /// client uses host names, perhaps because of certificates, an announced host name is preferred to the IP address.
+    /// Returns the host and port to dial for `place`, an address that a Sentinel or cluster server has reported. An
+    /// empty host stands for the host of the reporting server. If `place` has both a host name and an IP address, the
+    /// name is chosen if the client reached the reporting server by name, because TLS certificates may require names.
     fn address_of(&self, place: ServerAddress) -> (String, u16) {
         let current = self.place.as_ref().map_or(&self.seeds[self.last].host, |(host, _)| host);
         let name = place.name.filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
@@ -147,8 +153,10 @@ impl Route {
         (if host.is_empty() { current.clone() } else { host }, place.port)
     }
 
-    /// Accepts the server of the current connection as the node, unless its role or the URL rules this out. `members`:
-    /// the other servers of its cluster, if it is in one. Adds to `info` for how long the server has been the master.
+    /// Called after a handshake, to check that the connected server can serve as the node. This can fail because the
+    /// server is a replica, or because the URL lists several hosts although the server is not in a cluster. `members`
+    /// are the other servers of the cluster, if there is one. Also records in `info` for how long the Sentinels have
+    /// known the server as the master.
     pub(super) fn arrive(
         &mut self,
         now: Now,
@@ -159,8 +167,8 @@ impl Route {
         match members {
             _ if self.sentinels.is_some() => {}
             Some(members) => self.remember(members),
-            // Several hosts that are not a cluster were probably meant as independent nodes, so using only one of them
-            // would be unsafe.
+            // The URL lists several hosts, but the server is not in a cluster. The user probably meant the hosts as
+            // independent nodes, so using only one of them would be unsafe.
             None if self.names.len() > 1 && self.place.is_none() => {
                 return Err(Fault::new(FaultKind::Permanent, SEVERAL));
             }
@@ -169,8 +177,8 @@ impl Route {
         self.check_role(now, info)
     }
 
-    /// Adds the members of a cluster to the seeds, because they may know where the node is when no host in the URL
-    /// answers.
+    /// Adds the members of the cluster to the addresses at which a connection can start. If no host in the URL answers
+    /// later, these members may know which server has the node's hash slot.
     fn remember(&mut self, members: Vec<ServerAddress>) {
         let members: Vec<_> = members.into_iter().map(|member| self.address_of(member)).collect();
         (self.last, self.current, self.failed) = (0, 0, 0);
@@ -201,14 +209,15 @@ impl Route {
         Err(Fault::new(FaultKind::Refused, "is a replica; every node must be an independent master"))
     }
 
-    /// Moves to the next seed after a connection has failed, and returns whether it is tried before the failure is
-    /// reported. Each host in the URL is tried, but only one other member, so that unreachable members do not delay the
-    /// return to the URL.
+    /// After a failed connection, selects the next start address (seed). Returns true if that address is to be tried at
+    /// once, and false if the failure must be reported first. One pass tries every host in the URL, but only one of the
+    /// cluster members that are not in the URL, so that unreachable members do not delay the next try of the URL's
+    /// hosts.
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
         if self.sentinels.is_none() && self.last >= own {
-            // Another cluster member is asked next time, because the one that was just tried may be cut off from the
-            // others and name a dead master.
+            // The next pass asks another cluster member. The member that was just tried may be cut off from the rest of
+            // the cluster, and may keep reporting a master that is down.
             self.seeds[own..].rotate_left(1);
         }
         if self.place.is_some() {
@@ -221,8 +230,8 @@ impl Route {
         self.failed != 0
     }
 
-    /// Adds the server's address to the text of a fault, unless the route has only one address. If all Sentinels have
-    /// failed, only the fault of the last one is reported.
+    /// Adds the address of the server that failed to the text of `fault`, unless the route has only one address. If all
+    /// Sentinels have failed, the text says so, but gives only the last Sentinel's address and error.
     pub(super) fn explain(&self, fault: Fault) -> Fault {
         let last = &self.seeds[self.last];
         let (intro, host, port) = match &self.place {

@@ -1,13 +1,14 @@
-//! Requests for a slot that is being moved to another server of the cluster.
+//! Follows ASK redirections, which a cluster sends while a hash slot migrates from one server (the old server) to
+//! another (the new server).
 //!
-//! During the migration, which never ends if it was interrupted, the old server answers ASK for keys that it does not
-//! have. The command is then repeated on the new server, after ASKING
+//! During the migration, the old server answers ASK for keys that it does not have. An interrupted migration stays in
+//! this state indefinitely. After ASK, the client sends ASKING and then the same command to the new server
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>, "ASK redirection"). Until the new
-//! server has answered, further replies of the old server are held back, so that requests are answered in order and a
-//! release follows its SET on either server.
+//! server has answered, the client does not process further replies of the old server. So requests are answered in
+//! order, and a lock's release follows the lock's SET on either server.
 //!
-//! `WAIT` covers only the writes of its own connection. If commands were redirected since the last `WAIT`, the next
-//! `WAIT` is repeated on the new server too, and the smaller number of replicas counts.
+//! `WAIT` covers only the writes of its own connection. So if commands were redirected since the last `WAIT`, the next
+//! `WAIT` is sent to both servers, and the smaller of the two replica counts is used.
 
 use super::super::channel::Channel;
 use super::super::dialer::{Dialer, Dialled};
@@ -22,55 +23,62 @@ use crate::redis::handshake::Identity;
 use crate::redis::pack::pack;
 use crate::redis::reply::{Incoming, farewell};
 
-/// The state for following ASK redirections: the commands in flight on the old server, and the connection to the server
-/// that takes over the slot.
+/// The state for following ASK redirections while a hash slot migrates: the commands in flight on the server that still
+/// owns the slot, and the connection to the server that is importing the slot.
 #[derive(Default)]
 pub(super) struct AskRedirect {
-    /// The commands that the old server has not answered yet, as they were sent.
+    /// The encoded commands that were sent to the node's own server, kept until they are answered, because an ASK reply
+    /// requires sending the command again to another server.
     sent: Vec<u8>,
     answered: usize,
-    /// The command that is being repeated on the new server.
+    /// The command that an ASK reply has redirected, until it is sent to the server that is importing the slot.
     command: Vec<u8>,
     stage: Stage,
     other: Option<Other>,
-    /// The result of the handshake with the server that is importing the slot, kept until it is passed to the restart
-    /// guard.
+    /// What the handshake learned about the server that is importing the slot. It is kept here until it is passed to
+    /// the state machine, whose restart guard needs it.
     pub(super) met: Option<ServerInfo>,
     unconfirmed: Unconfirmed,
-    /// While `WAIT` is repeated: how many replicas of the old server have confirmed.
+    /// While a `WAIT` is also being sent to the server that is importing the slot: the number of replicas that the
+    /// node's own server has reported for that `WAIT`.
     old_replicas: Option<u64>,
-    /// Unread data from the old server may remain in the TLS session's buffer, where polling does not detect it.
+    /// The last read from the node's own server may have left data in the TLS session's buffer. Polling the socket does
+    /// not detect such data, so the connection must be read again.
     pub(super) has_more: bool,
-    /// The credentials have changed since the connection to the new server was prepared.
+    /// The credentials have changed since the connection to the importing server was set up, so the next redirection
+    /// replaces that connection.
     pub(super) has_old_login: bool,
 }
 
 #[derive(Default, Clone, PartialEq, Eq)]
 enum Stage {
-    /// No command is being repeated.
+    /// No command is being redirected.
     #[default]
     Idle,
-    /// The redirected command waits for the connection to the new server.
+    /// The redirected command waits until the connection to the importing server is established.
     Connecting,
     /// ASKING and the redirected command have been sent, and the reply to ASKING has not arrived yet.
     Asking,
     Awaited,
-    /// The command cannot be sent, because no connection to the new server could be made.
+    /// The redirected command cannot be sent, because connecting to the importing server has failed.
     Failed(Fault),
 }
 
-/// Whether commands were redirected since the last `WAIT`, and whether their replication can still be confirmed.
+/// Whether ASK has redirected commands to another server since the last `WAIT`, and whether a `WAIT` on that server can
+/// still confirm that those commands were replicated.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Unconfirmed {
     #[default]
     None,
-    /// All redirected commands were sent on the current connection to the new server, where a `WAIT` can confirm them.
+    /// All redirected commands were sent on the current connection to the importing server, so a `WAIT` on that
+    /// connection can confirm their replication.
     Reachable,
-    /// Some redirected commands were sent on a connection that has ended, so that nothing can confirm them.
+    /// Some redirected commands were sent on a connection that has ended since. No `WAIT` can confirm their
+    /// replication, because `WAIT` covers only the writes of its own connection.
     Lost,
 }
 
-/// The connection to the server that takes over the slot.
+/// The connection to the cluster server that is importing the hash slot, to which ASK redirects commands.
 struct Other {
     place: ServerAddress,
     dialer: Dialer,
@@ -82,17 +90,19 @@ struct Other {
 }
 
 impl AskRedirect {
-    /// Whether a command is being repeated.
+    /// Whether a command is currently being redirected to the server that is importing the slot.
     pub(super) fn is_active(&self) -> bool {
         self.stage != Stage::Idle
     }
 
-    /// Records commands that were sent to the old server, so that they can be repeated.
+    /// Keeps a copy of encoded commands that were queued for the node's own server, so that they can be sent to another
+    /// server after an ASK reply.
     pub(super) fn note(&mut self, commands: &[u8]) {
         self.sent.extend_from_slice(commands);
     }
 
-    /// Removes and returns the oldest command, which the old server has answered.
+    /// Removes the oldest command from the record of unanswered commands, and returns it. Called when the node's own
+    /// server has answered that command.
     pub(super) fn answered(&mut self) -> Result<&[u8], Fault> {
         if self.answered > self.sent.len() / 2 {
             self.sent.drain(..std::mem::take(&mut self.answered));
@@ -102,18 +112,21 @@ impl AskRedirect {
         Ok(&self.sent[begin..self.answered])
     }
 
-    /// The address of the new server, if it has executed redirected commands since the last `WAIT`.
+    /// The address of the server that is importing the slot, if that server has executed redirected commands since the
+    /// last `WAIT`.
     pub(super) fn unconfirmed_place(&self) -> Option<ServerAddress> {
         self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None).map(|other| other.place.clone())
     }
 
-    /// Records that the next command to repeat is `WAIT`, and how many replicas of the old server have confirmed it.
+    /// Prepares for sending a `WAIT` to the importing server too, after the node's own server has answered it.
+    /// `old_replicas` is the number of replicas that the node's own server has reported.
     pub(super) fn confirms_beside(&mut self, old_replicas: u64) {
         self.old_replicas = Some(old_replicas);
     }
 
-    /// Starts to repeat the oldest command at `place`, after the old server has answered it with ASK. `dial` creates
-    /// the dialer for the new server.
+    /// Starts to redirect the oldest unanswered command to the server at `place`. The node's own server has answered
+    /// that command with ASK, or the command is a `WAIT` that both servers must answer. `dial` creates a dialer for
+    /// `place` if one is needed.
     pub(super) fn begin(
         &mut self,
         now: Now,
@@ -122,14 +135,15 @@ impl AskRedirect {
         dial: impl FnOnce(&ServerAddress) -> Dialer,
     ) -> Result<(), Fault> {
         self.command = self.answered()?.to_vec();
-        // The old server's descriptor is not watched while the command is repeated.
+        // The connection to the node's own server is not polled until the redirected command has been answered.
         registration.withdraw();
         if std::mem::take(&mut self.has_old_login) {
             self.other = None;
         }
         match &mut self.other {
             Some(other) if other.place == place => {
-                // The server may have closed the connection while it was idle. A read detects that.
+                // The connection is left from an earlier redirection, and the server may have closed it since. A read
+                // detects such a close.
                 if other.channel.as_mut().is_some_and(|channel| channel.receive().is_err()) {
                     other.channel = None;
                     other.dialer.lost(now, None);
@@ -148,7 +162,8 @@ impl AskRedirect {
         self.advance(now, registration)
     }
 
-    /// Continues to connect to the new server, or sends it the redirected command, as far as possible without blocking.
+    /// Continues connecting to the importing server or, once connected, sends the redirected command to that server.
+    /// Does not block.
     pub(super) fn advance(&mut self, now: Now, registration: &mut Registration) -> Result<(), Fault> {
         let Some(Other { dialer, channel, .. }) = &mut self.other else { return Ok(()) };
         if let Some(channel) = channel {
@@ -173,7 +188,8 @@ impl AskRedirect {
         Ok(())
     }
 
-    /// Reads received data once. Returns true if there may be more.
+    /// Reads once from the connection to the importing server. Returns true if more data may be ready to read, from
+    /// that server or from the node's own server.
     pub(super) fn receive(&mut self) -> Result<bool, Fault> {
         let more = match &mut self.other {
             Some(Other { channel: Some(channel), .. }) => channel.receive()?,
@@ -186,7 +202,7 @@ impl AskRedirect {
         Ok(more || self.has_more)
     }
 
-    /// Ends a login that takes too long.
+    /// Fails the redirected command if logging in to the importing server takes too long.
     pub(super) fn limit_login(&mut self, now: Now, registration: &mut Registration) {
         if let Some(Other { dialer, channel: None, .. }) = &mut self.other
             && let Some(Dialled::Failed(fault)) = dialer.limit_login(now, registration)
@@ -195,8 +211,8 @@ impl AskRedirect {
         }
     }
 
-    /// Returns the answer to the repeated command once it has arrived. That ends the redirection, and the old server's
-    /// replies are processed again.
+    /// Returns the importing server's answer to the redirected command, once that answer has arrived. The redirection
+    /// then ends, and the replies of the node's own server are processed again.
     pub(super) fn answer(
         &mut self,
         now: Now,
@@ -205,7 +221,7 @@ impl AskRedirect {
     ) -> Result<Option<Incoming>, Fault> {
         self.log_in(now, registration)?;
         if let Stage::Failed(fault) = &self.stage {
-            // The command was never sent, so the failure is definite.
+            // The redirected command was never sent to the importing server, so it has certainly not been executed.
             let answer = Incoming::Reply(Reply::Refused(fault.clone()));
             return Ok(Some(self.end(registration, answer)));
         }
@@ -219,9 +235,10 @@ impl AskRedirect {
                 continue;
             }
             if let Some((fault, _)) = farewell(frame, false, true) {
-                // The migration has ended, or the slot is going to yet another server; reconnecting finds out which.
-                // The fault is `Unreachable`, not a definite refusal as after MOVED from the old server, because the
-                // old server may have executed the requests that followed the redirected one.
+                // The importing server has redirected the command again. Either the migration has ended, or the slot is
+                // going to yet another server; reconnecting finds out which. MOVED from the node's own server would be
+                // a definite refusal, but here the fault is `Unreachable`, which leaves the outcome open: the node's
+                // own server may have executed the requests that were sent after the redirected one.
                 return Err(Fault::new(FaultKind::Unreachable, fault.text));
             }
             let answer = interpret(frame)?;
@@ -280,8 +297,8 @@ impl AskRedirect {
         }
     }
 
-    /// Closes the connection to the new server. Returns the connection's identity for `CLIENT KILL`, because the server
-    /// may not notice the close.
+    /// Aborts the connection to the importing server. Returns the connection's identity, so that a later handshake can
+    /// close the server's end with `CLIENT KILL`, because the server may not notice the abort.
     pub(super) fn abandon(&mut self) -> Option<Identity> {
         let Some(Other { channel: Some(channel), identity, .. }) = &mut self.other else { return None };
         channel.abandon();

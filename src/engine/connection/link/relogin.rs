@@ -1,8 +1,9 @@
 //! Logs in again on an open connection, between the requests that are in flight.
 //!
-//! The AUTH is followed by a HELLO as a marker, because some servers do not answer a refused AUTH. The state machine
-//! sees neither command, so their replies are picked out of the stream by position. If the server refuses the AUTH, the
-//! connection keeps its previous login (<https://redis.io/docs/latest/commands/auth/>).
+//! Some servers do not answer a refused AUTH. So each AUTH is followed by a HELLO, whose reply marks the end of the
+//! login. The state machine knows of neither command, so this module picks their replies out of the stream by counting
+//! the replies that come before them. If the server refuses the AUTH, the connection keeps its previous login
+//! (<https://redis.io/docs/latest/commands/auth/>).
 
 use super::{Connection, Link};
 use crate::core::request::{Fault, FaultKind};
@@ -12,20 +13,22 @@ use crate::redis::auth::{self, Auth};
 use crate::redis::reply::Incoming;
 use crate::redis::secret::Secret;
 
-/// The position of an AUTH among the requests of a connection. There is at most one at a time.
+/// Tracks an AUTH that is sent on an established connection to log in again. Counts requests and replies, so that the
+/// reply to the AUTH can be recognized by its position. At most one AUTH is in flight at a time.
 #[derive(Default)]
 pub(super) struct Relogin {
-    /// The number of requests that were queued on the connection, not counting repeated logins.
+    /// The number of requests that were queued on the connection. The AUTH and HELLO of a new login do not count.
     pub(super) asked: u64,
-    /// The number of requests that were answered on the connection, not counting repeated logins.
+    /// The number of requests that were answered on the connection. The AUTH and HELLO of a new login do not count.
     pub(super) answered: u64,
     /// While an AUTH or the HELLO that follows it is unanswered: the number of requests that were queued before the
     /// AUTH.
     awaited_at: Option<u64>,
     /// The AUTH has been answered, and only the reply to the HELLO that follows it is outstanding.
     has_verdict: bool,
-    /// The password of the AUTH, if it is from the password file. New connections use it only once the server has
-    /// accepted it, because the file may change before the server does.
+    /// The password that the unanswered AUTH has sent, if it came from the password file. New connections use this
+    /// password only after the server has accepted it, because the file may be updated before the password is changed
+    /// on the server.
     from_file: Option<Secret>,
     /// The connection uses RESP3, so the HELLO that follows an AUTH must ask for RESP3 to keep the protocol.
     is_resp3: bool,
@@ -36,13 +39,14 @@ impl Relogin {
         Relogin { is_resp3, ..Relogin::default() }
     }
 
-    /// Whether the next reply belongs to the repeated AUTH, or to the HELLO that follows it as a marker.
+    /// Whether the next reply answers one of the two commands that log in again: the AUTH, or the HELLO after it.
     #[inline]
     pub(super) fn is_next(&self) -> bool {
         self.awaited_at == Some(self.answered)
     }
 
-    /// Counts a request as answered if `incoming` completes one. Returns `incoming` unchanged.
+    /// Increments the count of answered requests if `incoming` is the final answer to a request. Returns `incoming`
+    /// unchanged.
     pub(super) fn count(&mut self, incoming: Incoming) -> Incoming {
         self.answered += u64::from(matches!(incoming, Incoming::Reply(_) | Incoming::Retry(..)));
         incoming
@@ -50,8 +54,8 @@ impl Relogin {
 }
 
 impl Link {
-    /// Replaces the credentials, also on the open connection. Returns whether the previous ones were missing or
-    /// refused.
+    /// Replaces the credentials, and logs in again with them if the connection is open. Returns whether the previous
+    /// credentials were missing or had been refused.
     pub(crate) fn set_credentials(&mut self, now: Now, credentials: &Credentials) -> bool {
         let was_failing = self.dialer.renewal.is_failing();
         self.dialer.set_credentials(now, credentials);
@@ -62,8 +66,8 @@ impl Link {
         was_failing
     }
 
-    /// Records that the credential provider has failed. Returns whether the node has no valid login, in which case the
-    /// reason becomes part of its error.
+    /// Records that the credential provider has failed. Returns true if the node's credentials are missing or have been
+    /// refused. In that case, `reason` becomes part of the error that is reported for the node.
     pub(crate) fn provider_failed(&mut self, now: Now, reason: &str) -> bool {
         self.dialer.provider_failed(now, reason);
         let is_failing = self.dialer.renewal.is_failing();
@@ -79,8 +83,8 @@ impl Link {
         self.dialer.renewal.provider.as_ref().map_or(u64::MAX, |provider| provider.due_mono_ns())
     }
 
-    /// When this node's request to the credential provider is due, unless the event loop has already been told about
-    /// it.
+    /// When the event loop must be told that this node needs credentials from the credential provider. `None` if the
+    /// loop has already been told, or if no request to the provider is planned.
     pub(crate) fn unannounced_mono_ns(&self) -> Option<u64> {
         self.dialer.renewal.provider.as_ref()?.unannounced_mono_ns()
     }
@@ -91,8 +95,8 @@ impl Link {
         self.dialer.renewal.provider.as_mut().is_some_and(|provider| provider.announce(now))
     }
 
-    /// Logs in again if the password file has changed, because some services close a connection when the token that it
-    /// logged in with expires.
+    /// Logs in again if the password file has changed. The password may be an access token, and some services close a
+    /// connection when the token of its last login expires.
     #[inline]
     pub(crate) fn follow_password_file(&mut self, now: Now) {
         if self.dialer.renewal.is_file_check_due(now) {
@@ -135,8 +139,9 @@ impl Link {
         }
     }
 
-    /// Handles the server's answer to a repeated AUTH, or to the HELLO that follows it as a marker. The text of the
-    /// answer is never shown, because it may quote the password.
+    /// Handles a reply to one of the two commands that log in again on an open connection: the AUTH, or the HELLO after
+    /// it. `is_marker` is true for the reply to the HELLO. The text of the reply is never shown, because it may quote
+    /// the password.
     pub(super) fn auth_answered(&mut self, now: Now, is_accepted: bool, is_marker: bool) {
         let Some(Connection { channel, relogin, .. }) = &mut self.connection else { return };
         let had_verdict = std::mem::replace(&mut relogin.has_verdict, true);
