@@ -1,32 +1,33 @@
-//! Cancellation from outside: a flag that is independent of operations and can be set by any thread and any signal
-//! handler.
+//! Cancels operations from outside: a canceller is a flag that exists independently of the operations that use it. Any
+//! thread and any signal handler can set the flag.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::net::sys::Notifier;
 
-/// Wakes the threads that wait for a handle.
+/// Wakes the threads that are blocked while they wait on one handle.
 #[derive(Debug, Default)]
 pub(crate) struct Notifiers {
-    /// Wakes the leader of the blocking calls.
+    /// Wakes the leader: the thread in a blocking call that polls the connections for all waiting threads.
     pub(crate) leader: Notifier,
     /// Wakes the program's event loop.
     pub(crate) event_loop: Notifier,
-    /// Wakes the thread that waits until credentials are wanted.
+    /// Wakes the application's thread that waits until a node needs credentials from the credential provider.
     pub(crate) provider: Arc<Notifier>,
 }
 
-/// A cancellation token. Cancelling it ends all current and future operations that were given it, and cannot be undone.
-/// A canceller can serve any number of operations on any number of handles, and remembers these handles until it is
-/// dropped. Clones share one state.
+/// A cancellation token. Cancelling the token ends all current and future operations that use it, and cannot be undone.
+/// One canceller can serve any number of operations on any number of handles. It keeps a list of these handles until
+/// the canceller is dropped. Clones share one state.
 #[derive(Debug, Clone, Default)]
 pub struct Canceller(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
     is_cancelled: AtomicBool,
-    /// The handles to notify. The list only grows, so that a signal handler can read it at any moment.
+    /// The head of the linked list of handles to wake on cancellation. The list only grows, so that a signal handler
+    /// can read it at any moment.
     first: Next,
 }
 
@@ -80,7 +81,8 @@ impl Canceller {
 }
 
 impl Drop for Shared {
-    /// Drops the elements one after the other: recursion over a long list would overflow the stack.
+    /// Drops the linked list of subscribers in a loop. The default drop is recursive, and would overflow the stack if
+    /// the list is long.
     fn drop(&mut self) {
         let mut next = self.first.take();
         while let Some(mut subscriber) = next {

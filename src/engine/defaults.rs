@@ -14,7 +14,8 @@ use super::servers::unquoted;
 pub struct Defaults {
     /// The value for [`ExtraOptions::min_replicas`](super::ExtraOptions::min_replicas), if the variable is set.
     pub min_replicas: Option<u64>,
-    /// The TTL in milliseconds for locks that have none of their own, if the variable is set and has a unit.
+    /// The default TTL in milliseconds, for locks that specify none. `None` if `REDLOCK_TTL` is unset, or is ignored
+    /// because its value has no unit.
     pub ttl_ms: Option<u64>,
     /// A line for the log that says why a variable is ignored.
     pub warning: Option<String>,
@@ -59,7 +60,8 @@ impl Defaults {
     }
 }
 
-/// Removes white space, and the quotes that Docker's `--env-file` keeps. `None`: nothing is left.
+/// Removes white space and quotes from around a variable's value. Quotes occur because Docker's `--env-file` does not
+/// strip them. Returns `None` if the variable is unset or nothing is left.
 fn trimmed(value: Option<&[u8]>) -> Option<String> {
     let text = unquoted(String::from_utf8_lossy(value?).trim()).trim().to_owned();
     (!text.is_empty()).then_some(text)

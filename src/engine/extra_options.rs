@@ -21,13 +21,15 @@ pub struct ExtraOptions {
     pub tls_cert_pem: Option<String>,
     /// The client's private key as PEM text, in place of [`Options::tls_key_file`].
     pub tls_key_pem: Option<Secret>,
-    /// The application has a credential provider: it answers [`Redlock::credentials_wanted`](super::Redlock::credentials_wanted).
-    /// The handle does not connect before the first answer.
+    /// Set this if the application has a credential provider, that is, code that supplies credentials whenever
+    /// [`Redlock::credentials_wanted`](super::Redlock::credentials_wanted) asks for them. The handle does not connect
+    /// to a node before it has got the first credentials.
     pub provide_credentials: bool,
 }
 
 impl ExtraOptions {
-    /// Checks both sets of options together, because a certificate may be a file while its key is PEM text.
+    /// Validates these options together with `options`. They cannot be checked separately, because the client
+    /// certificate may be a file in `options` while its key is PEM text here.
     pub(crate) fn validate(&self, options: &Options) -> Result<(), String> {
         options.validate_except_tls()?;
         in_range("min_replicas", self.min_replicas, &MIN_REPLICAS_RANGE)?;
