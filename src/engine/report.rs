@@ -6,8 +6,8 @@ use super::wait_report::WaitReport;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// The level at which to log the message. `None`: do not log it, because it repeats another or a summary will count
-    /// it.
+    /// The level at which to log the message. `None` means that the message should not be logged: either it repeats an
+    /// earlier report, or the rate limit has suppressed it and a later summary will count it.
     pub level: Option<Level>,
     /// A complete line, such as `12 more locks were lost in the last 10 s`.
     pub message: String,
@@ -20,7 +20,7 @@ pub struct Report {
 /// The level of a [`Report`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Level {
-    /// Normal contention.
+    /// Nothing is wrong: a call is waiting because others hold the lock or are ahead in its queue.
     Info,
     /// Something is wrong.
     Warning,
@@ -32,11 +32,11 @@ pub enum Level {
 pub enum Subject {
     /// A call is waiting for a lock.
     Wait(WaitReport),
-    /// Auto-extension fails. The lease is still held, and the library tries again.
+    /// The automatic extension of a lease has failed. The lease is still held, and the library tries again.
     NotExtended,
     /// A lease was lost, and the program has neither released nor dropped it.
     Lost,
-    /// The report counts similar reports that the rate limit has suppressed.
+    /// The report is a summary: it says how many reports of one kind the rate limit has suppressed.
     Summary,
 }
 

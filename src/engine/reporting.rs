@@ -10,14 +10,16 @@ use super::report::Report;
 use super::wait_report::WaitReport;
 
 impl Redlock {
-    /// Returns the next report about a long wait, a failing auto-extension or a lost lease. Call it about twice a
-    /// second, until it returns `None`, while a lock call is in progress or [`Redlock::expects_reports`] is true. It
-    /// does not block.
+    /// Returns the next report about a long wait, a failing auto-extension or a lost lease. This method does not block.
+    /// While a lock call is in progress or [`Redlock::expects_reports`] is true, fetch the reports about twice a
+    /// second: each time, call this method until it returns `None`.
     ///
-    /// Waits are reported after two seconds, as by [`Redlock::next_wait_report`], so use only one of the two methods. A
-    /// failing extension is reported once, and again only after a success. [`Lease::report_loss`] says which losses are
-    /// reported. Reports are rate-limited: only five of each kind in ten seconds have a [`Report::level`] and should be
-    /// logged, and a summary counts the others.
+    /// A wait is reported after two seconds. [`Redlock::next_wait_report`] reports the same waits, so use only one of
+    /// the two methods. A failing extension is reported once, and is reported again only if an extension has succeeded
+    /// in between. [`Lease::report_loss`] says which losses are reported.
+    ///
+    /// Reports are rate-limited. In ten seconds, only five reports of each kind have a [`Report::level`] and should be
+    /// logged. A later summary says how many more there were.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
@@ -25,28 +27,33 @@ impl Redlock {
         self.shared.with_reports(|state, now, prefix_bytes| state.next_report(now, prefix_bytes))
     }
 
-    /// Whether [`Redlock::next_report`] may have something to say although no further lock call is made: a call is
-    /// waiting, a lease could be reported, or a summary is pending.
+    /// Whether [`Redlock::next_report`] may return a report in the future, even if the application starts no further
+    /// lock call. That is the case while a call is waiting for a lock, while there is a lease whose loss or failed
+    /// extension would be reported, and while a summary of suppressed reports is pending.
     #[must_use]
     pub fn expects_reports(&self) -> bool {
         self.shared.with_reports(|state, now, _| state.expects_reports(now)).unwrap_or(false)
     }
 
-    /// Applies the rate limit for reports to one of the application's own warnings, and returns whether to log the
-    /// warning. [`Redlock::next_report`] later counts the suppressed warnings in a summary, such as "12 more `topic` in
-    /// the last 10 s".
+    /// Applies the library's rate limit for reports to a warning that the application itself wants to log, and returns
+    /// whether to log the warning. Warnings with the same `topic` are counted together. [`Redlock::next_report`] later
+    /// returns a summary of the suppressed warnings, such as "12 more `topic` in the last 10 s".
     #[must_use]
     pub fn admit_report(&self, topic: &str) -> bool {
         self.shared.with_reports(|state, now, _| state.admit_report(now, topic)).unwrap_or(true)
     }
 
-    /// Returns the next report about a call that has been waiting for a lock for at least `after_ms` milliseconds. Call
-    /// it about twice a second while calls are waiting, until it returns `None`.
+    /// Returns the next report about a call that has been waiting for a lock for at least `after_ms` milliseconds.
+    /// While calls are waiting, fetch the reports about twice a second: each time, call this method until it returns
+    /// `None`.
     ///
-    /// A call is reported once, and again when a different kind of obstacle is in its way. The same lock and obstacle
-    /// are reported once a minute, except that every call that waits for a lease of this handle is reported. The method
-    /// does not block and makes no attempt to take the lock. If other clients are in the way, it sends one read-only
-    /// query for the holder, and a later call returns the report.
+    /// A waiting call is reported once, and again when the kind of obstacle (the reason why it waits) changes. If
+    /// several calls wait for the same lock for the same reason, only one of them is reported per minute. The exception
+    /// is a lock that this handle itself holds: every call that waits for such a lock is reported.
+    ///
+    /// This method does not block and makes no attempt to take the lock. If other clients are in the way, the method
+    /// sends one read-only query to find out who holds the lock, and the report is returned by a later call of the
+    /// method.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
@@ -66,9 +73,9 @@ impl Redlock {
 }
 
 impl Lease {
-    /// Sets whether [`Redlock::next_report`] reports the loss or expiry of this lease. By default it does so for
-    /// auto-extending leases, because the others may be meant to expire. [`Lease::stop_extending`] turns the report
-    /// off. A lease that is released or dropped within half a second of its loss is not reported.
+    /// Sets whether [`Redlock::next_report`] reports the loss or expiry of this lease. By default, only auto-extending
+    /// leases are reported, because other leases may be meant to expire. [`Lease::stop_extending`] turns the report
+    /// off. A lease that is released or dropped within 400 ms of its loss is not reported.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].

@@ -1,19 +1,19 @@
-//! Splits a list of server URLs as people write it into an environment variable.
+//! Splits a list of server URLs, in any of the notations that people use in environment variables.
 
 const SEPARATORS: [char; 2] = [',', ';'];
 
 /// Splits a list of URLs, such as the value of `REDLOCK_SERVERS`, at white space, commas and semicolons.
 ///
 /// A byte order mark, the brackets of a JSON array, and quotes around the list or around a URL are removed (Docker's
-/// `--env-file` keeps such quotes). A comma or semicolon separates only if a scheme follows it, so it may also be part
-/// of a password or of a list of Sentinels. The URLs are not checked.
+/// `--env-file` keeps such quotes). A comma or semicolon is a separator only if a URL scheme follows it, so these
+/// characters may also occur in a password or in a list of Sentinels. The URLs are not checked.
 ///
 /// For example, `redis://a:6379, redis+sentinel://b,c/master` is a list of two URLs.
 #[must_use]
 pub fn split_servers(list: &str) -> Vec<String> {
     let list = list.trim_start_matches('\u{feff}').trim();
-    // Quotes at both ends enclose the whole list only if it is a JSON array or contains no other quotes. In `"a" "b"`,
-    // they belong to the individual URLs.
+    // If the text starts and ends with a quote, these two quotes enclose the whole list only if the text between them
+    // is a JSON array or contains no other quotes. In `"a" "b"`, the quotes belong to the individual URLs.
     let whole = Some(unquoted(list)).filter(|inner| inner.starts_with('[') || !inner.contains(['"', '\'']));
     let list = whole.unwrap_or(list);
     let list = list.strip_prefix('[').and_then(|list| list.strip_suffix(']')).unwrap_or(list);

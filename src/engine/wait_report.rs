@@ -1,5 +1,5 @@
-//! Reports that say why a call is still waiting for a lock. Without them, a wrong address or a full server would look
-//! like a lock that is held forever.
+//! Reports that say why a call is still waiting for a lock. Without these reports, a wrong address or a server that is
+//! out of memory would look like a lock that is held forever.
 
 use crate::core::claim::{RESTING, SHARED};
 use crate::core::label::label_of;
@@ -12,13 +12,14 @@ use super::inspection::Holder;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum WaitReason {
-    /// Another client holds the lock, or its minimum hold time has not passed.
+    /// Another client holds the lock, or has released it before the end of the lock's minimum hold time.
     Held,
-    /// Leases of the same handle hold the lock. If the waiting task owns one of them, it is waiting for itself.
+    /// The lock is held by leases of the same handle that the call uses. If the waiting task owns one of these leases,
+    /// the task is waiting for itself.
     HeldByHandle,
     /// The key has no expiry, so something other than a lock client has set it.
     NeverExpires,
-    /// The nodes fail, do not count toward the quorum yet, or grant the lock too late.
+    /// The nodes are the problem: they fail, do not count toward the quorum yet, or grant the lock too late.
     Nodes,
     /// Nobody was seen to hold the lock, but other callers are ahead in its queue.
     Queued,
@@ -28,7 +29,7 @@ pub enum WaitReason {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitReport {
-    /// The tag of the request.
+    /// The tag that the caller gave to the waiting call, by which the call can be cancelled; 0 if there is none.
     pub tag: u64,
     /// The lock name. For a multi-lock, it is the name that blocks the call.
     pub resource: Vec<u8>,
@@ -36,14 +37,14 @@ pub struct WaitReport {
     pub reason: WaitReason,
     /// A complete line for a log, such as `waiting for the lock "a", which is held by web-3:812 (7.3 s left)`.
     pub message: String,
-    /// The label of the holder, if it is known.
+    /// The label (the readable client name) of the lock's holder, if it is known.
     pub holder: Option<String>,
-    /// The milliseconds until the holder's lease expires unless it is extended, if they are known.
+    /// The time in milliseconds until the holder's lease expires unless it is extended. `None` if the time is unknown.
     pub remaining_ms: Option<u64>,
     /// The owner tokens of this handle's leases that block the call.
     pub own_tokens: Vec<Vec<u8>>,
-    /// The same lock and obstacle were reported for another call within the last minute, so this report need not be
-    /// logged.
+    /// Whether another call was reported within the last minute as waiting for the same lock for the same reason. If
+    /// so, this report need not be logged.
     pub is_repeat: bool,
 }
 
@@ -80,8 +81,8 @@ impl WaitReport {
         WaitReport::new(name, WaitReason::Nodes, &format!("but the nodes do not grant it: {failure}"), None)
     }
 
-    /// Creates the report for a lock that other clients hold or wait for. `holders` are those that the nodes named,
-    /// with the most widely known one first.
+    /// Creates the report for a lock that other clients hold or wait for. `holders` are the lock's holders according to
+    /// the nodes, starting with the holder that the most nodes reported.
     pub(super) fn others(name: &[u8], holders: &[Holder]) -> WaitReport {
         let Some(first) = holders.iter().find(|holder| !holder.is_own).or(holders.first()) else {
             return WaitReport::new(name, WaitReason::Queued, "for which other callers are ahead in the queue", None);

@@ -8,19 +8,21 @@ use crate::core::request::Bytes;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::sys;
 
-/// Number of tokens that are made from one system call.
+/// The number of owner tokens for which one system call fetches random bytes.
 const TOKENS_PER_CALL: usize = 16;
 
-/// Random bytes are discarded after this time. If a virtual machine is cloned, bytes in its memory would otherwise
-/// become the same tokens in both copies.
+/// Random bytes that were fetched in advance are discarded after this time. Otherwise, if a virtual machine is cloned,
+/// both copies would make the same owner tokens from the bytes that are left in memory.
 const KEPT_NS: u64 = NS_PER_MS;
 
-/// The source of randomness: owner tokens come from the kernel, and jitter from a generator seeded per handle. A forked
-/// child cannot repeat its parent's values, because all its calls on the parent's handle are refused.
+/// The source of randomness. The random bytes of owner tokens come from the kernel, and jitter comes from a generator
+/// that is seeded per handle. A forked child cannot repeat its parent's random values, because the library refuses all
+/// calls that the child makes on the parent's handle.
 #[derive(Debug)]
 pub struct SystemEntropy {
     jitter: StdRng,
-    /// The text that follows the random part of each token: `@` and the label, or nothing.
+    /// The text that follows the random part of each owner token: `@` and the client's label (its readable name), or
+    /// nothing if there is no label.
     suffix: Box<[u8]>,
     bytes: [u8; TOKENS_PER_CALL * TOKEN_BYTES],
     /// Number of unused bytes, at the beginning of `bytes`.
@@ -32,7 +34,8 @@ pub struct SystemEntropy {
 const TOKEN_BYTES: usize = size_of::<uuid::Bytes>();
 
 impl SystemEntropy {
-    /// Creates the source for one handle. Its tokens end with `@` and this label, if there is one.
+    /// Creates the source of randomness for one handle. If `label` is given, every owner token ends with `@` and the
+    /// label.
     #[must_use]
     pub fn new(label: Option<&str>) -> SystemEntropy {
         let mut seed = <StdRng as SeedableRng>::Seed::default();
@@ -55,7 +58,7 @@ impl SystemEntropy {
         self
     }
 
-    /// Returns random bytes that are used only once.
+    /// Returns the random bytes for one owner token. The same bytes are never handed out twice.
     fn fresh(&mut self) -> uuid::Bytes {
         if self.left == 0 || self.now_mono_ns.saturating_sub(self.bought_mono_ns) > KEPT_NS {
             sys::random(&mut self.bytes);

@@ -8,15 +8,16 @@ use crate::core::quorum::{NodeSet, quorum};
 use crate::core::request::{MAX_NODES, NodeId};
 use crate::core::time::{NS_PER_MS, Now};
 
-/// How often the nodes' problems are checked again while the restart guard excludes a node. In strict mode the guard
-/// may end earlier than expected, as soon as the clocks of more nodes are known.
+/// While the restart guard excludes a node from the quorum, the nodes are checked at this interval for problems that
+/// have begun or ended. A periodic check is needed because the strict restart guard may admit the node earlier than
+/// expected, as soon as the clocks of more nodes are known.
 const GUARD_LOOK_NS: u64 = 1_000 * NS_PER_MS;
 
-/// A change of a node's state to report. `note` describes the node's problem for an operator, and is empty if there is
-/// none.
+/// A change of a node's state that is to be reported as an event. `note` describes the node's problem for an operator,
+/// and is empty if the node has no problem.
 #[derive(Debug)]
 pub(crate) enum News {
-    /// The node connected, or disconnected for the reason in the note.
+    /// The connection to the node was established or lost. If it was lost, `note` gives the reason.
     Link { node: NodeId, is_up: bool, note: Box<str> },
     /// A problem with a connected node began or ended.
     Note { node: NodeId, note: Box<str> },
@@ -31,14 +32,14 @@ pub(crate) struct NodeNews {
     up: NodeSet,
     /// The problem that was last reported for each node.
     flaws: [Option<Flaw>; MAX_NODES],
-    /// The nodes' problems must be compared with the last report.
+    /// Whether the nodes' problems may have changed, so that they must be compared with those that were last reported.
     is_stale: bool,
-    /// When the nodes' problems must be checked again in any case, on the wait clock.
+    /// When the next periodic check for changes in the nodes' problems is due, on the wait clock.
     due_mono_ns: Option<u64>,
 }
 
 impl NodeNews {
-    /// A node connected or disconnected.
+    /// Records that the connection to a node was established or lost.
     pub(crate) fn link_changed(&mut self, node: NodeId) {
         if !self.changed.contains(&node) {
             self.changed.push_back(node);
@@ -51,12 +52,13 @@ impl NodeNews {
         self.changed.is_empty() && !self.is_stale
     }
 
-    /// When the event loop must run although no descriptor is ready, on the wait clock.
+    /// When the next periodic check of the nodes' problems is due, on the wait clock. The event loop must run at that
+    /// time even if no descriptor is ready.
     pub(crate) fn due_mono_ns(&self) -> Option<u64> {
         self.due_mono_ns
     }
 
-    /// Marks the nodes' problems for another check if the periodic check is due.
+    /// If the periodic check of the nodes' problems is due, makes the next call of `next` perform it.
     pub(crate) fn tick(&mut self, now: Now) {
         if self.due_mono_ns.is_some_and(|due| due <= now.mono_ns) {
             self.due_mono_ns = None;
@@ -80,8 +82,8 @@ impl NodeNews {
             self.flaws[node] = None;
             return Some(News::Link { node, is_up, note: note(node) });
         }
-        // Problems are reported only while a quorum is connected. With fewer nodes, the restart guard cannot compare
-        // their clocks, and nobody gets a lock anyway.
+        // Problems of connected nodes are reported only while a quorum of nodes is connected. With fewer nodes, the
+        // restart guard cannot compare the nodes' clocks, and no lock can be acquired anyway.
         if std::mem::take(&mut self.is_stale) && self.up.len() >= quorum(machine.node_count()) {
             for node in 0..machine.node_count() {
                 let flaw = machine.flaw(now, node);

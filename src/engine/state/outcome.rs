@@ -8,14 +8,16 @@ use crate::core::request::Bytes;
 
 use super::cell::LeaseCell;
 
-/// The result of an operation, with the data from the state that its caller needs.
+/// The result of an operation. It includes everything that the caller needs from the handle's state, such as the key
+/// and token of a new lease.
 pub(crate) type Finished = Result<Success, Failure>;
 
 /// The result that a blocking call receives when its operation ends.
 #[derive(Debug)]
 pub(crate) struct Returned {
     pub(crate) finished: Finished,
-    /// The handle has unfinished work and no other thread waits, so the caller must wake the driver.
+    /// Whether the returning thread must wake the driver, because the handle has unfinished work (such as an
+    /// unconfirmed release) and no other thread is in a blocking call that would do this work.
     pub(crate) leaves_work: bool,
 }
 
@@ -26,6 +28,6 @@ pub(crate) enum Success {
     Locked { lease: LeaseId, key: Bytes, token: Bytes, fence: Option<u64>, cell: Arc<LeaseCell> },
     /// The operation succeeded.
     Done,
-    /// The reply of each node to an inspection.
+    /// An inspection (a read-only query for the holders of a lock) has ended, with this reply from each node.
     Inspected(Vec<NodeView>),
 }

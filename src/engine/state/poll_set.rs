@@ -8,12 +8,13 @@ use crate::net::sys::PollFd;
 pub(crate) struct PollSet {
     pub(crate) fds: Vec<PollFd>,
     pub(super) nodes: Vec<NodeId>,
-    /// Increases whenever the set changes.
+    /// The version number of the set, which increases whenever the descriptors to poll change.
     pub(crate) generation: u64,
 }
 
 impl PollSet {
-    /// Whether the wake-up descriptor, which follows those of the nodes, is readable.
+    /// Whether the last poll found the wake-up descriptor readable. Other threads signal that descriptor to wake the
+    /// polling thread. In `fds`, it comes after the sockets of the nodes.
     pub(crate) fn is_kicked(&self) -> bool {
         self.fds.get(self.nodes.len()).is_some_and(PollFd::is_readable)
     }

@@ -1,15 +1,18 @@
-//! Limits the reports on each topic, because an outage affects all locks of a handle at once, however many there are.
+//! Rate-limits the reports for the application's log, separately for each topic (such as lost locks). An outage affects
+//! all locks of a handle at once, and would otherwise flood the log with one report per lock.
 
 use crate::core::time::{NS_PER_MS, Now};
 use crate::engine::report::{Level, Report, Subject};
 
-/// How many reports on one topic are logged in a period.
+/// How many reports on one topic (such as lost locks) may be logged in one period of the rate limit.
 const REPORTS_MAX: u32 = 5;
 const PERIOD_S: u64 = 10;
-/// Maximum number of topics that are counted at once. Reports on further topics are not limited.
+/// Maximum number of topics (kinds of report) that the rate limit tracks at once. Reports on further topics are not
+/// rate-limited.
 const TOPICS_MAX: usize = 64;
 
-/// The topics that have had a report in their current period, or whose summary has not been fetched.
+/// The rate limit for reports, with counters for each topic (kind of report). A topic is tracked until its current
+/// rate-limiting period has ended and the summary of its suppressed reports, if any, has been fetched.
 #[derive(Default)]
 pub(super) struct ReportLimit(Vec<Topic>);
 
@@ -24,7 +27,7 @@ struct Topic {
 }
 
 impl ReportLimit {
-    /// Counts a report, and returns whether it may be logged.
+    /// Counts a report on the topic `text` toward the rate limit, and returns whether the report may be logged.
     pub(super) fn admit(&mut self, now: Now, level: Level, text: &str) -> bool {
         self.0.retain(|topic| topic.left_out > 0 || topic.period_end_mono_ns > now.mono_ns);
         if self.0.len() < TOPICS_MAX && self.0.iter().all(|topic| &*topic.text != text) {
@@ -34,12 +37,12 @@ impl ReportLimit {
         self.0.iter_mut().find(|topic| &*topic.text == text).is_none_or(|topic| topic.admit(now))
     }
 
-    /// Whether reports were left out whose summary has not been fetched.
+    /// Whether the rate limit has suppressed reports that no fetched summary has counted yet.
     pub(super) fn has_summaries(&self) -> bool {
         self.0.iter().any(|topic| topic.left_out > 0)
     }
 
-    /// Returns a summary that is due by this time on the wait clock.
+    /// Returns a summary of suppressed reports, if one is due by the time `mono_ns` on the wait clock.
     pub(super) fn next_summary(&mut self, mono_ns: u64) -> Option<Report> {
         let topic = self.0.iter_mut().find(|topic| topic.left_out > 0 && topic.summary_due_mono_ns <= mono_ns)?;
         let message = format!("{} more {} in the last {PERIOD_S} s", std::mem::take(&mut topic.left_out), topic.text);

@@ -1,6 +1,7 @@
-//! Decides which leases to report, and merges their reports with those about waits and with the summaries.
+//! Decides which lost leases and failed extensions to report for the application's log. It also merges these reports
+//! with the reports about long waits, and with the summaries of reports that the rate limit has suppressed.
 //!
-//! The leases are examined only when the program asks for reports, so that locking and releasing do no work for them.
+//! The leases are examined only when the program asks for reports, so reporting adds no work to locking and releasing.
 
 use std::collections::VecDeque;
 
@@ -19,8 +20,9 @@ use crate::engine::report::{Level, Report, Subject};
 /// Waits for a lock that are shorter than this are not reported.
 const LONG_WAIT_MS: u64 = 2_000;
 
-/// A program that releases or drops a lost lease within this time has noticed the loss, and needs no warning. The time
-/// is a little less than the half-second interval at which programs poll for reports.
+/// The loss of a lease is reported only after this delay. A program that releases or drops the lost lease within this
+/// time has noticed the loss, and needs no warning. The delay is a little less than the half-second interval at which
+/// programs poll for reports.
 const NOTICE_NS: u64 = 400 * NS_PER_MS;
 
 /// What has been reported about the leases of a handle.
@@ -45,7 +47,9 @@ enum Trouble {
 }
 
 impl State {
-    /// Returns the next report. A closed handle has only its summaries left, which are due at once.
+    /// Returns the next report for the application's log. A closed handle makes no new reports about waits or leases.
+    /// It returns the reports that are already queued, and then the summaries of suppressed reports, without waiting
+    /// until they are due.
     pub(crate) fn next_report(&mut self, now: Now, prefix_bytes: usize) -> Option<Report> {
         if self.is_closed {
             return self.report_log.ready.pop_front().or_else(|| self.report_log.limit.next_summary(u64::MAX));
@@ -70,7 +74,7 @@ impl State {
         self.report_log.ready.pop_front()
     }
 
-    /// Whether a report may come although the program takes no further lock.
+    /// Whether there may be a report to fetch in the future, even if the program starts no further lock call.
     pub(crate) fn expects_reports(&self, now: Now) -> bool {
         let log = &self.report_log;
         let is_watched = |lease| log.health(&self.machine, now, lease).is_some();
@@ -78,8 +82,8 @@ impl State {
         log.limit.has_summaries() || !log.ready.is_empty() || !self.is_closed && is_busy()
     }
 
-    /// Counts a warning of the program, and returns whether it may be logged. A closed handle admits every warning,
-    /// because nobody would fetch a summary of suppressed ones.
+    /// Counts one of the program's own warnings toward the rate limit, and returns whether the warning may be logged.
+    /// On a closed handle, every warning may be logged, because nobody would fetch a summary of the suppressed ones.
     pub(crate) fn admit_report(&mut self, now: Now, topic: &str) -> bool {
         self.is_closed || self.report_log.limit.admit(now, Level::Warning, topic)
     }
@@ -90,7 +94,8 @@ impl State {
 }
 
 impl ReportLog {
-    /// Returns the condition of a lease, or `None` if there is nothing more to report about it.
+    /// Returns whether a lease is held, failing to be extended, or lost. Returns `None` if the lease is of no interest
+    /// for reports, for example because its loss has already been reported.
     fn health(&self, machine: &Machine, now: Now, lease: LeaseId) -> Option<Health> {
         let is_wanted = self.choices.get(lease).copied().unwrap_or_else(|| machine.extends_itself(lease));
         let is_done = self.troubles.get(lease) == Some(&Trouble::LossReported);

@@ -1,4 +1,5 @@
-//! Operations for which a future waits. Their tasks do not read from the sockets: whichever thread reads wakes them.
+//! The state of the operations that futures wait for. Async tasks do not read from the sockets themselves. The thread
+//! that reads a reply wakes the task that waits for it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Waker;
@@ -12,22 +13,25 @@ use crate::core::time::{NS_PER_MS, Now};
 use super::State;
 use super::outcome::{Finished, Success};
 
-/// How long the driver goes on reading after an operation of a task has ended, so that the next one need not wake it.
+/// How long the driver keeps polling the sockets after the operation of an async task has ended. An operation that
+/// starts within this time need not wake the driver.
 const LINGER_NS: u64 = 10 * NS_PER_MS;
 
-/// The number of batches into which the requests of many tasks are split. The server then works on one batch while the
-/// tasks prepare the next. With a single batch, each side would wait for the other.
+/// When many async tasks make requests at the same time, the requests are sent in this number of batches. The server
+/// then works on one batch while the tasks prepare the next. With a single batch, the server and the tasks would each
+/// wait for the other.
 const BATCHES: usize = 4;
 
-/// Few tasks send in two batches instead of [`BATCHES`], until a batch has this many requests.
+/// When only a few async tasks make requests at the same time, the requests are split into two batches instead of
+/// [`BATCHES`]. This is the maximum number of requests in each of these small batches.
 const SMALL_BATCH: usize = 16;
 
-/// A batch with fewer requests than this is never sent early, because the additional system calls would cost more than
-/// they gain.
+/// The smallest number of requests at which a batch counts as full, and is sent without waiting for the requests of
+/// further tasks. With smaller batches, the additional system calls would cost more than they gain.
 const BATCH_MIN: usize = 4;
 
-/// When a task has yielded and no other has joined its batch, the number of tasks that are expected to send requests
-/// soon shrinks by the fraction `1 / GIVE_UP_ONE_IN`.
+/// The library estimates how many async tasks are about to make requests, and lets a task yield so that those tasks can
+/// join its batch. Whenever no task joins, the estimate is reduced by the fraction `1 / GIVE_UP_ONE_IN`.
 const GIVE_UP_ONE_IN: usize = 16;
 
 /// Where a future finds its result, without taking the state mutex.
@@ -47,7 +51,8 @@ impl Promise {
         let mut kept = self.lock();
         let finished = kept.finished.take();
         let unused = if finished.is_none() { std::mem::replace(&mut kept.waker, waker) } else { waker };
-        // The mutex is released first, because dropping a waker may drop a task, and with it other futures.
+        // The promise's mutex is released before the unused waker is dropped. Dropping a waker may drop a task, and
+        // with it other futures, whose destructors take mutexes too.
         drop(kept);
         drop(unused);
         finished
@@ -59,7 +64,8 @@ impl Promise {
         drop(waker);
     }
 
-    /// Takes the lease out of a result that has not been fetched. The future then reports that the handle is closed.
+    /// If the promise holds a granted lease that the future has not fetched, removes and returns the lease, so that the
+    /// caller can release it. The future's result becomes the error that the handle is closed.
     pub(crate) fn withdraw_lease(&self) -> Option<LeaseId> {
         let mut kept = self.lock();
         let Some(Ok(Success::Locked { lease, .. })) = kept.finished else { return None };
@@ -75,11 +81,12 @@ impl Promise {
 /// Who sends a task's request, and when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sender {
-    /// The task itself, at once.
+    /// The task sends its request itself, at once.
     Now,
-    /// The task itself, after it has let other tasks queue their requests.
+    /// The task sends its request itself, but first yields, so that other tasks can add their requests to the batch.
     AfterYield,
-    /// Another task, which has yielded in order to send a batch.
+    /// Another task sends the request. That task has yielded to collect a batch of requests, and sends the batch when
+    /// it runs again.
     Another,
 }
 
@@ -88,36 +95,41 @@ pub(crate) enum Sender {
 pub(crate) struct Tasks {
     /// The number of operations for which futures wait.
     count: usize,
-    /// Until when the driver goes on reading although no future waits, on the wait clock.
+    /// Until this time on the wait clock, the driver keeps polling the sockets even if no future is waiting, so that
+    /// the next operation need not wake the driver.
     linger_until_mono_ns: u64,
-    /// Until when the driver has undertaken to read for tasks: the last result of [`Tasks::attend`].
+    /// Until when the driver has committed to reading the sockets on behalf of futures, on the wait clock. This is the
+    /// last result of [`Tasks::attend`].
     attended_until_mono_ns: Option<u64>,
     /// The number of tasks that have just received their results and may start their next operations soon.
     returning: usize,
-    /// While a task gathers a batch of requests, the number of other tasks that have joined the batch.
+    /// The number of tasks that have added their requests to the current batch, not counting the task that started the
+    /// batch and will send it. `None`: no task is collecting a batch.
     joined: Option<usize>,
     /// The promise through which each lease was delivered, so that closing the handle can release the leases that no
     /// future has fetched.
     granted: SecondaryMap<LeaseId, Weak<Promise>>,
-    /// The wakers to call once the mutex is free, because a waker may run any code.
+    /// The wakers of the tasks whose results have arrived. They are called only after the state mutex has been
+    /// released, because a waker may run any code.
     woken: Vec<Waker>,
-    /// An event loop has read from the sockets since the driver last looked.
+    /// Whether the program's event loop has read from the sockets since the driver last checked this flag.
     pub(crate) has_loop_read: bool,
 }
 
 impl Tasks {
-    /// An operation begins.
+    /// Records that a future has started an operation.
     pub(super) fn begin(&mut self) {
         self.count += 1;
         self.returning = self.returning.saturating_sub(1);
     }
 
-    /// A wait for the end of a lease begins. Its task still counts as returning, because its next request is yet to come.
+    /// Records that a future has started to wait for the end of a lease. Such a wait usually sends nothing, so the task
+    /// is still counted among those that are expected to make a request soon.
     pub(super) fn begin_watch(&mut self) {
         self.count += 1;
     }
 
-    /// An operation has ended.
+    /// Stores the result of a future's operation in its promise, and schedules the future's task to be woken.
     pub(super) fn finish(&mut self, now: Now, promise: &Arc<Promise>, finished: Finished) {
         self.count -= 1;
         self.linger_until_mono_ns = now.mono_ns.saturating_add(LINGER_NS);
@@ -132,23 +144,27 @@ impl Tasks {
         }
     }
 
-    /// Called by the driver at each turn. Returns `None` if it need not read for tasks, and otherwise the latest time
-    /// for its next turn, on the wait clock.
+    /// Decides whether the driver must read the sockets on behalf of futures. The driver calls this in each iteration
+    /// of its loop. Returns `None` if it need not read for them. Otherwise returns the time on the wait clock by which
+    /// the driver must call this method again.
     pub(crate) fn attend(&mut self, now: Now) -> Option<u64> {
-        // Any batch ends here: the driver or the event loop sends the requests that are still queued.
+        // If a task is collecting a batch of requests, that batch ends here. The driver or the event loop sends the
+        // requests that are still queued.
         self.joined = None;
         let lingering = Some(self.linger_until_mono_ns).filter(|&until| until > now.mono_ns);
         self.attended_until_mono_ns = lingering.or((self.count > 0).then_some(u64::MAX));
         self.attended_until_mono_ns
     }
 
-    /// Whether a new operation gets its result without waking the driver.
+    /// Whether the driver is already reading the sockets on behalf of futures, so that a new operation need not wake
+    /// the driver.
     pub(crate) fn is_attended(&self) -> bool {
         self.attended_until_mono_ns.is_some()
     }
 
-    /// Decides who sends the request that a task has just queued. Requests are batched only while the driver is due to
-    /// wake soon, so that the driver can send the batch if the executor of the gathering task is blocked.
+    /// Decides who sends the request that a task has just queued. A request is held back for a batch only while the
+    /// driver is due to wake soon. The driver can then send the batch if the task that should send it cannot run
+    /// because its executor is blocked.
     pub(crate) fn choose_sender(&mut self) -> Sender {
         let may_wait = self.returning > 0 && self.attended_until_mono_ns.is_some_and(|until| until != u64::MAX);
         let joined = self.joined.map_or(0, |joined| joined + 1);
@@ -162,34 +178,37 @@ impl Tasks {
         }
     }
 
-    /// Whether a task is about to send what is queued.
+    /// Whether a task is collecting a batch of requests, and will soon send all queued requests.
     pub(crate) fn is_gathering(&self) -> bool {
         self.joined.is_some()
     }
 
-    /// Ends a batch, whose requests are being sent. If no other task has joined it, fewer tasks are expected from now
-    /// on. The estimate does not drop to zero, because tasks may be queued on another worker thread, and each of them
-    /// would then send its request alone.
+    /// Records that the current batch of requests is complete and is being sent. If no other task has joined the batch,
+    /// lowers the estimate of how many tasks are about to make requests. The estimate does not drop straight to zero,
+    /// because the expected tasks may be waiting to run on another worker thread. With an estimate of zero, each of
+    /// them would send its request alone.
     pub(crate) fn end_gathering(&mut self) {
         if self.joined.take() == Some(0) {
             self.returning -= self.returning.div_ceil(GIVE_UP_ONE_IN);
         }
     }
 
-    /// Returns the wakers to wake once the mutex is free.
+    /// Takes the wakers that must be called after the state mutex has been released.
     #[inline(always)]
     pub(crate) fn take_woken(&mut self) -> Option<Vec<Waker>> {
         (!self.woken.is_empty()).then(|| std::mem::take(&mut self.woken))
     }
 
-    /// The handle is being closed. Returns the leases that no future has fetched, and now never will.
+    /// Takes back the leases that were granted to futures but not fetched by them, and returns these leases so that
+    /// they can be released. Called when the handle is being closed.
     pub(crate) fn withdraw_leases(&mut self) -> Vec<LeaseId> {
         self.granted.values().filter_map(|promise| promise.upgrade()?.withdraw_lease()).collect()
     }
 }
 
 impl State {
-    /// Ends all futures with this failure, without the help of the core. Returns their wakers.
+    /// Makes all waiting futures fail with `failure`, without involving the state machine, which may be unusable after
+    /// a panic. Returns the wakers of the futures.
     pub(crate) fn fail_tasks(&mut self, failure: &Failure) -> Vec<Waker> {
         let mut wakers = std::mem::take(&mut self.tasks.woken);
         for promise in self.waiters.promises() {

@@ -1,9 +1,9 @@
 //! Decides which waiting calls to report, and when.
 //!
-//! The core knows whether its own leases, the nodes or other clients are in the way. It does not know who those clients
-//! are, because waiting reads only how long a key lasts. Therefore a report about other clients is preceded by one
-//! read-only inspection, which all calls for the same lock share. A handle whose reports nobody fetches sends nothing
-//! for them.
+//! The core knows whether a call is held up by this handle's own leases, by the nodes or by other clients. It does not
+//! know who those other clients are, because a waiting call reads only the remaining TTL of the lock's key. Before a
+//! report about other clients, this module therefore looks up the holders with one read-only query (an inspection),
+//! which all calls that wait for the same lock share. If the program fetches no reports, no such queries are sent.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::{Discriminant, discriminant};
@@ -24,25 +24,28 @@ use super::waiters::Waiter;
 use crate::engine::inspection::{Holder, holders};
 use crate::engine::wait_report::WaitReport;
 
-/// How long the same lock and obstacle are not reported again. A thousand threads may be waiting for one lock.
+/// After a call has been reported as waiting, other calls that wait for the same lock for the same reason are not
+/// reported for this long. A thousand threads may be waiting for one lock.
 const REPEAT_NS: u64 = 60_000 * NS_PER_MS;
 
 /// How long the result of looking up a lock's holders is cached.
 const SIGHTING_NS: u64 = 3_000 * NS_PER_MS;
 
-/// Maximum number of inspections that are in progress or remembered. Further reports follow later.
+/// Maximum number of lookups of a lock's holders that are in progress or cached. A report that needs a further lookup
+/// is delayed until there is room.
 const SIGHTINGS_MAX: usize = 256;
 
-/// What has been reported, and what the nodes have said about holders.
+/// Records which waiting calls have been reported, and caches who holds their locks according to the nodes.
 #[derive(Default)]
 pub(super) struct WaitLog {
     /// The last obstacle that was reported for each call.
     reported: SecondaryMap<OpId, Discriminant<Obstacle>>,
     /// When each lock was last reported with each kind of obstacle, on the wait clock.
     told: HashMap<(Claim, Discriminant<Obstacle>), u64, RandomState>,
-    /// The inspections by key; `None` while one is in progress.
+    /// For each key, the cached result of looking up its holders; `None` while the lookup is in progress.
     sightings: HashMap<Bytes, Option<Sighting>, RandomState>,
-    /// Reports that have not been fetched, so that fetching n of them does not look at all calls n times.
+    /// Reports that have been built but not fetched yet. One pass over the waiting calls builds all reports that are
+    /// due, so that fetching n reports does not take n passes.
     ready: VecDeque<(OpId, WaitReport)>,
 }
 
@@ -52,7 +55,7 @@ struct Sighting {
 }
 
 impl WaitLog {
-    /// An inspection for a report has ended.
+    /// Caches the result of looking up the holders of `key` for a report about a long wait.
     pub(super) fn inspected(&mut self, now: Now, key: Bytes, finished: Finished) {
         let found = |success| if let Success::Inspected(views) = success { holders(&views) } else { Vec::new() };
         self.sightings.insert(key, Some(Sighting { at_mono_ns: now.mono_ns, holders: finished.map(found) }));
@@ -66,7 +69,8 @@ impl WaitLog {
 }
 
 impl State {
-    /// Returns the next call that has waited for `after_ms` and has not been reported with its current obstacle.
+    /// Returns a report about the next call that has waited for at least `after_ms` and has not yet been reported with
+    /// its current obstacle.
     pub(crate) fn next_wait_report(&mut self, now: Now, after_ms: u64, prefix_bytes: usize) -> Option<WaitReport> {
         while let Some((op, report)) = self.wait_log.ready.pop_front() {
             if self.waiters.tag(op).is_some() {
@@ -76,8 +80,8 @@ impl State {
         for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
             let (log, kind) = (&self.wait_log, discriminant(&obstacle));
             let is_repeat = log.told.contains_key(&(claim.clone(), kind));
-            // A wait for a lease of this handle is reported for every call, even as a repeat, because any of the
-            // callers may hold that lease itself and be deadlocked.
+            // If this handle itself holds the lock, every waiting call is reported, even if another call was just
+            // reported for the same lock. Any of the callers may be the holder, and would then be deadlocked.
             if log.reported.get(op) == Some(&kind) || is_repeat && !matches!(obstacle, Obstacle::Own { .. }) {
                 continue;
             }
@@ -98,8 +102,9 @@ impl State {
         waits.filter_map(describe).collect()
     }
 
-    /// Returns the waiting calls, and whether each has waited for `after_ms`. Calls are included after five eighths of
-    /// that time, so that the lock's holder has been looked up when the report is due.
+    /// Returns the calls that have waited for at least five eighths of `after_ms`. The flag in each entry says whether
+    /// the call has waited for the full `after_ms`, so that its report is due. Calls are included early so that the
+    /// holder of the lock can be looked up before the report is due.
     fn long_waits(&mut self, now: Now, after_ms: u64) -> Vec<(OpId, Claim, Obstacle, bool)> {
         self.wait_log.forget_old(now);
         let after_ns = after_ms.saturating_mul(NS_PER_MS);
@@ -133,8 +138,8 @@ impl State {
         Some(WaitReport { tag: self.waiters.tag(op)?, ..report })
     }
 
-    /// Builds the report about the first of these keys that is held, and starts the inspections that it needs. `None`:
-    /// an inspection is still in progress.
+    /// Builds the report about the first of `keys` that has a holder. Starts a lookup of the holders for each key that
+    /// has no cached result. Returns `None` if a lookup that the report needs has not finished yet.
     fn describe_holder(&mut self, now: Now, keys: &[&Bytes], prefix_bytes: usize) -> Option<WaitReport> {
         for &key in keys {
             if !self.wait_log.sightings.contains_key(key) && self.wait_log.sightings.len() < SIGHTINGS_MAX {

@@ -1,4 +1,5 @@
-//! Maps operations, and the tags given by their callers, to the recipients of their results.
+//! Records who receives the result of each operation in progress, and finds operations by the tags that their callers
+//! gave them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +15,14 @@ use super::tasks::Promise;
 /// The recipient of an operation's result.
 #[derive(Debug)]
 pub(super) enum Waiter {
-    /// A thread in a blocking call with this tag. `handover.rs` implements the waiting.
+    /// A thread in a blocking call. The value is the tag by which the call can be cancelled. `handover.rs` implements
+    /// the waiting.
     Thread(u64),
-    /// The event queue.
+    /// The event queue, for an operation that was submitted through the event-loop API.
     Queue(Submission),
     /// The `WaitLog`, which looks up the holder of this key for a report about a long wait.
     WaitLog(Bytes),
-    /// A future with this tag.
+    /// A future, with the tag by which its operation can be cancelled and the promise that receives the result.
     Task(u64, Arc<Promise>),
 }
 
@@ -38,7 +40,7 @@ impl Waiter {
 #[derive(Debug)]
 struct Recipient {
     waiter: Waiter,
-    /// The sequence number of the operation.
+    /// The sequence number of the operation, which orders the operations by when they began.
     number: u64,
 }
 
@@ -46,7 +48,7 @@ struct Recipient {
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     of_ops: SecondaryMap<OpId, Recipient>,
-    /// The number of operations so far.
+    /// The number of operations that have been registered so far, from which each gets its sequence number.
     begun: u64,
     /// An index of the operations by tag and sequence number. It is built on first use, because most programs never
     /// look up operations by tag.
@@ -71,7 +73,8 @@ impl Waiters {
         Some(place.waiter)
     }
 
-    /// The tag of an operation that has not ended.
+    /// Returns the caller's tag for this operation, by which the caller can cancel it. Returns `None` if the operation
+    /// has ended.
     pub(super) fn tag(&self, op: OpId) -> Option<u64> {
         Some(self.of_ops.get(op)?.waiter.tag())
     }
@@ -88,7 +91,8 @@ impl Waiters {
     pub(super) fn tagged(&mut self, tag: u64) -> Vec<OpId> {
         let by_tag = self.by_tag.get_or_insert_with(|| {
             let mut all = BTreeMap::new();
-            // `collect` is avoided because its sort would add 6 kB of code.
+            // Collecting into a `BTreeMap` sorts the entries first, and that sort would add 6 kB of machine code.
+            // `extend` does not sort.
             all.extend(self.of_ops.iter().map(|(op, place)| (place.position(), op)));
             all
         });

@@ -1,4 +1,5 @@
-//! Passes credentials from the application to the connections, and lets a thread sleep until some are wanted.
+//! Passes credentials from the application to the connections, and lets a thread of the application sleep until a
+//! connection needs new credentials.
 
 use std::sync::Arc;
 
@@ -13,9 +14,10 @@ use crate::engine::error::Error;
 use crate::engine::state::State;
 
 impl Shared {
-    /// Passes new credentials or a provider's failure to one node, or to all, by calling `answer` on each link, and
-    /// sends the resulting commands. `answer` returns true if the node's last login failure is obsolete because another
-    /// connection attempt follows.
+    /// Passes the credential provider's answer (new credentials or a failure) to one node's connection, or to all
+    /// connections if `node` is `None`. Calls `answer` on each of these connections, and sends the resulting commands.
+    /// `answer` returns true if another connection attempt will follow, which makes the node's last login failure
+    /// obsolete.
     pub(crate) fn answer_for(
         self: &Arc<Shared>,
         node: Option<usize>,
@@ -41,13 +43,15 @@ impl Shared {
         Ok(())
     }
 
-    /// The nodes that want credentials: bit n stands for node n.
+    /// Returns the nodes for which the application should supply new credentials, as a bit mask: bit n stands for node
+    /// n.
     pub(crate) fn credentials_wanted(&self) -> Result<u32, Error> {
         let state = self.enter_quietly()?;
         Ok(if state.is_closed { 0 } else { state.wanting_credentials(self.clock.now()) })
     }
 
-    /// Sleeps until nodes want credentials. This thread reads no sockets, so a slow provider delays nothing else.
+    /// Sleeps until at least one node needs new credentials, and returns these nodes as a bit mask. The calling thread
+    /// does not poll the sockets for other threads, so a slow credential provider on this thread delays no other call.
     pub(crate) fn wait_credentials_wanted(
         &self,
         wait_ms: Option<u64>,
@@ -67,7 +71,8 @@ impl Shared {
             kick.drain();
             let state = self.enter_quietly()?;
             if state.is_closed {
-                // The signal is passed on, because other threads may be waiting for credential requests too.
+                // The wake-up descriptor is signalled again, because other threads may also be waiting for credential
+                // requests, and must learn that the handle is closed too.
                 kick.signal();
                 return Err(closed());
             }

@@ -1,10 +1,12 @@
 //! Lets a future wait for an operation, on any executor.
 //!
-//! The task sends its own request, and the driver reads the reply and wakes the task. If an event loop calls `process`,
-//! the driver leaves the reading to that loop for as long as it keeps up, which saves a switch between threads.
+//! The async task sends its own request, and the driver reads the reply and wakes the task. If the program has an event
+//! loop that calls `process` often enough, the driver leaves the reading to that loop, which saves a switch between
+//! threads.
 //!
-//! Tasks that were woken together send together: the first one queues its request and yields once, the others only
-//! queue theirs, and the first one sends them all when it comes back. A task that fills the batch sends it before that.
+//! Tasks that were woken at the same time send their next requests in one batch. The first task queues its request and
+//! yields once. The other tasks only queue their requests, and the first task sends them all when it runs again. If the
+//! batch becomes full before that, the task that adds the last request sends the batch.
 
 use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};
@@ -18,13 +20,15 @@ use crate::engine::state::State;
 use crate::engine::state::outcome::Finished;
 use crate::engine::state::tasks::{Promise, Sender};
 
-/// An operation for which a future waits. Unless its result was fetched, it must be passed to [`Shared::abandon`].
+/// An operation for which a future waits. If the future is dropped before it has fetched the result, this value must be
+/// passed to [`Shared::abandon`].
 #[derive(Debug)]
 pub(crate) struct Started {
     op: OpId,
     promise: Arc<Promise>,
-    /// The operation is a wait, which is cancelled if its future is dropped. Other operations go on, because they end
-    /// within the node timeout anyway.
+    /// Whether the operation can wait for a long time, as one that waits for a lock does. Such an operation is
+    /// cancelled if its future is dropped. Other operations keep running, because they end within the node timeout
+    /// anyway.
     is_wait: bool,
     /// The operation waits for the end of a lease. Such a wait seldom sends anything, so it takes no part in the
     /// batching of requests.
@@ -76,8 +80,8 @@ impl Shared {
         started.promise.take(waker).map_or(Poll::Pending, |finished| Poll::Ready(Ok(finished)))
     }
 
-    /// Cleans up after a dropped future: cancels the operation if it is a wait, releases a lease that was granted but
-    /// never fetched, and sends queued requests.
+    /// Cleans up after a dropped future. Cancels the future's operation if it is of a kind that can wait for long, such
+    /// as waiting for a lock. Also releases a lease that was granted but never fetched, and sends queued requests.
     pub(crate) fn abandon(self: &Arc<Shared>, started: &Started) {
         if self.is_forked() {
             return;
@@ -107,12 +111,13 @@ impl Shared {
         }
     }
 
-    /// Releases the state mutex. Queued requests are sent, unless a task is about to send them with its batch.
+    /// Releases the state mutex and sends the queued requests. If an async task is collecting a batch of requests, the
+    /// sending is left to that task.
     fn leave_unless_gathering(&self, state: MutexGuard<'_, State>) {
         if state.tasks.is_gathering() { self.leave_unsent(state) } else { self.leave(state) }
     }
 
-    /// Counts the locks whose release too few nodes have confirmed.
+    /// Counts the locks that may still be taken, because too few nodes have confirmed their release.
     pub(crate) fn unconfirmed_releases(&self) -> usize {
         let Ok(state) = self.enter() else { return 0 };
         let count = state.machine.locks_left(self.clock.now());
@@ -121,8 +126,9 @@ impl Shared {
     }
 }
 
-/// Fails all futures when the driver ends after a panic in any thread. Nothing else would wake the futures, so a task
-/// that watches for the loss of its lock would keep working without the lock.
+/// A guard on the driver thread. If the driver exits because a panic in any thread has poisoned the state mutex, the
+/// guard's destructor makes all waiting futures fail. Nothing else would wake these futures, so a task that waits to be
+/// told of the loss of its lock would keep working without the lock.
 pub(super) struct LastWake<'s>(pub(super) &'s Shared);
 
 impl Drop for LastWake<'_> {

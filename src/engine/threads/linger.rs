@@ -1,9 +1,10 @@
 //! Keeps a connection open for a moment after its handle was closed.
 //!
-//! A close that does not wait passes its releases to the kernel and ends the connection. Normally the server still
-//! reads and executes all the releases. But if the connection is blocked in `WAIT`, the server notices the disconnect
-//! first, and discards the requests behind the `WAIT`. A separate thread therefore keeps such a connection open until
-//! the `WAIT` must be over. If the process exits earlier, the server may still discard the releases.
+//! When a handle is closed without waiting for replies, it writes its release requests to the socket and closes the
+//! connection. Normally the server still reads and executes all the releases. But if the connection is blocked in a
+//! `WAIT` command, the server notices the disconnect first, and discards the requests behind the `WAIT`. A separate
+//! thread therefore keeps such a connection open until the `WAIT` has certainly ended. If the process exits earlier,
+//! the server may still discard the releases.
 
 use std::thread::{self, Builder};
 use std::time::Duration;

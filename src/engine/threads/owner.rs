@@ -1,4 +1,5 @@
-//! Keeps a handle open for its users. The driver thread does not count, because it would keep itself alive.
+//! Keeps a handle open for as long as the program has a clone of the handle or one of its leases. The driver thread's
+//! reference does not keep the handle open, or the handle would never be closed and the driver would never exit.
 
 use std::ops::Deref;
 use std::sync::Arc;
