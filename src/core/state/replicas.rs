@@ -28,7 +28,8 @@ pub struct Confirmations {
     /// The messages that are held back: the oldest answer that grants a lock and that the replicas have not confirmed
     /// yet, followed by every later message from the node.
     held: VecDeque<Heard>,
-    /// How many of the held messages are answers to requests, as opposed to pushes.
+    /// How many of the messages that are held back until the replicas confirm a grant are answers to requests, as
+    /// opposed to pushes.
     answers: usize,
 }
 
