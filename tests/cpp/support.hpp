@@ -131,12 +131,13 @@ template <class Condition>
 void run(redlock::event_loop &loop, Condition is_over)
 {
     const auto deadline = std::chrono::steady_clock::now() + seconds(30);
-    while (!is_over() && std::chrono::steady_clock::now() < deadline) {
+    // The condition is not asked again once it has held, because a late reply may undo it.
+    while (!is_over()) {
+        REQUIRE(std::chrono::steady_clock::now() < deadline);
         pollfd ready = { loop.fd(), POLLIN, 0 };
         (void)poll(&ready, 1, 100);
         REQUIRE_FALSE(loop.dispatch());
     }
-    CHECK(is_over());
 }
 #endif
 
