@@ -273,7 +273,9 @@ fn an_extended_lease_keeps_its_token_and_carries_the_counter() {
     cluster[1].cli(&["DEL", &counter_key(&name)]);
     cluster[2].cli(&["FLUSHALL"]);
     lease.extend(MAX_TTL_MS).expect("two nodes still have it");
-    wait_for_all(&handle);
+    // The extension does not wait for the third node, which needs a further request.
+    let is_restored = || up_count(&handle) == 3 && cluster.holding(&counter_key(&name)) == 3;
+    assert!(wait_for(Duration::from_secs(10), is_restored), "every node gets the counter again");
     assert_eq!(fence(&lease), token);
     for node in cluster.iter() {
         let counter: u64 = node.cli(&["GET", &counter_key(&name)]).parse().expect("a number");
