@@ -12,7 +12,7 @@ use keyspace::Answer;
 use crate::net::sys::{Interest, PollFd, Polled, below, poll};
 use crate::servers::{self, ProxyState};
 
-pub use std::thread::built as library_threads;
+pub use std::thread::drivers as library_threads;
 
 pub use crate::net::sys::open_files as open_descriptors;
 
