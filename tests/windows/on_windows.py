@@ -37,9 +37,13 @@ def servers(count: int) -> NoReturn:
     pytest.skip("starts and kills servers of its own")
 
 
+def environment(name: str, *packages: str) -> NoReturn:
+    pytest.skip("installs packages into a virtual environment with the layout of Unix")
+
+
 def pytest_plugin_registered(plugin: Any) -> None:
     if getattr(plugin, "__name__", None) == "conftest":
-        plugin.ask, plugin.servers = ask, servers
+        plugin.ask, plugin.servers, plugin.environment = ask, servers, environment
 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
