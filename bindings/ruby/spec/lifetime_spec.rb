@@ -119,9 +119,12 @@ RSpec.describe "Objects and memory" do
 
   it "leaves no descriptors of clients" do
     GC.start
-    before = descriptors
+    before = { sockets: sockets, all: descriptors }
     30.times { connect.tap { |inner| inner.lock(name, ttl: 30) {} }.close(timeout: nil) }
-    eventually { GC.start; descriptors <= before }
+    expect(sockets).to be <= before[:sockets]
+    # A closed client keeps up to two eventfds until it is collected, and Ruby keeps any object whose address is still on a stack.
+    # A leak would leave at least 30.
+    eventually { GC.start; descriptors <= before[:all] + 6 }
   end
 
   it "refuses Ractors, with a clear error" do

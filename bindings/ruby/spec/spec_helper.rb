@@ -164,6 +164,7 @@ module Helpers
   end
 
   def descriptors = Dir.children("/proc/self/fd").size
+  def sockets = Dir.glob("/proc/self/fd/*").count { |path| File.socket?(path) }
   def resident_kb = File.read("/proc/self/status")[/VmRSS:\s+(\d+)/, 1].to_i
 end
 
