@@ -1,5 +1,6 @@
 //! Which of a job's processes `redlock run` signals and waits for.
-#![cfg(target_os = "linux")]
+// Only Linux lets `redlock` adopt the job's orphans. Elsewhere, signals reach only the job's process group.
+#![cfg(all(target_os = "linux", not(posix_only)))]
 
 use std::fs;
 use std::process::Command;
