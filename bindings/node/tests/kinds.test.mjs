@@ -65,11 +65,13 @@ test(
     const options = { ttl: 60_000, minHold: 60_000, signal: controller.signal };
     const locks = Array.from({ length: 400 }, (_, i) => client.lock(`${name}-${i}`, options));
     void locks[0]?.then(() => controller.abort());
+    // Before the first `await`, because a rejection without a handler fails the test.
+    const settled = Promise.allSettled(locks);
     // The loop sends the requests, and is then busy until all servers have answered.
     await new Promise(setImmediate);
     await new Promise(setImmediate);
     for (const end = performance.now() + 300; performance.now() < end; );
-    const given = (await Promise.allSettled(locks)).flatMap(({ status }, i) => (status === "rejected" ? [`${name}-${i}`] : []));
+    const given = (await settled).flatMap(({ status }, i) => (status === "rejected" ? [`${name}-${i}`] : []));
     assert.ok(given.length > 0);
     await Promise.all(given.map((name) => client.lock(name, { wait: 10_000 })));
   }),
