@@ -371,6 +371,8 @@ fn a_counter_that_is_out_of_date_does_not_repeat_a_token() {
         for name in ["job", "other"] {
             assert_eq!(cluster[0].cli(&["SET", &counter_key(name), &remembered.to_string()]), "OK");
         }
+        // A token may be 2 ms ahead of the server's clock, and every real failover or restart takes longer than that.
+        thread::sleep(Duration::from_millis(3));
         assert!(first_token() > forgotten);
     }
 }
