@@ -95,8 +95,8 @@ static redlock_status_t glue_submit_lock(const redlock_t *rl, const void *resour
 {
     redlock_request_t *request = redlock_request_new();
     redlock_status_t status = REDLOCK_OK;
-#define GLUE_SET(call, objection) \
-    do { if (status == REDLOCK_OK && (status = (call)) != REDLOCK_OK) *fault = (objection); } while (0)
+#define GLUE_SET(call, message) \
+    do { if (status == REDLOCK_OK && (status = (call)) != REDLOCK_OK) *fault = (message); } while (0)
     GLUE_SET(redlock_request_set_resource_bytes(request, resource, resource_len), "the resource is empty or too long");
     for (size_t i = 0; i < more_count; more += more_lens[i++])
         GLUE_SET(redlock_request_add_resource_bytes(request, more, more_lens[i]), "a resource is empty or too long, or there are too many");

@@ -17,10 +17,10 @@ func (h Handle) CheckLock(r *Request) (int32, *Failure) { return h.lock("redlock
 func (h Handle) lock(function string, r *Request) (int32, *Failure) {
 	h.Enter()
 	defer h.leaveAfterSubmit(r.Send)
-	if objection := h.describe(r); objection != "" {
+	if whyInvalid := h.describe(r); whyInvalid != "" {
 		h.Call("redlock_request_free", h.request)
 		h.request = 0
-		return Invalid, &Failure{Status: Invalid, Message: StatusText(Invalid) + ": " + objection}
+		return Invalid, &Failure{Status: Invalid, Message: StatusText(Invalid) + ": " + whyInvalid}
 	}
 	h.settings = *r
 	h.settings.Resource, h.settings.More = "", nil
@@ -29,7 +29,7 @@ func (h Handle) lock(function string, r *Request) (int32, *Failure) {
 
 // describe fills the redlock_request_t. Calls of the module are expensive, so it sets only what differs from the last lock. If an
 // argument is invalid, it says which one.
-func (h Handle) describe(r *Request) (objection string) {
+func (h Handle) describe(r *Request) (whyInvalid string) {
 	last, isNew := &h.settings, h.request == 0
 	if isNew {
 		h.request = h.Size("redlock_request_new")
