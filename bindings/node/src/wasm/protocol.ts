@@ -57,8 +57,8 @@ export interface Start {
   /** Carries lists of calls, and news. */
   calls: MessagePort;
   answers: MessagePort;
-  /** Changes with each answer; ENDED when no more will come. */
-  bell: Int32Array;
+  /** The shared integer on which a blocked caller waits. It changes with each answer, and is ENDED when no more will come. */
+  futex: Int32Array;
 }
 export const ENDED = -1;
 

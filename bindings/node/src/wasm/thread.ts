@@ -16,7 +16,7 @@ export class Thread {
   readonly #worker: Worker;
   readonly #calls: MessagePort;
   readonly #answers: MessagePort;
-  readonly #bell = new Int32Array(new SharedArrayBuffer(4));
+  readonly #futex = new Int32Array(new SharedArrayBuffer(4));
   readonly #clients = new Map<number, (news: News) => void>();
   #lastClient = 0;
   #unsent: Call[] = [];
@@ -29,7 +29,7 @@ export class Thread {
   constructor(file: string) {
     const [calls, answers] = [new MessageChannel(), new MessageChannel()];
     this.#worker = new Worker(join(__dirname, "worker.js"), {
-      workerData: { file, calls: calls.port2, answers: answers.port2, bell: this.#bell } satisfies Start,
+      workerData: { file, calls: calls.port2, answers: answers.port2, futex: this.#futex } satisfies Start,
       transferList: [calls.port2, answers.port2],
       // Without the loaders and agents of the program, but not without its permissions.
       ...("permission" in process ? {} : { execArgv: [], env: { ...env, NODE_OPTIONS: "" } }),
@@ -84,11 +84,11 @@ export class Thread {
 
   /** Blocks until the answer. */
   ask(call: Call): Answer {
-    const before = Atomics.load(this.#bell, 0);
+    const before = Atomics.load(this.#futex, 0);
     this.#unsent.push(call);
     this.flush();
-    for (let naps = 0; naps < NAPS_MAX && !this.hasEnded && before !== ENDED && Atomics.load(this.#bell, 0) === before; naps++) {
-      Atomics.wait(this.#bell, 0, before, NAP);
+    for (let naps = 0; naps < NAPS_MAX && !this.hasEnded && before !== ENDED && Atomics.load(this.#futex, 0) === before; naps++) {
+      Atomics.wait(this.#futex, 0, before, NAP);
     }
     const answer = this.hasEnded ? undefined : (receiveMessageOnPort(this.#answers)?.message as Answer | undefined);
     return answer ?? { broken: this.#stop("its thread does not answer") };

@@ -5,7 +5,7 @@ import { Engine } from "./engine";
 import { compile } from "./host";
 import { ENDED, type Answer, type Call, type News, type Start } from "./protocol";
 
-const { file, calls, answers, bell } = workerData as Start;
+const { file, calls, answers, futex } = workerData as Start;
 const engines = new Map<number, Engine>();
 let compiled: object | undefined;
 
@@ -13,9 +13,9 @@ function tell(news: News): void {
   calls.postMessage(news);
 }
 
-function ring(value: number): void {
-  Atomics.store(bell, 0, value);
-  Atomics.notify(bell, 0);
+function wakeCaller(value: number): void {
+  Atomics.store(futex, 0, value);
+  Atomics.notify(futex, 0);
 }
 
 function remove(client: number): void {
@@ -60,10 +60,10 @@ async function answer(call: Call): Promise<void> {
     giveUp(client, error);
   }
   answers.postMessage(result);
-  ring(1 - Atomics.load(bell, 0));
+  wakeCaller(1 - Atomics.load(futex, 0));
 }
 
-process.on("exit", () => ring(ENDED));
+process.on("exit", () => wakeCaller(ENDED));
 calls.on("message", (list: Call[]) => {
   for (const call of list) {
     const [client, isQuestion] = call;
