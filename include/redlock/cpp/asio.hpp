@@ -113,7 +113,7 @@ private:
     class call {
     public:
         call(asio_loop &owner, bridge work)
-            : owner_(&owner), work_(work), bell_(owner.readable_.get_executor(), detail::instant::max())
+            : owner_(&owner), work_(work), wakeup_(owner.readable_.get_executor(), detail::instant::max())
         {
             owner.calls_.insert(this);
             work_.frame.promise().caller = this;
@@ -136,9 +136,9 @@ private:
 
         awaitable<void> end()
         {
-            detail::io_code rung;
+            detail::io_code ignored;
             if (!result_)
-                co_await bell_.async_wait(detail::io::redirect_error(detail::io::use_awaitable, rung));
+                co_await wakeup_.async_wait(detail::io::redirect_error(detail::io::use_awaitable, ignored));
             if (!result_)
                 throw error(failure(REDLOCK_E_CANCELLED));
             if (*result_)
@@ -147,19 +147,19 @@ private:
         void finish(std::exception_ptr failed)
         {
             result_ = std::move(failed);
-            bell_.cancel();
+            wakeup_.cancel();
         }
         void withdraw()
         {
             std::exchange(owner_, nullptr)->calls_.erase(this);
             work_.frame.destroy();
-            bell_.cancel();
+            wakeup_.cancel();
         }
 
     private:
         asio_loop *owner_;
         bridge work_;
-        detail::io::steady_timer bell_; // never expires
+        detail::io::steady_timer wakeup_; // never expires, and is cancelled to resume end()
         std::optional<std::exception_ptr> result_;
     };
 

@@ -21,12 +21,12 @@ namespace detail {
 
 using owned_event = owned<redlock_event_t, redlock_event_free>;
 
-/// A descriptor that is readable while another one is, and also from ring() until silence().
-class doorbell {
+/// A descriptor that is readable while another one is, and also from notify() until clear().
+class notifier {
 public:
-    doorbell() noexcept = default;
-    doorbell(const doorbell &) = delete;
-    doorbell &operator=(const doorbell &) = delete;
+    notifier() noexcept = default;
+    notifier(const notifier &) = delete;
+    notifier &operator=(const notifier &) = delete;
 
     /// Negative until open() has succeeded.
     int fd() const noexcept { return fd_; }
@@ -36,10 +36,10 @@ public:
     {
 #if defined(__linux__)
         fd_ = ::epoll_create1(EPOLL_CLOEXEC);
-        button_ = ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+        event_fd_ = ::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
         epoll_event readable{};
         readable.events = EPOLLIN;
-        if (::epoll_ctl(fd_, EPOLL_CTL_ADD, watched, &readable) == 0 && ::epoll_ctl(fd_, EPOLL_CTL_ADD, button_, &readable) == 0)
+        if (::epoll_ctl(fd_, EPOLL_CTL_ADD, watched, &readable) == 0 && ::epoll_ctl(fd_, EPOLL_CTL_ADD, event_fd_, &readable) == 0)
             return true;
 #else
         fd_ = ::kqueue();
@@ -52,7 +52,7 @@ public:
     /// This is no destructor, because in a forked child the numbers may belong to other files.
     void close() noexcept
     {
-        for (int *const one : { &fd_, &button_ }) {
+        for (int *const one : { &fd_, &event_fd_ }) {
             if (*one >= 0)
                 (void)::close(*one);
             *one = -1;
@@ -60,15 +60,15 @@ public:
     }
 
 #if defined(__linux__)
-    void ring() const noexcept { (void)::eventfd_write(button_, 1); }
-    void silence() const noexcept
+    void notify() const noexcept { (void)::eventfd_write(event_fd_, 1); }
+    void clear() const noexcept
     {
         eventfd_t count = 0;
-        (void)::eventfd_read(button_, &count);
+        (void)::eventfd_read(event_fd_, &count);
     }
 #else
-    void ring() const noexcept { (void)(change(0, EVFILT_USER, EV_ADD, 0) && change(0, EVFILT_USER, 0, NOTE_TRIGGER)); }
-    void silence() const noexcept { (void)change(0, EVFILT_USER, EV_DELETE, 0); }
+    void notify() const noexcept { (void)(change(0, EVFILT_USER, EV_ADD, 0) && change(0, EVFILT_USER, 0, NOTE_TRIGGER)); }
+    void clear() const noexcept { (void)change(0, EVFILT_USER, EV_DELETE, 0); }
 #endif
 
 private:
@@ -85,7 +85,7 @@ private:
 #endif
 
     int fd_ = -1;
-    int button_ = -1;
+    int event_fd_ = -1;
 };
 
 /// The events of one loop. The upper bits of each tag name the loop, so whichever loop fetches an event from the client can pass it
@@ -108,7 +108,7 @@ public:
         client_->loops.erase(std::find(client_->loops.begin(), client_->loops.end(), this));
         if (client_->loops.empty())
             (void)redlock_end_loop(handle());
-        bell_.close();
+        notifier_.close();
     }
 
     /// Joins the loops of a client, unless it has done so. Returns the descriptor to watch, or a negative status.
@@ -116,10 +116,10 @@ public:
     {
         const int watched = redlock_fd(client ? client->raw.get() : nullptr);
         if (watched < 0 || client_ == client)
-            return watched < 0 ? watched : bell_.fd();
+            return watched < 0 ? watched : notifier_.fd();
         if (client_)
             return REDLOCK_E_INVALID;
-        if (!bell_.open(watched))
+        if (!notifier_.open(watched))
             return REDLOCK_E_INTERNAL;
         const std::lock_guard<std::mutex> hold(client->loops_gate);
         client_ = client;
@@ -128,7 +128,7 @@ public:
         while (last_tag_ == 0 || addressee(last_tag_) != nullptr);
         number_ = last_tag_ >> counter_bits;
         client_->loops.push_back(this);
-        return bell_.fd();
+        return notifier_.fd();
     }
 
     std::uint64_t new_tag() noexcept { return ++last_tag_; }
@@ -141,7 +141,7 @@ public:
             owned_event first = std::move(posted_.front());
             posted_.pop_front();
             if (posted_.empty())
-                bell_.silence();
+                notifier_.clear();
             return first;
         }
         for (;;) {
@@ -172,12 +172,12 @@ private:
         if (kind != REDLOCK_EVENT_DONE && kind != REDLOCK_EVENT_LEASE_LOST)
             return;
         if (posted_.empty())
-            bell_.ring();
+            notifier_.notify();
         posted_.push_back(std::move(event));
     }
 
     std::shared_ptr<connections> client_;
-    doorbell bell_;
+    notifier notifier_;
     std::uint64_t number_ = 0;
     std::uint64_t last_tag_ = 0;
     std::deque<owned_event> posted_; // under loops_gate
