@@ -40,7 +40,7 @@ impl<'a> Auth<'a> {
 /// From Redis 7.2 on, a refused AUTH gets no reply at all while earlier replies wait to be sent
 /// (<https://github.com/redis/redis/issues/15640>). Without a marker, each later reply would be taken for that of the request
 /// before it.
-pub fn say_marker(is_resp3: bool, out: &mut Vec<u8>) {
+pub fn encode_marker(is_resp3: bool, out: &mut Vec<u8>) {
     pack(&[b"HELLO", if is_resp3 { b"3" } else { b"2" }], out);
 }
 
@@ -92,7 +92,7 @@ mod tests {
     fn the_marker_names_the_protocol_of_the_connection() {
         for (is_resp3, version) in [(false, 2), (true, 3)] {
             let mut out = Vec::new();
-            say_marker(is_resp3, &mut out);
+            encode_marker(is_resp3, &mut out);
             assert_eq!(out, format!("*2\r\n$5\r\nHELLO\r\n$1\r\n{version}\r\n").as_bytes());
         }
     }

@@ -109,13 +109,13 @@ fn a_refused_command_is_replaced_where_there_is_another_one() {
         (Leave, false, true),
         (Grant(Granter::Extend), false, false),
     ] {
-        let is_objection = |refused: &[u8]| {
+        let is_retried = |refused: &[u8]| {
             matches!(
                 classify(Some(kind), refused),
                 Ok(Incoming::Retry(RetryReason::NeedsScript | RetryReason::ScriptForgotten, _))
             )
         };
-        assert_eq!((is_objection(unknown), is_objection(forgotten)), (replaces_command, repeats_script), "{kind:?}");
+        assert_eq!((is_retried(unknown), is_retried(forgotten)), (replaces_command, repeats_script), "{kind:?}");
     }
 }
 

@@ -129,7 +129,7 @@ impl Link {
         let login = &self.dialer.login;
         if let Some(auth) = Auth::new(login.username.as_deref(), from_file.as_ref().or(login.password.as_ref())) {
             auth.encode(&mut connection.channel.outgoing);
-            auth::say_marker(connection.relogin.is_resp3, &mut connection.channel.outgoing);
+            auth::encode_marker(connection.relogin.is_resp3, &mut connection.channel.outgoing);
             connection.channel.is_secret = true;
             connection.relogin.awaited_at = Some(connection.relogin.asked);
             connection.relogin.from_file = from_file;
