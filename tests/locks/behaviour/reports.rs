@@ -63,6 +63,18 @@ fn an_expiry_is_reported_only_on_request() {
 }
 
 #[test]
+fn stopping_all_extensions_keeps_only_the_requested_reports() {
+    let cluster = Cluster::start(1);
+    let handle = connect(&cluster);
+    let [_left_to_expire, in_use] = ["left", "in use"].map(|name| handle.lock(&auto(name, 3_000)).expect("free"));
+    in_use.report_loss(true).expect("our process");
+    handle.stop_extending().expect("our process");
+    let report = fetch(&handle, 1).remove(0);
+    assert_eq!((report.subject, &*report.resource), (Subject::Lost, &b"in use"[..]));
+    assert_silent(&handle);
+}
+
+#[test]
 fn failing_extensions_are_reported_once_for_each_outage() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
