@@ -9,7 +9,8 @@ use super::validity::ttl_until;
 pub struct Config {
     /// Number of nodes, from 1 to [`MAX_NODES`].
     pub node_count: usize,
-    /// A node that has not answered within this time is suspect, and operations stop waiting for it.
+    /// How long operations wait for a node's answer. A node that takes longer is called suspect, and gets no new locks
+    /// until it has caught up.
     pub node_timeout_ms: u64,
     /// How long connecting may take, including name resolution, TCP, TLS and handshake.
     pub connect_timeout_ms: u64,
@@ -17,7 +18,8 @@ pub struct Config {
     pub stall_timeout_ms: u64,
     /// How often a failed attempt is repeated while the caller waits; `None`: any number of times.
     pub retry_count: Option<u64>,
-    /// Wait for a held lock by means of invalidation pushes on nodes that support them.
+    /// Whether waiters use client tracking, on nodes that support it, so that an invalidation push wakes them when the
+    /// lock's key changes.
     pub wake: bool,
     /// Whether the waiters for a lock, from all processes, take turns through a queue that is stored on one node.
     /// Requires `wake`, and nodes that send invalidation pushes.
@@ -25,7 +27,7 @@ pub struct Config {
     /// The pause before a failed attempt is repeated. An invalidation push for the lock's key ends the pause early,
     /// because the lock may then be free.
     pub retry_delay_ms: u64,
-    /// Maximum random time added to every pause.
+    /// Maximum random time that is added to each pause between attempts.
     pub retry_jitter_ms: u64,
     /// Maximum difference between the rates of two machines' clocks, in parts per million.
     pub drift_ppm: u64,
@@ -37,7 +39,7 @@ pub struct Config {
     pub min_replicas: [u64; MAX_NODES],
     /// How long a node waits for the confirmations of its replicas.
     pub replica_timeout_ms: u64,
-    /// Limits of the stored state.
+    /// How many unanswered requests and unconfirmed releases may be stored for each node.
     pub limits: Limits,
 }
 
@@ -73,7 +75,7 @@ pub enum RestartGuard {
     /// that it saw held before the restart, for as long as those leases could still last.
     #[default]
     Auto,
-    /// Every node votes at once.
+    /// A restarted node counts toward the quorum without any waiting time.
     Off,
     /// A node that restarts during the lifetime of this handle does not count toward the quorum until it has been
     /// running for the longest TTL.
