@@ -22,8 +22,8 @@ use crate::core::state::timers::Sleeper;
 use crate::core::time::Now;
 use crate::core::validity::upper_bound;
 
-/// The minimum time for which a release by token stays pending for an unreachable node if `max_ttl` is not set. The
-/// key's real TTL is unknown in that case.
+/// For how long, at least, a release by token is kept for an unreachable node, to be sent when the node is back. Used
+/// if `max_ttl` is not set, because this handle then cannot know when the key expires.
 const UNKNOWN_TTL_MS: u64 = 3_600_000;
 
 impl Machine {
@@ -79,8 +79,8 @@ impl Machine {
         self.ask_release(cx.now, op, self.all_nodes(), &release.into());
         if let Some(lease) = own_lease {
             self.lease_ended(cx.now, lease, End::Released);
-            // The token belongs to a lease of this handle, so that lease is also released in the ordinary way. Only the
-            // lease records on which nodes one of its SETs may still arrive.
+            // The token belongs to a lease of this handle, so the lease's own release is sent as well. Unlike the
+            // release by token, it takes into account the nodes on which an unanswered SET may still create the key.
             self.release_remains(cx.now, lease);
         }
         self.fail_attempts_with(cx, &claim, &token);

@@ -10,11 +10,11 @@ pub struct Census {
     pub operations: usize,
     /// Leases and attempts.
     pub leases: usize,
-    /// Resources with waiters or holders.
+    /// Locks that this handle holds or waits for.
     pub resources: usize,
     /// Lock keys that leases or attempts use with a token that the caller chose.
     pub callers_tokens: usize,
-    /// Timers.
+    /// Timers that are set for operations, leases and places in queues.
     pub timers: usize,
     /// Requests that wait for a connection.
     pub parked: usize,

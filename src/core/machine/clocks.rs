@@ -20,7 +20,8 @@ const LEAP_NS: u64 = NS_PER_MS;
 const LEAP_PAUSE_NS: u64 = 10 * NS_PER_MS;
 
 impl Machine {
-    /// Returns the median of the nodes' clocks.
+    /// Estimates the current time on each node's clock, and returns the median. `None` if fewer than a quorum of the
+    /// clocks are known.
     pub(super) fn median_time_us(&self, now: Now) -> Option<u64> {
         self.median(self.nodes.iter().filter_map(|node| node.time.at(now)))
     }
@@ -36,12 +37,13 @@ impl Machine {
         (count >= self.quorum).then(|| times[(count - 1) / 2])
     }
 
-    /// Whether the clocks of a quorum were read so recently that the local clock has not drifted far from them since.
+    /// Whether a quorum of nodes have reported their time recently. A node's time is extrapolated from its last report
+    /// with the local clock, so an older estimate may have drifted.
     pub(super) fn knows_times(&self, now: Now) -> bool {
         self.nodes.iter().filter(|node| node.time.is_recent(now)).count() >= self.quorum
     }
 
-    /// Returns the current time on this node.
+    /// Estimates the current time on the node's clock. `None` if that clock is unknown.
     pub(super) fn node_time_us(&self, node: NodeId, now: Now) -> Option<u64> {
         self.nodes[node].time.at(now)
     }

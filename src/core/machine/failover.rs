@@ -91,8 +91,8 @@ impl Machine {
         }
     }
 
-    /// Whether the requests that wait for a connection keep waiting, although a connection or a connection attempt has
-    /// just ended with `fault`.
+    /// Called when a connection or a connection attempt has ended with `fault`. Returns true if the client is still
+    /// searching for the node's new master. The unsent requests then wait for the next connection instead of failing.
     pub(super) fn goes_on_searching(&mut self, now: Now, node: NodeId, fault: &Fault) -> bool {
         let node = &mut self.nodes[node];
         match node.link {

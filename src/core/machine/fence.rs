@@ -27,7 +27,8 @@ use crate::core::state::node::ReplyTo;
 use crate::core::state::round::Answer;
 use crate::core::time::Now;
 
-/// How far a clock or counter may be ahead of the nodes' median if `max_ttl` is not set.
+/// How far a node's clock or fencing counter may be ahead of the median of the nodes' clocks before its vote is
+/// rejected. If `max_ttl` is set, that is the limit instead.
 const AHEAD_MAX_MS: u64 = 10_000;
 
 /// The minimum by which a proposed fencing token is ahead of the fastest node's clock, in microseconds. Tokens are
@@ -38,7 +39,7 @@ pub(super) const LEAD_MAX_US: u64 = 50_000;
 
 const US_PER_MS: u64 = 1_000;
 
-/// Counters stay below this limit, because Lua's numbers are doubles.
+/// Fencing counters stay below this limit, because Lua's numbers are doubles, which round larger integers.
 const COUNTER_MAX: u64 = 1 << 53;
 
 impl Machine {
@@ -48,8 +49,9 @@ impl Machine {
         Fencing::new(self.propose_fence(now, median_us), self.counter_limit(median_us), !self.knows_times(now))
     }
 
-    /// Returns a proposal for the fencing token that all voters will most likely accept unchanged: above every token
-    /// that this handle has seen for any resource (which needs no memory per resource), and above every node's time.
+    /// Returns a proposal for the fencing token that all voters will most likely accept unchanged. It is above every
+    /// node's plausible time in microseconds, and above the highest fencing token that this handle has seen. That
+    /// maximum is taken over all resources, so that nothing has to be stored per resource.
     fn propose_fence(&self, now: Now, median_us: Option<u64>) -> u64 {
         let newest_us = median_us.map_or(0, |median_us| {
             let limit_us = median_us.saturating_add(self.ahead_max_us());
@@ -83,7 +85,7 @@ impl Machine {
     /// Counters follow the clocks and never decrease, so without this check, one clock that was wrong for a moment
     /// would advance all counters permanently. As an exception, a counter is accepted if the median of the voters'
     /// counters is similarly far ahead. That happens when all clocks were ahead and have been corrected, and the next
-    /// token must then continue from those counters. Called once per vote.
+    /// token must then continue from those counters. A vote that has passed this check is not checked again.
     pub(super) fn incredible(&mut self, now: Now, lease_id: LeaseId, node: NodeId) -> Option<Fault> {
         let lease = self.leases.get(lease_id)?;
         let fencing = lease.fencing.as_ref()?;

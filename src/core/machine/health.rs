@@ -11,11 +11,12 @@ use crate::core::time::{NS_PER_MS, Now};
 /// The condition of a lease that its owner has not released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Health {
-    /// The lease is held, or the nodes may still confirm that it is.
+    /// The lease is held. This includes a lease whose deadline has passed unexpectedly, as after a pause of the
+    /// process, while the nodes may still confirm that they have its keys.
     Held,
     /// The lease is held, but its last automatic extension has failed.
     NotExtended,
-    /// The lease has ended, even if nothing has looked at its deadline yet.
+    /// The lease has ended. This includes a lease that has expired, but that the machine has not marked as lost yet.
     Lost,
 }
 

@@ -1,5 +1,5 @@
-//! Handles a lease whose deadline has passed unexpectedly: a clock was set forward, this process did not run, or a node
-//! has lost the key.
+//! Handles a lease whose deadline has passed unexpectedly: the local clock was set forward, the client's process was
+//! paused, or the deadline moved earlier because a node lost the key.
 //!
 //! The keys may not have expired on the nodes. Before the lease counts as lost, the nodes that have certainly had its
 //! key all along are asked to extend it. If a quorum does so, nobody else can have had the lock in the meantime, and
@@ -64,8 +64,8 @@ impl Lease {
         let late_ns = now.lease_ns.saturating_sub(self.valid_until_ns());
         let extended_ms = self.auto.as_ref().filter(|_| left_ms > 0 || late_ns >= SURPRISE_NS);
         let ttl_ms = extended_ms.and_then(|auto| auto.ttl_now_ms(now)).unwrap_or(left_ms);
-        // A lease with a caller's token never continues, because the keys may have been set by another attempt with
-        // that token.
+        // If the caller chose the token, the lease ends at its deadline. Finding the token on the nodes would not prove
+        // that the lock was held all along, because another attempt with the same token may have set the keys again.
         (ttl_ms > 0 && !self.is_callers_token).then_some(ttl_ms)
     }
 }

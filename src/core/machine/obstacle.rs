@@ -1,4 +1,4 @@
-//! What keeps a waiting lock operation from its lock, as far as this handle knows. Nothing here sends or changes
+//! Explains why a lock operation is still waiting, from what this handle already knows. Nothing here sends or changes
 //! anything.
 
 use super::Machine;
@@ -65,7 +65,8 @@ impl Machine {
         let held = self.resources.holders(key).filter_map(|lease| self.leases.get(lease));
         let held: Vec<_> =
             held.filter(|lease| lease.is_held(now) && !(claim.is_shared() && lease.claim.is_shared())).collect();
-        // A semaphore has room until all of its permits are taken.
+        // This handle's own leases block a semaphore only if they hold all of its permits, or if one of them holds the
+        // name as another kind of lock.
         let is_full = held.len() >= usize::from(claim.limit()) || held.iter().any(|lease| lease.claim.limit() == 0);
         let until_ns = held.iter().map(|lease| lease.valid_until_ns()).max().filter(|_| is_full)?;
         let tokens = held.iter().map(|lease| lease.token.clone()).collect();

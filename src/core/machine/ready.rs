@@ -22,7 +22,7 @@ impl Machine {
         self.nodes[node].forget_failure();
     }
 
-    /// A node connected or disconnected: operations that wait for connections check again.
+    /// Wakes the operations that wait for a quorum of connections. Called when a node has connected or disconnected.
     pub(super) fn check_ready(&mut self) {
         self.runnable.extend(self.ops_that(|op| matches!(op, Op::Ready { .. })));
     }
