@@ -71,7 +71,9 @@ impl Machine {
         }
     }
 
-    /// Rebuilds a request in flight so that it can be repeated. Returns `None` if no call depends on the request.
+    /// Rebuilds a request that the node has not executed, so that it can be sent again. Returns `None` if its lease or
+    /// operation no longer needs it, or if requests of its kind are not rebuilt, such as an acquisition with a fencing
+    /// token.
     fn request_of(&self, now: Now, pending: &Pending) -> Option<Request> {
         let call = call_of(&pending.reply_to).and_then(|op| self.ops.get(op));
         match (&pending.reply_to, call, pending.kind) {

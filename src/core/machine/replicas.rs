@@ -23,7 +23,8 @@ use crate::core::time::Now;
 const PUSHES_HELD_MAX: usize = 65_536;
 
 impl Machine {
-    /// Asks the replicas of these nodes to confirm the requests that were sent so far.
+    /// Sends `WAIT` to those of `nodes` that have `min_replicas`, to learn whether their replicas have received the
+    /// writes sent so far. If a node already has a `WAIT` in flight, the new one is sent when that one is answered.
     #[inline(never)]
     pub(super) fn ask_replicas(&mut self, now: Now, nodes: NodeSet) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
@@ -75,7 +76,8 @@ impl Machine {
         }
     }
 
-    /// Returns why this answer to `WAIT` confirms nothing, or `None` if enough replicas have confirmed.
+    /// Checks the answer to a `WAIT`. Returns a fault if the command has failed or too few replicas have confirmed the
+    /// writes, and `None` if enough have.
     fn shortfall(&self, from: NodeId, reply: Reply) -> Option<Fault> {
         let (needed, timeout_ms) = (self.config.min_replicas[from], self.config.replica_timeout_ms);
         let count = match reply {

@@ -84,7 +84,7 @@ impl Machine {
             Some(release) => {
                 let key = Bytes::from([release.claim.key(), PROBE_SUFFIX].concat());
                 let probe = Request::grant(How::Lock, key.into(), release.token.clone(), 1);
-                // `send` adds the `WAIT`, as it does behind every grant.
+                // The dummy key is set like a lock's key, so `send` adds the `WAIT` after it.
                 self.send(now, NodeSet::of(at), probe, ReplyTo::Nobody);
             }
             None => self.ask_replicas(now, NodeSet::of(at)),
@@ -107,8 +107,8 @@ impl Machine {
         }
     }
 
-    /// Sends the node's new master the next of the releases that it may have missed in a failover, as far as the
-    /// connection has room.
+    /// After a failover, sends the node's new master the releases that it may have missed. Stops when too many requests
+    /// are in flight, and leaves the remaining releases for a later call.
     pub(super) fn repeat_releases(&mut self, now: Now, to: NodeId) {
         let most = REPEATED_AT_ONCE.min(self.config.limits.in_flight / 2);
         while self.nodes[to].answered_releases.has_more_to_repeat()

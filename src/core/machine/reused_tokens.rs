@@ -23,7 +23,8 @@ use crate::core::state::round::Refusals;
 use crate::core::time::Now;
 
 impl Machine {
-    /// The held leases and the attempts in progress that use `token`, which a caller chose, for any name of this claim.
+    /// Returns the held leases and the attempts in progress that use the caller-chosen `token` and share a lock name
+    /// with `claim`.
     pub(super) fn users_of(&self, now: Now, claim: &Claim, token: &Bytes) -> impl Iterator<Item = LeaseId> {
         self.callers_tokens.of(claim, token).filter(move |&lease| self.leases[lease].uses_token(now))
     }
@@ -74,7 +75,8 @@ impl Machine {
         }
     }
 
-    /// Whether the request may set a key with a caller's token.
+    /// Whether the request may set a key with a token that the caller chose. Such a request must wait until the node
+    /// has confirmed all earlier releases with that token, which could otherwise delete the new key.
     pub(super) fn takes_turns(&self, reply_to: &ReplyTo) -> bool {
         let (ReplyTo::Vote { lease, .. } | ReplyTo::Renewal { lease, .. }) = *reply_to else { return false };
         self.leases.get(lease).is_some_and(|lease| lease.is_callers_token)
@@ -99,8 +101,9 @@ impl Machine {
         refusals
     }
 
-    /// Whether the request can be sent now (`true`) or must be parked until a release is confirmed (`false`). `Err`: it
-    /// cannot be sent to this node.
+    /// Decides when to send a request that sets a key with a token that the caller chose. Returns `Ok(true)` to send it
+    /// now, and `Ok(false)` if it must wait for the connection or for an earlier release with that token. Returns `Err`
+    /// if the request must fail on this node.
     fn is_its_turn(&self, now: Now, at: NodeId, request: &Request) -> Result<bool, Fault> {
         let node = &self.nodes[at];
         if let Some(fault) = node.refusal_of(now, request) {

@@ -14,12 +14,13 @@ use crate::core::state::releases::{NEVER, PendingRelease};
 pub(super) struct Unfinished {
     /// Releases wait for a connection that is likely to be ready soon.
     pub has_releases_to_send: bool,
-    /// Since when the newest request that sets or extends a key has been waiting for a connection, on the wait clock.
+    /// Requests that set or extend a key may be held back (parked), usually until the node is connected. This is the
+    /// time on the wait clock at which the newest of them was parked, or `None` if there are none.
     pub key_parked_mono_ns: Option<u64>,
     /// A request that sets or extends a key is in flight, and has not timed out.
     pub has_grant_in_flight: bool,
-    /// An outstanding answer may require another request: it may say that a lease's key is missing, or that a failed
-    /// attempt has set a key.
+    /// The answer to a request in flight may require a follow-up request, either to restore a lease's missing key or to
+    /// delete a key that a failed attempt has set.
     pub may_need_more: bool,
     pub has_release_in_flight: bool,
     /// The node or its replicas may still have keys whose release they have not confirmed. A release is ignored here
@@ -87,9 +88,9 @@ impl Machine {
         self.nodes.iter().any(Node::expects_connection)
     }
 
-    /// Called when the owner frees a lease without releasing it. Detaches from the lease those of its requests that set
-    /// or extend its keys and still wait for a connection. They are then sent although the lease no longer exists, so
-    /// the nodes that are being connected still get the keys.
+    /// Called when the owner frees a lease without releasing it. Requests that set or extend its keys may still be
+    /// waiting for a connection, and would be discarded once the lease is gone. This detaches them from the lease, so
+    /// that they are still sent and those nodes get the keys too.
     pub(super) fn leave_keys(&mut self, left: LeaseId) {
         for node in 0..self.nodes.len() {
             for at in 0..self.nodes[node].parked.len() {
