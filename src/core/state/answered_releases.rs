@@ -94,9 +94,8 @@ impl AnsweredReleases {
         self.to_repeat.retain(|release| may_have_key(release, now));
     }
 
-    /// Returns the newest release that the replicas have not confirmed, but only if the client must write something
-    /// before `WAIT` can confirm that release. `WAIT` confirms nothing that came after the last write on the current
-    /// connection.
+    /// Checks whether the client must write something before it sends `WAIT`, which confirms no release that came after
+    /// the last write on the current connection. Returns the newest such release, or `None` if no write is needed.
     #[must_use]
     pub fn needs_write(&self) -> Option<&PendingRelease> {
         self.uncovered.back().filter(|_| self.coverable < self.uncovered.len()).map(Arc::as_ref)

@@ -10,7 +10,8 @@ pub struct Auto {
     pub ttl_ms: u64,
     /// The maximum time for which the lease may be held, from its acquisition.
     pub max_hold_ms: Option<u64>,
-    /// No extension reaches beyond this time, on the wait clock.
+    /// When the maximum hold time ends, on the wait clock. Automatic extension does not extend the lease beyond this
+    /// time. `None` if there is no maximum.
     pub hold_until_mono_ns: Option<u64>,
     /// When the next extension is due, on the wait clock.
     pub next_mono_ns: u64,

@@ -17,12 +17,13 @@ pub struct CallersTokens {
 }
 
 impl CallersTokens {
-    /// Adds a lease or attempt.
+    /// Adds a new attempt to the index, under `token` and each lock key of `claim`. The cleanup after an earlier use of
+    /// the token can then find the attempt, or the lease that it becomes, and avoid deleting its keys.
     pub fn insert(&mut self, claim: &Claim, token: &Bytes, lease: LeaseId) {
         claim.names().for_each(|key| self.users.entry((key.clone(), token.clone())).or_default().push(lease));
     }
 
-    /// Removes a lease or attempt that no longer exists.
+    /// Removes a lease or attempt from the index, when the machine discards it.
     pub fn remove(&mut self, claim: &Claim, token: &Bytes, lease: LeaseId) {
         for both in claim.names().map(|key| (key.clone(), token.clone())) {
             let mut others = self.users.remove(&both).unwrap_or_default();
@@ -39,7 +40,7 @@ impl CallersTokens {
         claim.names().filter_map(|key| self.users.get(&(key.clone(), token.clone()))).flatten().copied()
     }
 
-    /// The number of entries.
+    /// The number of distinct pairs of lock key and token in the index.
     #[must_use]
     pub fn len(&self) -> usize {
         self.users.len()

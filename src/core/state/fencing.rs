@@ -21,7 +21,7 @@ pub struct Fencing {
     pub counters: [u64; MAX_NODES],
     /// The value to which each node was last asked to set or raise its counter.
     pub wanted: [u64; MAX_NODES],
-    /// The nodes whose reported fencing counters have passed the check that they are not implausibly far ahead of the
+    /// The nodes whose reported fencing counters were checked and found plausible, which means not too far ahead of the
     /// nodes' clocks.
     pub credible: NodeSet,
 }
