@@ -9,7 +9,7 @@ pub fn quorum(node_count: usize) -> usize {
 }
 
 /// A set of nodes.
-// A `u32` although 16 bits would do, because processors change a single bit of 32 with one instruction, but not of 16.
+// 16 bits would be enough, but processors can set or clear a bit of a `u32` in one instruction, unlike that of a `u16`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct NodeSet(u32);
 

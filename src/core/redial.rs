@@ -9,7 +9,7 @@ use super::time::{NS_PER_MS, Now};
 pub const REST_MIN_MS: u64 = 10;
 const REST_MAX_MS: u64 = 1_000;
 
-/// A connection that lasted longer than this counts as successful, whatever ended it.
+/// A connection that has lasted this long resets the reconnection backoff, whatever ended it.
 const STEADY_NS: u64 = 1_000 * NS_PER_MS;
 
 /// The history of one node's connections, which determines the pause before the next attempt. All times are on the wait
@@ -18,13 +18,13 @@ const STEADY_NS: u64 = 1_000 * NS_PER_MS;
 pub struct Redial {
     failures: u32,
     dialled_mono_ns: u64,
-    /// Since when the connection has been up.
+    /// When the latest connection became ready for requests. `None` if the latest attempt has not got that far.
     up_mono_ns: Option<u64>,
     was_of_use: bool,
 }
 
 impl Redial {
-    /// A connection attempt starts.
+    /// Records that a connection attempt starts now.
     pub fn dialled(&mut self, now: Now) {
         self.dialled_mono_ns = now.mono_ns;
         self.up_mono_ns = None;
@@ -41,7 +41,8 @@ impl Redial {
         self.was_of_use = true;
     }
 
-    /// The connection ended or could not be made. Returns when to try again.
+    /// Records that the connection has ended or could not be made. Returns the time of the next connection attempt, on
+    /// the wait clock.
     #[must_use]
     pub fn ended(&mut self, now: Now) -> u64 {
         let was_worth_it =
