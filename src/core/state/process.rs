@@ -3,8 +3,8 @@
 use crate::core::request::ServerInfo;
 use crate::core::time::{NS_PER_MS, Now};
 
-/// A process may be younger than its `uptime_in_seconds` by up to this many seconds. The error has two sources. The
-/// server computes the uptime from two clock readings that are truncated to whole seconds, and the restart guard
+/// A server process may be younger than its `uptime_in_seconds` by up to this many seconds. The error has two sources.
+/// The server computes the uptime from two clock readings that are truncated to whole seconds, and the restart guard
 /// accepts the uptime from a server whose clock is wrong by up to 500 ms.
 const UPTIME_ERROR_S: u64 = 2;
 
@@ -13,11 +13,11 @@ const UPTIME_ERROR_S: u64 = 2;
 /// the lag in whole seconds and checks it only once a second. Without `min-replicas-to-write`, there is no such limit.
 const LAG_NS: u64 = 12_000 * NS_PER_MS;
 
-/// What a handle knows of earlier processes at the address of a node.
+/// What a handle knows about the server processes that ran at a node's address before the current one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum Past {
-    /// The current process answered the handle's first connection attempt, so it was already running when the handle
-    /// began to use the node.
+    /// The current server process answered the handle's first connection attempt, so it was already running when the
+    /// handle began to use the node.
     #[default]
     Found,
     /// The handle's first connection attempt failed, at this time on the wait clock. An earlier server process may have
@@ -31,22 +31,23 @@ pub enum Past {
 /// The server process behind a node.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Process {
-    /// When this handle first connected to the process, on the wait clock.
+    /// When this handle first connected to the server process, on the wait clock.
     pub met_mono_ns: u64,
-    /// A lower bound on the age of the process when this handle first connected, derived from the uptime that the
-    /// process reported. The bound can be trusted only if the server's clock is credible.
+    /// A lower bound on the age of the server process when this handle first connected, derived from the uptime that
+    /// the server reported. The restart guard trusts it only if the server's clock agrees with those of a quorum.
     claimed_age_ns: u64,
     /// What is known of earlier server processes at this node's address.
     pub past: Past,
-    /// The replication id (`master_replid`) that the process got when it was last promoted from replica to master;
-    /// empty if it was never promoted.
+    /// The replication id (`master_replid`) that the server got when it was last promoted from replica to master; empty
+    /// if it was never promoted.
     promotion: String,
-    /// For how long after the promotion of this process its old master may have gone on granting leases.
+    /// For how long after this server's promotion its old master may have gone on granting leases. 0 if the server was
+    /// not promoted, or if no limit on that time is known.
     pub lag_ns: u64,
-    /// Whether the server that was this node's master before this process may still be granting leases. This is assumed
-    /// unless the cluster is known to have moved the locks' hash slot away from that server.
+    /// Whether the node's previous master, which this server has replaced, may still be granting leases. This is
+    /// assumed unless the cluster is known to have moved the locks' hash slot away from the previous master.
     pub may_have_rival: bool,
-    /// The process has answered with MOVED: another server of its cluster has the keys.
+    /// The server has answered with MOVED: another server of its cluster now has the locks' hash slot.
     pub has_handed_over: bool,
     /// The server's id in its cluster; empty if it is in none.
     member_id: String,
@@ -88,22 +89,23 @@ impl Process {
         }
     }
 
-    /// Whether this process grants no more locks, because the cluster has moved the locks' hash slot to the server
-    /// `successor`. Returns false if this process was replaced in a failover instead, because `successor` then does not
-    /// list it among the masters that have slots.
+    /// Whether this server is known to grant no more locks, because the cluster has moved the locks' hash slot to the
+    /// server `successor`. Either of two signs shows such a move: this server has answered with MOVED, or `successor`
+    /// still lists it among the masters that have slots. The second sign rules out a failover, after which the old
+    /// master would have no slots.
     #[must_use]
     pub fn has_given_way_to(&self, successor: &ServerInfo) -> bool {
         self.has_handed_over || successor.other_masters.contains(&self.member_id)
     }
 
-    /// Whether `info` shows that the process has been promoted to master since this state was created. If so, the
-    /// process was a replica in between, and may have lost every key that it had confirmed before.
+    /// Whether `info` shows that the server has been promoted to master since the handle first connected to it. If so,
+    /// the server was a replica in between, and may have lost every key that it had confirmed before.
     #[must_use]
     pub fn was_replica_since(&self, info: &ServerInfo) -> bool {
         !info.promotion.is_empty() && info.promotion != self.promotion
     }
 
-    /// A lower bound on how long the process has been running or, if it is a promoted replica, how long it has been a
+    /// A lower bound on how long the server has been running or, if it is a promoted replica, how long it has been a
     /// master. The time before this handle first connected is included only if `is_claim_believed`, which means that
     /// the uptime reported by the server is trusted.
     #[must_use]

@@ -11,7 +11,7 @@ use crate::core::time::{Due, Now};
 /// The request that a node is due to get for a held lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Question {
-    /// Extend the lease's key, or set it again.
+    /// Extend the lease's key, or restore it if it is missing.
     Renew(LeaseId),
     /// Read the lease's key with client tracking, so that the node sends an invalidation message when the key changes.
     Check(LeaseId),
@@ -28,9 +28,9 @@ pub struct Renewals {
     /// The leases whose renewals have failed. These renewals are repeated last, so that they cannot starve the renewals
     /// of other leases.
     failed: BTreeSet<LeaseId>,
-    /// After a failure, no renewal is sent before this time.
+    /// After a renewal has failed, no renewal is sent to the node before this time.
     pub pause: Due,
-    /// The number of leases in the current batch.
+    /// How many renewals and checks were sent in the current batch. A new batch begins when all are answered.
     batch: usize,
     /// The number of answers that are still to come before the current batch is complete.
     unanswered: usize,

@@ -28,13 +28,12 @@ pub struct Confirmations {
     /// The messages that are held back: the oldest answer that grants a lock and that the replicas have not confirmed
     /// yet, followed by every later message from the node.
     held: VecDeque<Heard>,
-    /// How many of the messages that are held back until the replicas confirm a grant are answers to requests, as
-    /// opposed to pushes.
+    /// How many of the messages in `held` are answers to requests, as opposed to pushes.
     answers: usize,
 }
 
 impl Confirmations {
-    /// Holds a message back, behind the earlier ones.
+    /// Adds a node's message to those that are not processed until the replicas have confirmed a granted lock.
     pub fn hold(&mut self, heard: Heard) {
         self.answers += usize::from(!matches!(heard, Heard::Push(_)));
         self.held.push_back(heard);

@@ -13,8 +13,8 @@ pub struct MasterSearch {
     /// Until this time, a failed connection attempt does not fail the requests that wait for a connection. They wait
     /// for the next connection attempt instead.
     insists_until_mono_ns: u64,
-    /// When the search for the master gives up; set only after a connection attempt has failed. The requests that wait
-    /// for a connection fail at this time, without waiting for the next attempt.
+    /// When the requests that wait for a connection to the new master fail, even if another connection attempt is
+    /// planned. Set only after a connection attempt has failed.
     pub end: Due,
     /// When the last graceful close of a connection to the node finished. While a close is in progress, the time by
     /// which it will finish.
@@ -32,7 +32,7 @@ impl MasterSearch {
         is_due
     }
 
-    /// Records that the connection is being closed gracefully, and ends within `within_ns`.
+    /// Records that the connection is being closed gracefully: its requests in flight have `within_ns` to finish.
     pub fn leave(&mut self, now: Now, within_ns: u64) {
         self.left_mono_ns = now.mono_ns.saturating_add(within_ns);
     }

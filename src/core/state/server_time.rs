@@ -26,7 +26,7 @@ impl ServerTime {
         ServerTime { time_us, read_mono_ns }
     }
 
-    /// The current time of the node, in microseconds since 1970.
+    /// The estimated current time of the node, in microseconds since 1970. `None` if its clock was never read.
     #[must_use]
     pub fn at(self, now: Now) -> Option<u64> {
         let passed_us = now.mono_ns.saturating_sub(self.read_mono_ns) / 1_000;

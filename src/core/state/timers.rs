@@ -1,4 +1,4 @@
-//! The timers of operations and leases, in order.
+//! The timers of operations and leases, ordered by when they expire.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};

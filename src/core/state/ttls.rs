@@ -49,7 +49,8 @@ pub struct Ttls {
 
 impl Ttls {
     /// Creates the record for a handle that has used no TTL yet. TTLs above `ordinary_max_ms` are recorded per lock
-    /// name, unless the restart guard is not in use or has a configured `max_ttl_ms`, and so does not need them.
+    /// name. No names are recorded if the restart guard is not in use or `max_ttl_ms` is configured, because nothing
+    /// needs them then.
     #[must_use]
     pub fn new(config: &Config, ordinary_max_ms: u64) -> Ttls {
         let is_guarded = match config.restart_guard {
