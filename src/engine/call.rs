@@ -135,8 +135,8 @@ impl Redlock {
         })
     }
 
-    /// Turns off auto-extension for every lease that is held. Unlike [`Lease::stop_extending`], this does not undo
-    /// [`Lease::report_loss`], because work may still be running under those leases.
+    /// Turns off auto-extension for every lease that is held. Unlike [`Lease::stop_extending`], this keeps the loss
+    /// reports that were requested with [`Lease::report_loss`], because work may still be running under those leases.
     ///
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].

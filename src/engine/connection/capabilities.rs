@@ -29,8 +29,8 @@ pub(super) struct Capabilities {
     /// Optional commands that the handshake omits as an experiment, because the peer closed earlier connections on
     /// receiving them.
     trial: Steps,
-    /// There is evidence that a handshake command makes the peer close connections, and that the server is not simply
-    /// down. For example, the peer sent something before it closed a connection.
+    /// Whether there is evidence that the peer closes connections because of a handshake command, rather than because
+    /// the server is down. For example, the peer sent something before it closed a connection.
     is_proven: bool,
     /// Handshake commands that are suspected of making the peer close connections. The next handshake sends them once
     /// more to confirm the suspicion. If the peer closes that connection too, later handshakes omit these commands.
@@ -47,7 +47,8 @@ pub(super) struct Capabilities {
 }
 
 impl Capabilities {
-    /// Returns the commands that the next handshake leaves out.
+    /// Returns the commands that the next handshake omits, because the node has refused them or is suspected of closing
+    /// the connection on receiving them.
     pub(super) fn leave_out(&mut self, now_mono_ns: u64) -> Steps {
         if now_mono_ns >= self.since_mono_ns.saturating_add(LEFT_OUT_NS) {
             self.start_over(now_mono_ns);

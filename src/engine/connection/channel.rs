@@ -53,8 +53,8 @@ impl Channel {
     /// the socket must be polled have changed.
     pub(super) fn drive(&mut self) -> (bool, Result<(), Fault>) {
         let driven = if self.stream.wants_write() { self.stream.drive() } else { Ok(Progress::Open) };
-        // Only bytes that a write could not send make the channel poll for a writable socket. Bytes that were queued
-        // since the last flush do not, because some thread is about to flush them.
+        // The channel polls for a writable socket only while bytes are left over from a write that found the socket
+        // full. Bytes that were queued since the last flush need no poll, because some thread is about to flush them.
         let is_blocked = self.is_blocked && self.sent < self.outgoing.len() || self.stream.wants_write();
         (std::mem::replace(&mut self.is_blocked, is_blocked) != is_blocked, driven.map(|_| ()))
     }
@@ -90,7 +90,7 @@ impl Channel {
         answered
     }
 
-    /// Removes a processed frame.
+    /// Removes a processed frame of `length` bytes from the receive buffer.
     pub(super) fn consume(&mut self, length: usize) {
         self.consumed += length;
         if self.consumed == self.incoming.len() {
@@ -154,7 +154,7 @@ impl Channel {
         Some((fd, if self.is_blocked { Interest::BOTH } else { Interest::READ }))
     }
 
-    /// See [`Stream::has_outdated_tls`].
+    /// Whether certificates or keys have been renewed since the TLS handshake began. See [`Stream::has_outdated_tls`].
     pub(super) fn has_outdated_tls(&self) -> bool {
         self.stream.has_outdated_tls()
     }
@@ -167,7 +167,8 @@ impl Channel {
 
     /// Shuts down the write side so that sent bytes are still delivered.
     pub(super) fn finish(&mut self) {
-        // Reads first, because the kernel discards unsent data when a socket is closed with unread replies.
+        // Reads first, because the kernel discards unsent data when a socket is closed with unread replies. A read
+        // error does not matter, because the connection is closed next in any case.
         let _ = self.receive();
         self.stream.finish();
     }
