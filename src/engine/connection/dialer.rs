@@ -151,7 +151,8 @@ impl Dialer {
         }
     }
 
-    /// Advances the connection attempt by one step, without blocking. `Some`: an attempt has begun or failed.
+    /// Advances the connection attempt by one step, without blocking. Returns `Some` if this step has begun a
+    /// connection attempt or has ended one with a failure.
     pub(super) fn advance(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
         match &mut self.phase {
             Phase::Resting { until_mono_ns } | Phase::Unprovided { until_mono_ns, .. }
@@ -277,8 +278,9 @@ impl Dialer {
         }
     }
 
-    /// Ends a login that takes too long. Call this only after reading from the socket, because the server may have
-    /// answered in time while this process was paused.
+    /// Aborts the connection attempt if its handshake has exceeded the connect timeout. Returns the failure, unless
+    /// another Sentinel or cluster member is tried first. Call this only after reading from the socket, because the
+    /// server may have answered in time while the client was paused.
     pub(super) fn limit_login(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
         let Phase::Greeting { since_mono_ns, .. } = &self.phase else { return None };
         let is_due = now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns);
@@ -343,7 +345,7 @@ impl Dialer {
         self.flush(registration).map(|()| None)
     }
 
-    /// Sends the next part of the login.
+    /// Writes the queued handshake commands to the socket, as far as possible without blocking.
     pub(super) fn flush(&mut self, registration: &mut Registration) -> Result<(), Fault> {
         if let Some(channel) = self.channel_mut()
             && channel.flush()?
@@ -379,8 +381,8 @@ impl Dialer {
 
     /// Directs the next connection to `place`, which the connected server has named as the node's new address.
     pub(super) fn send_on(&mut self, place: ServerAddress) {
-        // The call fails only if there were too many redirections in a row. That error is ignored here. It is reported
-        // only when the redirection comes during a handshake.
+        // This call cannot fail. Its only error is too many redirections in a row, and that count was reset when the
+        // current connection completed its handshake.
         let _ = self.route.send_on(place, 0);
     }
 
@@ -402,7 +404,7 @@ impl Dialer {
         self.phase = Phase::Resting { until_mono_ns: self.redial.ended(now) };
     }
 
-    /// Makes no more connections.
+    /// Ends any connection attempt in progress, and schedules no further one.
     pub(super) fn close(&mut self, registration: &mut Registration) {
         registration.withdraw();
         self.take_phase();
@@ -432,8 +434,9 @@ impl Dialer {
     }
 }
 
-/// When to give up the current address and try the host's next one: after half of the remaining connect timeout,
-/// because the login takes at least as long as connecting. `u64::MAX` if there is no other address.
+/// Returns when to give up the current IP address and try the host's next one; `u64::MAX` if there is no other. An
+/// address gets only half of the remaining connect timeout. A slower connection would time out anyway, because the
+/// login that follows takes at least as long as connecting.
 fn next_address_mono_ns(now: Now, stream: &Stream, since_mono_ns: u64, connect_timeout_ns: u64) -> u64 {
     let left_ns = since_mono_ns.saturating_add(connect_timeout_ns).saturating_sub(now.mono_ns);
     if stream.has_more_addresses() { now.mono_ns + left_ns / 2 } else { u64::MAX }

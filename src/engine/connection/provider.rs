@@ -12,8 +12,8 @@ use crate::net::sys::Notifier;
 /// several HTTPS requests to fetch its first access token.
 pub(super) const PROVIDER_WAIT_MS: u64 = 5_000;
 
-/// How often the provider is asked again for credentials of unknown lifetime. The shortest tokens in common use last 15
-/// minutes.
+/// How often the provider is asked again for credentials of unknown lifetime. This is well below 15 minutes, the
+/// shortest lifetime of access tokens in common use.
 const UNKNOWN_LIFETIME_NS: u64 = 300_000 * NS_PER_MS;
 
 /// Credentials whose remaining lifetime is shorter than this are treated as already expired. The next request to the
@@ -74,7 +74,8 @@ impl Provider {
         self.due_ns <= now.mono_ns && !std::mem::replace(&mut self.is_announced, true)
     }
 
-    /// The provider has supplied credentials.
+    /// Records that the provider has supplied credentials, and schedules the next request according to their
+    /// `lifetime`.
     pub(super) fn supplied(&mut self, now: Now, lifetime: Lifetime) {
         let next_ns = match lifetime {
             Lifetime::Unknown => UNKNOWN_LIFETIME_NS,
@@ -89,7 +90,7 @@ impl Provider {
         self.answered(now, self.failing_since_ns.map_or(next_ns, |_| next_ns.max(pause_ns(now, since_ns))));
     }
 
-    /// The provider has failed.
+    /// Records that the provider has failed, and schedules the next request after a back-off.
     pub(super) fn failed(&mut self, now: Now, reason: &str) {
         let since_ns = *self.failing_since_ns.get_or_insert(now.mono_ns);
         self.failure = Some(reason.into());

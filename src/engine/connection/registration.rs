@@ -31,7 +31,7 @@ impl Registration {
     pub(super) fn withdraw(&mut self) {
         self.generation += 1;
         if let (Some((fd, _)), Some(epoll)) = (self.current.take(), &self.epoll) {
-            // The only possible failure is that the descriptor is not in the set.
+            // The error is harmless: it can only mean that the descriptor is already absent from the set.
             let _ = epoll.delete(fd);
         }
     }

@@ -24,7 +24,7 @@ const FILE_CHECK_MS: u64 = 1_000;
 /// again. Retries are spaced out because each refusal adds an entry to the server's ACL LOG.
 const FILE_RETRY_MS: u64 = 5_000;
 
-/// Where the credentials of a node come from, and what the server has said about them.
+/// Where the credentials of a node come from, and whether the server has accepted or refused them.
 #[derive(Default)]
 pub(super) struct Renewal {
     /// The user name and password from the URL or the options.
@@ -39,7 +39,8 @@ pub(super) struct Renewal {
     /// The credentials have changed since they were last sent to the server.
     pub(super) is_unsent: bool,
     has_logged_in: bool,
-    /// Since when the server has refused every login, on the wait clock.
+    /// When the current series of refused logins began, on the wait clock. `None` if the last login was accepted, or
+    /// none has been answered yet.
     refused_since_ns: Option<u64>,
 }
 
@@ -110,7 +111,7 @@ impl Renewal {
         self.next_file_check_ns = now.mono_after_ms(FILE_RETRY_MS);
     }
 
-    /// The server has accepted the login.
+    /// Records that the server has accepted a login, which ends any series of refusals.
     pub(super) fn accepted(&mut self) {
         (self.has_logged_in, self.refused_since_ns) = (true, None);
     }
@@ -142,10 +143,10 @@ impl Renewal {
         self.lacks_credentials() || self.refused_since_ns.is_some()
     }
 
-    /// Returns until when a connection attempt waits for the credential provider instead of failing; `None` if it must
-    /// not wait. Waiting lets even a lock call without retries succeed although an access token has expired. A
-    /// connection attempt waits only in two cases: the provider has not supplied any credentials yet, or the server has
-    /// just refused a login and this is the first of a series of refusals.
+    /// Returns the deadline until which a connection attempt waits for the credential provider, or `None` if it must
+    /// fail without waiting. It waits only if the provider has not supplied any credentials yet, or right after the
+    /// first refused login of a series, and never if the provider's last answer was a failure. Waiting lets even a lock
+    /// call without retries succeed after an access token has expired.
     pub(super) fn patience_mono_ns(&self, now: Now) -> Option<u64> {
         let is_hopeful = self.provider.as_ref().is_some_and(|provider| provider.failure.is_none());
         let is_first = self.set_ns.is_none() || self.refused_since_ns == Some(now.mono_ns);

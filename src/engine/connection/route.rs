@@ -18,9 +18,10 @@ use crate::redis::url::SEVERAL;
 /// redirect the client forever.
 const HOPS_MAX: u32 = 4;
 
-/// The grace period after a failover, during which a node's address may still lead to the old master, now a replica. An
-/// address that leads to a replica for longer is a configuration error. A refused login is treated as temporary for the
-/// same period, because a password may be changed on the server before the client gets the new one.
+/// For how long a replica at a node's address counts as a temporary failure, because the address may still lead to the
+/// old master after a failover. After this time it is a configuration error, unless the client has reached a master
+/// there before. A refused login is treated as temporary for the same period, because a password may be changed on the
+/// server before the client gets the new one.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
 /// An address that is dialled first to reach a node, before any redirection.
@@ -67,8 +68,9 @@ pub(super) struct Route {
     /// If a Sentinel has redirected the client: for how many seconds the Sentinels have known the target server as the
     /// master. Otherwise 0.
     master_for_s: u64,
-    /// When a connection to this node first reached a replica, on the wait clock. Unless the node has been seen as a
-    /// master before, this starts the grace period in which a failover may explain the replica.
+    /// When a connection to this node first reached a replica instead of a master, on the wait clock; `None` if none
+    /// has. For `FAILOVER_NS` from then, reaching a replica is a temporary failure, because a failover may be in
+    /// progress. Afterwards it is a configuration error. The limit applies only until a master has been reached.
     replica_since_mono_ns: Option<u64>,
     has_met_master: bool,
 }
@@ -155,8 +157,8 @@ impl Route {
 
     /// Called after a handshake, to check that the connected server can serve as the node. This can fail because the
     /// server is a replica, or because the URL lists several hosts although the server is not in a cluster. `members`
-    /// are the other servers of the cluster, if there is one. Also records in `info` for how long the Sentinels have
-    /// known the server as the master.
+    /// are the cluster's other servers, which are kept as fallback addresses; `None` outside a cluster. Also records in
+    /// `info` for how long the Sentinels have known the server as the master.
     pub(super) fn arrive(
         &mut self,
         now: Now,
@@ -192,7 +194,9 @@ impl Route {
     }
 
     /// Fails with a temporary fault if the server is a replica and a recent failover may be the cause. Sentinels and
-    /// the address of a managed service can still lead to the old master for a while after a failover.
+    /// the address of a managed service can still lead to the old master for a while after a failover. Without
+    /// Sentinels, a replica passes this check after `FAILOVER_NS`, or if a master was reached before. The state machine
+    /// then rejects the replica, and decides whether that is a configuration error.
     fn check_role(&mut self, now: Now, info: &mut ServerInfo) -> Result<(), Fault> {
         if !info.is_replica {
             self.has_met_master = true;

@@ -85,7 +85,7 @@ struct Other {
     /// The established connection; `None` while the dialer makes one.
     channel: Option<Channel>,
     identity: Option<Identity>,
-    /// A read error during the login, which is kept until the handshake continues.
+    /// A read error that occurred during the handshake. It is kept until `log_in` fails the connection attempt with it.
     fault: Option<Fault>,
 }
 
@@ -235,10 +235,10 @@ impl AskRedirect {
                 continue;
             }
             if let Some((fault, _)) = farewell(frame, false, true) {
-                // The importing server has redirected the command again. Either the migration has ended, or the slot is
-                // going to yet another server; reconnecting finds out which. MOVED from the node's own server would be
-                // a definite refusal, but here the fault is `Unreachable`, which leaves the outcome open: the node's
-                // own server may have executed the requests that were sent after the redirected one.
+                // The importing server has answered MOVED. Either the migration has ended, or the slot is going to yet
+                // another server. The error makes the client reconnect to the node, which finds out where the slot is.
+                // The fault is `Unreachable` (outcome unknown) and not a definite refusal, because the node's own
+                // server may have executed the requests that were sent after the redirected one.
                 return Err(Fault::new(FaultKind::Unreachable, fault.text));
             }
             let answer = interpret(frame)?;
