@@ -80,7 +80,7 @@ fn decimal(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| text.chars().all(is_in_number))
 }
 
-/// Adds up numbers that each have a unit, as in `2.5s` or `1h 30m`. The units are those of the CLI.
+/// Parses a duration such as `2.5s` or `1h 30m` into seconds. Every number needs one of the units that the CLI accepts.
 fn seconds(mut text: &str) -> Option<f64> {
     let mut sum = 0.0;
     while !text.is_empty() {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use crate::core::report::{Failure, Outcome, Status};
 use crate::core::time::NS_PER_MS;
 
-/// A failed call, with its [`ErrorDetails`]. As small as a pointer, because nearly every function can return one.
+/// The error of a failed call. Its [`ErrorDetails`] are boxed to keep it as small as a pointer, because nearly every
+/// function can return this type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error(Box<ErrorDetails>);
 
