@@ -49,7 +49,8 @@ pub struct WaitReport {
 }
 
 impl WaitReport {
-    /// Whether something is wrong. Waiting for another holder is normal.
+    /// Whether the wait points to a problem with the nodes or to a key that never expires, and should be logged as a
+    /// warning. Waiting for another holder is normal.
     #[must_use]
     pub fn is_warning(&self) -> bool {
         matches!(self.reason, WaitReason::NeverExpires | WaitReason::Nodes)

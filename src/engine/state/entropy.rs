@@ -52,7 +52,8 @@ impl SystemEntropy {
         }
     }
 
-    /// Sets the current time, which decides whether the stored random bytes are too old to use.
+    /// Records the current time and returns `self`. The time decides whether the random bytes that were fetched in
+    /// advance are too old to use for the next owner token.
     pub(crate) fn at(&mut self, now: Now) -> &mut SystemEntropy {
         self.now_mono_ns = now.mono_ns;
         self

@@ -28,13 +28,14 @@ pub(crate) enum News {
 pub(crate) struct NodeNews {
     /// Nodes that connected or disconnected since the last report. One entry per node, so that the list stays bounded.
     changed: VecDeque<NodeId>,
-    /// Nodes last reported as connected.
+    /// The nodes that are connected according to the events reported so far.
     up: NodeSet,
     /// The problem that was last reported for each node.
     flaws: [Option<Flaw>; MAX_NODES],
     /// Whether the nodes' problems may have changed, so that they must be compared with those that were last reported.
     is_stale: bool,
-    /// When the next periodic check for changes in the nodes' problems is due, on the wait clock.
+    /// When the next periodic check for changes in the nodes' problems is due, on the wait clock. `None`: no check is
+    /// planned. These checks run only while the restart guard excludes a node from the quorum.
     due_mono_ns: Option<u64>,
 }
 
@@ -47,7 +48,7 @@ impl NodeNews {
         self.is_stale = true;
     }
 
-    /// Whether there is nothing to report.
+    /// Whether there is certainly no event about a node to report.
     pub(crate) fn is_empty(&self) -> bool {
         self.changed.is_empty() && !self.is_stale
     }
@@ -66,7 +67,8 @@ impl NodeNews {
         }
     }
 
-    /// The next change to report.
+    /// Returns the next change of a node's state, and records it as reported. Connections and disconnections come
+    /// before changes in the problems of connected nodes.
     pub(crate) fn next(&mut self, machine: &Machine, now: Now) -> Option<News> {
         let note = |node| machine.node_note(now, node).unwrap_or_default();
         while let Some(node) = self.changed.pop_front() {

@@ -26,7 +26,7 @@ pub(crate) struct Returned {
 pub(crate) enum Success {
     /// A lock was acquired.
     Locked { lease: LeaseId, key: Bytes, token: Bytes, fence: Option<u64>, cell: Arc<LeaseCell> },
-    /// The operation succeeded.
+    /// An operation that returns no value, such as a release, has succeeded.
     Done,
     /// An inspection (a read-only query for the holders of a lock) has ended, with this reply from each node.
     Inspected(Vec<NodeView>),

@@ -37,7 +37,7 @@ impl ReportLimit {
         self.0.iter_mut().find(|topic| &*topic.text == text).is_none_or(|topic| topic.admit(now))
     }
 
-    /// Whether the rate limit has suppressed reports that no fetched summary has counted yet.
+    /// Whether a summary ("12 more locks were lost") is pending for reports that the rate limit has suppressed.
     pub(super) fn has_summaries(&self) -> bool {
         self.0.iter().any(|topic| topic.left_out > 0)
     }

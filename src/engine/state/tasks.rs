@@ -22,8 +22,9 @@ const LINGER_NS: u64 = 10 * NS_PER_MS;
 /// wait for the other.
 const BATCHES: usize = 4;
 
-/// When only a few async tasks make requests at the same time, the requests are split into two batches instead of
-/// [`BATCHES`]. This is the maximum number of requests in each of these small batches.
+/// The batch size for a moderate number of async tasks. If splitting their requests into [`BATCHES`] batches would make
+/// the batches smaller than this, each batch takes this many requests instead, or half of all requests if that is
+/// fewer.
 const SMALL_BATCH: usize = 16;
 
 /// The smallest number of requests at which a batch counts as full, and is sent without waiting for the requests of
@@ -98,8 +99,9 @@ pub(crate) struct Tasks {
     /// Until this time on the wait clock, the driver keeps polling the sockets even if no future is waiting, so that
     /// the next operation need not wake the driver.
     linger_until_mono_ns: u64,
-    /// Until when the driver has committed to reading the sockets on behalf of futures, on the wait clock. This is the
-    /// last result of [`Tasks::attend`].
+    /// The last result of [`Tasks::attend`]: the time on the wait clock by which the driver next decides whether to
+    /// keep reading the sockets for futures. `u64::MAX`: it reads without a time limit. `None`: it is not reading for
+    /// futures, so a future that starts an operation must wake it.
     attended_until_mono_ns: Option<u64>,
     /// The number of tasks that have just received their results and may start their next operations soon.
     returning: usize,
@@ -123,8 +125,8 @@ impl Tasks {
         self.returning = self.returning.saturating_sub(1);
     }
 
-    /// Records that a future has started to wait for the end of a lease. Such a wait usually sends nothing, so the task
-    /// is still counted among those that are expected to make a request soon.
+    /// Records that a future has started to wait for the end of a lease. Unlike `begin`, this does not lower the number
+    /// of tasks that are expected to add a request to the next batch, because such a wait usually sends nothing.
     pub(super) fn begin_watch(&mut self) {
         self.count += 1;
     }
@@ -148,8 +150,8 @@ impl Tasks {
     /// of its loop. Returns `None` if it need not read for them. Otherwise returns the time on the wait clock by which
     /// the driver must call this method again.
     pub(crate) fn attend(&mut self, now: Now) -> Option<u64> {
-        // If a task is collecting a batch of requests, that batch ends here. The driver or the event loop sends the
-        // requests that are still queued.
+        // If a task is collecting a batch of requests, stop waiting for it, because its executor may be blocked. The
+        // driver or the event loop sends the queued requests instead.
         self.joined = None;
         let lingering = Some(self.linger_until_mono_ns).filter(|&until| until > now.mono_ns);
         self.attended_until_mono_ns = lingering.or((self.count > 0).then_some(u64::MAX));

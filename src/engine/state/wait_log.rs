@@ -25,7 +25,7 @@ use crate::engine::inspection::{Holder, holders};
 use crate::engine::wait_report::WaitReport;
 
 /// After a call has been reported as waiting, other calls that wait for the same lock for the same reason are not
-/// reported for this long. A thousand threads may be waiting for one lock.
+/// reported for this long. Otherwise a thousand threads that wait for one lock would cause a thousand reports.
 const REPEAT_NS: u64 = 60_000 * NS_PER_MS;
 
 /// How long the result of looking up a lock's holders is cached.
@@ -94,7 +94,8 @@ impl State {
         self.wait_log.ready.pop_front().map(|(_, report)| report)
     }
 
-    /// Describes all calls that have waited for `after_ms`, except for those whose holder is still being looked up.
+    /// Returns a report for each call that has waited at least `after_ms` for a lock. A call is left out while the
+    /// holder of its lock is still being looked up.
     pub(crate) fn wait_reports(&mut self, now: Now, after_ms: u64, prefix_bytes: usize) -> Vec<WaitReport> {
         let waits = self.long_waits(now, after_ms).into_iter();
         let describe =
