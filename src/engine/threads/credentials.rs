@@ -71,8 +71,8 @@ impl Shared {
             kick.drain();
             let state = self.enter_quietly()?;
             if state.is_closed {
-                // The wake-up descriptor is signalled again, because other threads may also be waiting for credential
-                // requests, and must learn that the handle is closed too.
+                // Other threads may be waiting in this method too, and the drain above may have consumed their wake-up.
+                // Signal again, so that they also learn that the handle is closed.
                 kick.signal();
                 return Err(closed());
             }

@@ -38,7 +38,7 @@ pub(crate) struct Started {
 }
 
 impl Shared {
-    /// Starts an operation without blocking.
+    /// Starts an operation for a future, without blocking, and makes sure that the driver runs to read the replies.
     pub(crate) fn start(self: &Arc<Shared>, operation: Operation, tag: u64) -> Result<Started, Error> {
         let is_wait = matches!(operation, Operation::Lock(_) | Operation::WaitLost { .. } | Operation::Ready { .. });
         let mut state = self.enter_quietly()?;
@@ -62,7 +62,8 @@ impl Shared {
         Ok(started)
     }
 
-    /// Returns the result, or arranges for the task to be woken.
+    /// Polls a future's operation: returns its result if it has ended, or else arranges for `waker` to be woken. If the
+    /// task is collecting a batch of requests, the first poll only yields, and the second sends the batch.
     pub(crate) fn poll_started(&self, started: &mut Started, waker: &Waker) -> Poll<Result<Finished, Error>> {
         if self.is_forked() {
             return Poll::Ready(Err(forked()));
