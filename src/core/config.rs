@@ -14,7 +14,7 @@ pub struct Config {
     pub node_timeout_ms: u64,
     /// How long connecting may take, including name resolution, TCP, TLS and handshake.
     pub connect_timeout_ms: u64,
-    /// How long a reply may be overdue before the connection is abandoned.
+    /// How long a request may stay unanswered before the connection is abandoned.
     pub stall_timeout_ms: u64,
     /// How often a failed attempt is repeated while the caller waits; `None`: any number of times.
     pub retry_count: Option<u64>,
@@ -102,8 +102,8 @@ pub const DRIFT_PPM: u64 = 10_000;
 /// notices that timeout only at its next tick, up to 100 ms later (`hz 10`).
 const REPLICA_ALLOWANCE_MS: u64 = 200;
 
-/// Returns the stall timeout (how long a reply may be overdue before the connection is abandoned), raised to at least
-/// the node timeout. A connection must not be abandoned while calls still wait for its replies.
+/// Returns the stall timeout (how long a request may stay unanswered before the connection is abandoned), raised to
+/// at least the node timeout. A connection must not be abandoned while calls still wait for its replies.
 pub(crate) fn stall_timeout_for(node_timeout_ms: u64, stall_timeout_ms: u64) -> u64 {
     stall_timeout_ms.max(node_timeout_ms)
 }

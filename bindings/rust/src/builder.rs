@@ -258,7 +258,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long a reply may be overdue before its connection is replaced. The default is 2 seconds or the node timeout,
+    /// Sets how long a request may stay unanswered before its connection is replaced. The default is 2 seconds or the node timeout,
     /// whichever is longer.
     pub fn stall_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.stall_timeout = Some(timeout);
