@@ -16,10 +16,10 @@ pub struct Config {
     pub connect_timeout_ms: u64,
     /// How long a request may stay unanswered before the connection is abandoned.
     pub stall_timeout_ms: u64,
-    /// How often a failed attempt is repeated while the caller waits; `None`: any number of times.
+    /// Maximum number of retries after a lock operation's first attempt has failed. `None`: no limit.
     pub retry_count: Option<u64>,
-    /// Whether waiters use client tracking, on nodes that support it, so that an invalidation push wakes them when the
-    /// lock's key changes.
+    /// Whether a waiter is woken by an invalidation push when the lock's key changes. This works only on nodes that
+    /// support client tracking.
     pub wake: bool,
     /// Whether the waiters for a lock, from all processes, take turns through a queue that is stored on one node.
     /// Requires `wake`, and nodes that send invalidation pushes.
@@ -33,7 +33,7 @@ pub struct Config {
     pub drift_ppm: u64,
     /// The longest TTL that any client of these nodes uses, if there is an agreed maximum.
     pub max_ttl_ms: Option<u64>,
-    /// Which restarted nodes may vote.
+    /// The rule for how soon a restarted node counts toward the quorum again.
     pub restart_guard: RestartGuard,
     /// For each node, how many replicas must confirm a grant or extension. Set by [`Config::with_min_replicas`].
     pub min_replicas: [u64; MAX_NODES],
@@ -70,15 +70,17 @@ impl Default for Limits {
 /// used with. A request that itself asks for more than a minute also waits until the node has run for that long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum RestartGuard {
-    /// With several nodes, this is the same as [`RestartGuard::Seen`], which keeps one node that has lost its data from
-    /// giving a second client a majority. If there is only one node and it restarts, this handle avoids only the locks
-    /// that it saw held before the restart, for as long as those leases could still last.
+    /// With several nodes, a node that restarts during this handle's lifetime must wait before it votes, as with
+    /// [`RestartGuard::Seen`]. Otherwise one node that has lost its data could give a second client a majority.
+    ///
+    /// With only one node, the node votes again at once. This handle only avoids the locks that it saw held before the
+    /// restart, for as long as those leases could still last.
     #[default]
     Auto,
     /// A restarted node counts toward the quorum without any waiting time.
     Off,
-    /// A node that restarts during the lifetime of this handle does not count toward the quorum until it has been
-    /// running for the longest TTL.
+    /// A node that restarts during the lifetime of this handle does not count toward the quorum until it has run for
+    /// `max_ttl_ms` or, if that is not set, for the longest TTL that this handle uses.
     Seen,
     /// A node votes only once it has certainly been running for `max_ttl_ms`, which must be set.
     Strict,
@@ -97,9 +99,9 @@ pub const RETRY_JITTER_MS: u64 = 100;
 /// Default of [`Config::drift_ppm`]: 1 %, as on the Redis "Distributed Locks" page.
 pub const DRIFT_PPM: u64 = 10_000;
 
-/// How much longer than the node timeout an answer may take if nodes wait for their replicas. A request may be queued
-/// behind one `WAIT` and then need its own. Each `WAIT` lasts up to half of the node timeout, and an idle server
-/// notices that timeout only at its next tick, up to 100 ms later (`hz 10`).
+/// The time that is added to the node timeout if replicas must confirm grants. A request may have to sit through two
+/// `WAIT` commands: an earlier request's and its own. Their timeouts add up to the configured node timeout, and each
+/// can end up to 100 ms late, because an idle server checks timeouts only ten times a second (`hz 10`).
 const REPLICA_ALLOWANCE_MS: u64 = 200;
 
 /// Returns the stall timeout (how long a request may stay unanswered before the connection is abandoned), raised to
