@@ -27,7 +27,8 @@ use crate::core::validity::upper_bound;
 const UNKNOWN_TTL_MS: u64 = 3_600_000;
 
 impl Machine {
-    /// Extends the lock to `ttl_ms`, or releases it if `ttl_ms` is `None`.
+    /// Starts an operation on the lock that `token` holds under `key`: an extension to `ttl_ms`, or a release if
+    /// `ttl_ms` is `None`.
     pub(super) fn submit_by_token(
         &mut self,
         cx: &mut Context<'_>,
@@ -104,8 +105,9 @@ impl Machine {
         self.ask_round(cx.now, op, self.all_nodes(), request, reply_to);
     }
 
-    /// Handles a node's answer to a release or extension by token. `is_plain`: the request treated the lock as a plain
-    /// one. The answer to a plain request is ignored once the call has found that the lock is not a plain one.
+    /// Handles a node's answer to a release or extension by token. Such a call usually first assumes a plain lock, and
+    /// sends new requests if that was wrong. `is_plain` says whether the answered request was for a plain lock, so that
+    /// late answers to the first requests can be ignored.
     pub(super) fn on_by_token(&mut self, cx: &mut Context<'_>, from: NodeId, op: OpId, is_plain: bool, reply: &Reply) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
         if call.search.is_none() && call.claim.plain().is_some() == is_plain {
@@ -186,8 +188,9 @@ impl Machine {
         call.not_again.insert_all(lacking);
         let (claim, token, own_lease) = (call.claim.clone(), call.token.clone(), call.own_lease);
         for node in lacking.iter() {
-            // Look again for a lease of this handle with this token. Such a lease was not found at the start of the
-            // call if it was still being acquired then.
+            // If a lease of this handle has this token, its release must also delete the key that is set here. The
+            // lease is looked up again, because it is not found at the start of the call if its acquisition is
+            // unfinished.
             let has_token = |lease: &Lease| lease.token == token && lease.claim.overlaps(&claim);
             let own_lease = own_lease.or_else(|| self.leases_that(has_token).first().copied());
             if let Some(lease) = own_lease.and_then(|lease| self.leases.get_mut(lease)) {
@@ -203,8 +206,8 @@ impl Machine {
         self.ops[op].round().is_some_and(|round| !round.awaited.is_empty())
     }
 
-    /// Keeps the extensions by token that are in progress for this lock from setting missing keys again, because the
-    /// lock is being released.
+    /// Called when the lock with this token is being released. Prevents unfinished extensions by token from restoring
+    /// its key on nodes that lack it, which would undo the release.
     fn end_repairs(&mut self, claim: &Claim, token: &Bytes) {
         self.token_extensions.retain(|&op| {
             let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
@@ -216,7 +219,8 @@ impl Machine {
         });
     }
 
-    /// Keeps extensions by token from setting the keys of this lease again, because the keys are being released.
+    /// Called when a lease is being released. Prevents unfinished extensions by token from restoring its key on nodes
+    /// that lack it, which would undo the release.
     pub(super) fn end_repairs_of(&mut self, lease: LeaseId) {
         if !self.token_extensions.is_empty() {
             self.end_repairs(&self.leases[lease].claim.clone(), &self.leases[lease].token.clone());

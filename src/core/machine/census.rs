@@ -12,9 +12,9 @@ pub struct Census {
     pub leases: usize,
     /// Locks that this handle holds or waits for.
     pub resources: usize,
-    /// Lock keys that leases or attempts use with a token that the caller chose.
+    /// The number of distinct pairs of a lock key and a caller-chosen token that leases or attempts use.
     pub callers_tokens: usize,
-    /// Timers that are set for operations, leases and places in queues.
+    /// The number of running timers. Each belongs to an operation, a lease, or a waiter's place in a lock's queue.
     pub timers: usize,
     /// Requests that wait for a connection.
     pub parked: usize,

@@ -6,7 +6,8 @@ use crate::core::request::{MAX_NODES, NodeId};
 use crate::core::state::server_time::ServerTime;
 use crate::core::time::{NS_PER_MS, Now};
 
-/// A reply that took longer than this is not used to estimate the server's clock.
+/// If a reply with the server's time arrives within this limit, the server is assumed to have read its clock when the
+/// request was queued. For a slower reply, the reply's arrival is used instead.
 const PROMPT_REPLY_NS: u64 = 100 * NS_PER_MS;
 
 /// The timers of leases are not adjusted for jumps of the lease clock up to this size, because system clocks are
@@ -26,9 +27,9 @@ impl Machine {
         self.median(self.nodes.iter().filter_map(|node| node.time.at(now)))
     }
 
-    /// Returns the median of times that nodes report. Of two middle values the earlier one is taken, so that a node
-    /// whose clock is ahead never decides. `None` if fewer than a quorum are known, because all clocks of a minority
-    /// could be wrong.
+    /// Returns the median of `known`, which has at most one clock time or fencing counter per node. With an even count,
+    /// it takes the lower middle value, so that one clock that is ahead cannot set the result. `None` if there are
+    /// fewer values than a quorum, because all clocks of a minority could be wrong.
     pub(super) fn median(&self, known: impl Iterator<Item = u64>) -> Option<u64> {
         let mut places = [0; MAX_NODES];
         let count = places.iter_mut().zip(known).map(|(place, time_us)| *place = time_us).count();

@@ -35,19 +35,18 @@ impl Machine {
     ) -> bool {
         let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return false };
         let is_replica = fault.cause == Cause::ReadOnly;
-        // Only a definite refusal (`Refused`) with one of these causes closes the connection here. A grant that too few
-        // replicas have confirmed also has the cause `NoReplicas`, but arrives as `Unclear`. For such a grant, the
-        // connection is closed later, when the failure of its `WAIT` is processed, so that the failed attempt's release
-        // is still sent on this connection.
+        // The server has refused the command because it lacks replicas or its cluster is down, so it may have been
+        // replaced as the master, and the client reconnects. `Unclear` replies are left out on purpose: they include a
+        // grant that too few replicas have confirmed. In that case the connection is closed later, when the failed
+        // `WAIT` is processed, so that the failed attempt's release is still sent on it.
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
         let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
         let (node_timeout_ns, connect_timeout_ns) = (self.node_timeout_ns(), self.connect_timeout_ns());
         let node = &mut self.nodes[from];
-        // Reconnections in search of the master are normally rate-limited. The limit is bypassed only if READONLY is
-        // the answer to a request that sets or extends a key, or to a request that a call waits for. If every READONLY
-        // bypassed it, a background release that is refused on each new connection would cause an endless series of
-        // reconnections.
+        // Reconnections in search of the master are rate-limited unless they are urgent. A READONLY error is urgent if
+        // a call waits for the request, or if the request sets or extends a key. A background release is not urgent,
+        // because it could be refused on each new connection and so cause endless reconnections.
         let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
         if node.link == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
             node.leave(cx.now, node_timeout_ns);
@@ -56,9 +55,9 @@ impl Machine {
             return false;
         }
         node.search.insist(cx.now, connect_timeout_ns);
-        // A release is repeated even if no call waits for it, so that it keeps its position among the repeated
-        // requests. Otherwise it would be stored as a pending release. Pending releases are sent first on the next
-        // connection, so it could overtake an earlier request with the same token.
+        // A request that got READONLY is repeated on the next connection only if a call waits for it, or if it is a
+        // background release. Repeating the release keeps it in order. Otherwise it would join the pending releases,
+        // which are sent first on the next connection, and could overtake an earlier request with the same token.
         if !is_awaited && !matches!(pending.reply_to, ReplyTo::Release { op: None, .. }) {
             return false;
         }
@@ -72,7 +71,8 @@ impl Machine {
         true
     }
 
-    /// Drops a connection that was being closed gracefully because another server may be the master.
+    /// Closes the connection to a server that may no longer be the master. Called once the requests in flight have all
+    /// been answered, or one of them has timed out.
     #[cold]
     pub(super) fn finish_leaving(&mut self, cx: &mut Context<'_>, node: NodeId) {
         self.drop_connection(cx, node, self.nodes[node].why_down());

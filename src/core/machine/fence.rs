@@ -31,9 +31,9 @@ use crate::core::time::Now;
 /// rejected. If `max_ttl` is set, that is the limit instead.
 const AHEAD_MAX_MS: u64 = 10_000;
 
-/// The minimum by which a proposed fencing token is ahead of the fastest node's clock, in microseconds. Tokens are
-/// based on time: a node whose clock has passed the proposal when the request arrives answers with its own time
-/// instead. The voters then report different numbers, and agreeing on a token takes another round.
+/// The minimum by which a proposed fencing token is ahead of the latest of the nodes' clocks. Fencing tokens are times
+/// in microseconds. If a node's clock has passed the proposal when the request arrives, the node answers with its own
+/// time instead. The voters then report different numbers, and agreeing on a token takes another round.
 const LEAD_MIN_US: u64 = 2_000;
 pub(super) const LEAD_MAX_US: u64 = 50_000;
 
@@ -43,15 +43,17 @@ const US_PER_MS: u64 = 1_000;
 const COUNTER_MAX: u64 = 1 << 53;
 
 impl Machine {
-    /// The fencing state of an attempt that starts now.
+    /// Creates the fencing state for a new attempt, with the fencing token to propose to the nodes and the highest
+    /// counter value that is plausible.
     pub(super) fn begin_fencing(&self, now: Now) -> Box<Fencing> {
         let median_us = self.median_time_us(now);
         Fencing::new(self.propose_fence(now, median_us), self.counter_limit(median_us), !self.knows_times(now))
     }
 
-    /// Returns a proposal for the fencing token that all voters will most likely accept unchanged. It is above every
-    /// node's plausible time in microseconds, and above the highest fencing token that this handle has seen. That
-    /// maximum is taken over all resources, so that nothing has to be stored per resource.
+    /// Returns the fencing token to propose to the nodes, chosen so high that they will most likely all accept it
+    /// unchanged. It exceeds each node's clock in microseconds, ignoring clocks that are implausibly far ahead of their
+    /// median, `median_us`. It also exceeds every fencing token that this handle has seen for any lock, so that nothing
+    /// has to be stored per lock.
     fn propose_fence(&self, now: Now, median_us: Option<u64>) -> u64 {
         let newest_us = median_us.map_or(0, |median_us| {
             let limit_us = median_us.saturating_add(self.ahead_max_us());
@@ -61,19 +63,21 @@ impl Machine {
         newest_us.max(self.highest_fence.saturating_add(1))
     }
 
-    /// How far a proposed fencing token is ahead of the nodes' clocks, in microseconds. A server that loses its counter
-    /// starts again from its clock, and could then repeat a token that is ahead of that clock. So the lead is a
-    /// hundredth of the largest TTL, within fixed bounds, which is far less than the time for which the restart guard
-    /// excludes such a server. With only one node, the minimum lead is used, because the restart guard may not apply,
-    /// and there are no other nodes that must report the same token.
+    /// Returns how far ahead of the nodes' clocks a fencing token is proposed: 1 % of the largest TTL, within fixed
+    /// bounds.
+    ///
+    /// This lead must be far shorter than the restart guard's wait. A server that has lost its counter continues from
+    /// its clock, so it could repeat a token until its clock has passed that token. With only one node, the minimum
+    /// lead is used, because the restart guard may not apply, and no other node has to report the same token.
     fn lead_us(&self) -> u64 {
         let covered_us = if self.nodes.len() > 1 { self.largest_ttl_ms.saturating_mul(US_PER_MS) / 100 } else { 0 };
         covered_us.clamp(LEAD_MIN_US, LEAD_MAX_US)
     }
 
-    /// Returns an upper limit for plausible fencing counters, which is sent to the nodes with a request. It is the
-    /// limit that [`Machine::incredible`] applies to votes, plus an allowance for the time that may pass until the
-    /// votes arrive.
+    /// Returns the value above which a node should treat its fencing counter or clock as implausible. It is sent with
+    /// the request. It is the median of the nodes' clocks (`median_us`), plus twice the tolerance that
+    /// [`Machine::incredible`] allows for votes, plus the stall timeout for the time in transit. If the median is
+    /// unknown, it is `COUNTER_MAX`.
     pub(super) fn counter_limit(&self, median_us: Option<u64>) -> u64 {
         median_us.map_or(COUNTER_MAX, |median_us| {
             let under_way_us = self.config.stall_timeout_ms.saturating_mul(US_PER_MS);

@@ -42,8 +42,8 @@ impl Machine {
         })
     }
 
-    /// For a lease that is lost or whose last extension has failed, returns its key, its remaining milliseconds, and
-    /// the reason.
+    /// Returns the lease's key, its remaining validity in milliseconds, and why it was lost or its last extension
+    /// failed. `None` if the lease is healthy or unknown.
     #[must_use]
     pub fn explain_health(&self, now: Now, lease_id: LeaseId) -> Option<(&Bytes, u64, Failure)> {
         let lease = self.leases.get(lease_id)?;

@@ -31,15 +31,16 @@ impl Machine {
         let op = self.begin_extension(now, lease_id, ttl_ms, true);
         self.leases[lease_id].inquiry = Some(op);
         self.ask_extension(now, op, witnesses, request);
-        // The extension's result is evaluated right away: if the request could not be sent to any node, no answer will
-        // arrive to trigger that evaluation.
+        // Schedule a check of the extension's result now. Answers normally trigger that check, but none will arrive if
+        // the request could not be sent to any node.
         self.runnable.push_back(op);
         true
     }
 
-    /// For a lease whose deadline has passed unexpectedly, returns the nodes that have had its key all along, and the
-    /// TTL for an extension on them. If a quorum confirms that extension, the lease is still held. `None`: the lease
-    /// has ended, either as expected or because too few such nodes remain.
+    /// Decides whether a lease that is past its deadline may still be saved by an extension, as after a pause of the
+    /// process or a clock jump. Returns the nodes to ask, which are those that have had the key all along, and the TTL
+    /// to ask for. `None`: the lease has ended, because it expired as expected or fewer than a quorum of such nodes
+    /// remain.
     pub(super) fn surprise(&self, now: Now, lease_id: LeaseId) -> Option<(NodeSet, u64)> {
         let lease = self.leases.get(lease_id).filter(|lease| lease.stage == Stage::Held)?;
         let witnesses = self.all_nodes().filter(|node| lease.is_witness(node));
@@ -47,7 +48,8 @@ impl Machine {
         (witnesses.len() >= self.quorum).then_some((witnesses, ttl_ms))
     }
 
-    /// Tells the owner the result after the nodes have answered whether the lease is still held.
+    /// Tells the owner whether a lease has survived an unexpectedly missed deadline, as after a pause of the process.
+    /// Called when the nodes have answered whether they still have its keys.
     pub(super) fn end_inquiry(&mut self, now: Now, lease_id: LeaseId) {
         self.publish(now, lease_id);
         self.wake_loss_waiters(lease_id);

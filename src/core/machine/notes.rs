@@ -8,7 +8,7 @@ use crate::core::time::Now;
 /// A lasting problem with a connected node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flaw {
-    /// The node may have forgotten leases: its votes do not count yet.
+    /// The node may have lost leases in a recent restart, so the restart guard does not count its votes yet.
     Guarded,
     /// The node may evict locks when its memory is full.
     Evicting,

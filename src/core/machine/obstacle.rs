@@ -21,7 +21,8 @@ pub enum Obstacle {
         /// The time until the last of the leases expires, unless it is extended.
         left_ms: u64,
     },
-    /// The nodes fail, do not count toward the quorum yet, or grant the lock too late.
+    /// The problem is with the nodes: they fail, are excluded by the restart guard, or grant the lock so slowly that
+    /// too little of its time is left.
     Nodes(Failure),
     /// Other clients hold the lock or are ahead in its queue. For a multi-lock, contains the name that a node reported
     /// as taken.
@@ -75,8 +76,8 @@ impl Machine {
 
     fn trouble_with_nodes(&self, now: Now, lock: &LockOp) -> Option<Failure> {
         let tally = lock.last_votes.tally();
-        // The last attempt's failure is out of date if the operation now waits for an invalidation push or for its turn
-        // in the lock's queue, because the nodes must have answered later requests for it to get there.
+        // Ignore the last attempt's failure if the operation now waits for an invalidation push or for its turn in the
+        // lock's queue. It reaches these phases only after the nodes have answered newer requests.
         let is_current = lock.has_tried() && !matches!(lock.phase, Phase::Watching | Phase::InLine);
         let is_late = tally.done >= self.quorum;
         let has_failed = is_late || tally.not == 0 || tally.failure_status(self.nodes.len(), self.quorum).is_some();
