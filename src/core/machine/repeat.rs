@@ -1,5 +1,6 @@
-//! Repeats requests that a node has certainly not executed, within the same call: the node has refused the command that
-//! was used, has become a replica, or has said that another server of its cluster has the keys now.
+//! Sends a request again if a node has certainly not executed it, so that the application's call does not fail. This
+//! happens when the node rejects the Redis command that was used, has become a replica, or answers that the keys have
+//! moved to another server of its cluster.
 
 use super::{Context, Machine};
 use crate::core::operation::OpId;
@@ -10,21 +11,21 @@ use crate::core::state::ops::Op;
 use crate::core::time::Now;
 
 impl Machine {
-    /// Called when a cluster node has answered its oldest request with MOVED, and will do the same for the later ones.
-    /// Removes and returns the requests in flight that calls wait for, so that they can be repeated on the next
-    /// connection. The requests of lock attempts are not among them: a lock call makes a new attempt instead, because a
-    /// request with a fencing token consists of several commands, and the first may have been executed.
+    /// Removes and returns the requests in flight that operations wait for, so that they can be repeated on the next
+    /// connection. Called after a `MOVED` reply, which the node would also give to all later requests.
+    ///
+    /// The requests of lock attempts are not returned, and their operations make new attempts instead. The reason is
+    /// that an attempt with a fencing token sends several commands, and the first may have been executed.
     #[cold]
     pub(super) fn take_redirected(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
         let (judged, answered) = (self.nodes[node].judged, self.nodes[node].confirmations.answers());
         let mut redirected = Vec::new();
         for (at, pending) in (judged..).zip(self.nodes[node].in_flight.split_off(judged)) {
             let is_awaited = self.is_awaited(now, &pending.reply_to);
-            // A repeated request must not find that a release which was sent after it has deleted its key. This leads
-            // to two rules for releases. First, a release is not repeated if the node has already executed it, and its
-            // answer is only being held back until the replicas confirm. Second, a release that follows a repeated
-            // request is repeated too, in the same order. Otherwise it would be stored as a pending release, which is
-            // sent first on the next connection, and would overtake that request.
+            // A release must not overtake an earlier request and delete that request's key. So once one request is
+            // repeated, all later releases are repeated behind it. Otherwise they would be stored as pending releases,
+            // which the next connection sends first. Releases that the node has already executed (`at < answered`) are
+            // not repeated: their answers have arrived, and are only held back until the replicas confirm.
             let is_repeated = match pending.kind {
                 RequestKind::Release => at >= answered && (is_awaited || !redirected.is_empty()),
                 _ => is_awaited,
@@ -46,9 +47,9 @@ impl Machine {
         round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns))
     }
 
-    /// Sends a request again that the node has not executed, if a call waits for it or it affects other clients, as a
-    /// release does. Any other request fails with `fault`. If a waiter's request to leave a lock's queue never gets
-    /// through, the waiter's place is freed when its ticket expires.
+    /// Handles a request that the node has not executed. The request is sent again if an operation waits for it, or if
+    /// it affects other clients, like a release or a request to leave a lock's queue. Any other request fails with
+    /// `fault`. If leaving the queue never succeeds, the waiter's place expires by itself.
     pub(super) fn repeat(&mut self, cx: &mut Context<'_>, to: NodeId, pending: Pending, fault: Fault) {
         match pending.reply_to {
             ReplyTo::Release { op, release } => {

@@ -63,15 +63,14 @@ impl Machine {
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
         self.nodes[from].confirmations.hold(Heard::Reply(reply));
         self.process_held(cx, from, shortfall.as_ref());
-        // Processing the held replies may have closed the connection. That resets `is_asked` and `is_needed_again`, so
-        // no further `WAIT` is sent below.
+        // Send another `WAIT` if one was requested while the last was in flight (`is_needed_again`). If the connection
+        // has just been closed, that flag has been cleared, so nothing is sent.
         let confirmations = &mut self.nodes[from].confirmations;
         confirmations.is_asked = false;
         if confirmations.is_needed_again {
             self.ask_replicas(cx.now, NodeSet::of(from));
-            // The timeouts of the requests in flight start again, because their answers are held back until the new
-            // `WAIT` is answered. These requests must not time out merely because the engine is slow to send that
-            // `WAIT`.
+            // The answers to the requests in flight cannot be processed until the `WAIT` that was just queued is
+            // answered. Restart their timeouts, so that a delay in sending the `WAIT` does not make them time out.
             self.nodes[from].restart_timeouts(cx.now);
         }
     }

@@ -26,9 +26,9 @@ const SHARING_NS: u64 = 20 * NS_PER_MS;
 /// calls do not time out behind them.
 const REPEATED_AT_ONCE: usize = 256;
 
-/// The suffix of the probe key, a dummy key that is written so that `WAIT` has a write to confirm. The suffix makes the
-/// key look like one of the keys of a lock's queue. So no caller can use it as a lock name, and an ACL that permits the
-/// queue's keys permits the probe key too.
+/// The suffix of a dummy key that the client sets so that `WAIT` has a write to confirm. It follows the naming of the
+/// keys that store a lock's queue. Therefore it cannot be used in a lock name, and an ACL that permits the queue's keys
+/// permits the dummy key too.
 const PROBE_SUFFIX: &[u8] = b":redlock-queue:replicas-checked";
 
 impl Machine {
@@ -44,9 +44,9 @@ impl Machine {
             if !answered.has_uncovered() {
                 answered.wait.within(now, SHARING_NS);
             }
-            // If the key's SET went unanswered, the server may have been paused, and may have executed the SET only
-            // just before this release. A replica may then have the key for longer than expected, so the release is
-            // remembered for longer too, by the time that its answer took.
+            // A release is remembered until its key would have expired. If the key's SET went unanswered
+            // (`is_open_ended`), a paused server may only just have executed it, and the key would expire later on the
+            // replicas. So the time that the server took to answer the release is added to the expiry.
             let release = if release.is_open_ended { release.renewed(*queued, now) } else { Arc::clone(release) };
             answered.add(release, limits.releases);
         }
@@ -84,7 +84,7 @@ impl Machine {
             Some(release) => {
                 let key = Bytes::from([release.claim.key(), PROBE_SUFFIX].concat());
                 let probe = Request::grant(How::Lock, key.into(), release.token.clone(), 1);
-                // The dummy key is set like a lock's key, so `send` adds the `WAIT` after it.
+                // `probe` sets a dummy key for `WAIT` to confirm. `send` appends the `WAIT`, as after any lock request.
                 self.send(now, NodeSet::of(at), probe, ReplyTo::Nobody);
             }
             None => self.ask_replicas(now, NodeSet::of(at)),
@@ -100,8 +100,8 @@ impl Machine {
         if info.run_id.is_empty() || !node.is_same_process(info) {
             node.answered_releases.repeat_all();
             if node.answered_releases.has_more_to_repeat() {
-                // The timer discards these releases once their keys have expired, even if the node never becomes
-                // reachable again.
+                // Start the timer that discards releases whose keys have expired. Without it, the releases for the new
+                // master would be kept forever if the node became unreachable.
                 node.answered_releases.wait.within(now, SEARCH_INTERVAL_NS);
             }
         }

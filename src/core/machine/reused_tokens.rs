@@ -117,9 +117,9 @@ impl Machine {
         Ok(!node.in_flight.iter().filter_map(|sent| sent.reply_to.release()).any(is_owed))
     }
 
-    /// Called when a node has answered a request that kept later requests with the same caller-chosen token waiting.
-    /// That request is either a release, or the SET of an attempt that has failed in the meantime. Deletes the key if
-    /// that SET may have set it, and then resumes the waiting requests.
+    /// Handles the answer to a release, or to the SET of a failed attempt, if the caller chose the token. Deletes the
+    /// key that the failed attempt may have set. Then resumes the later requests with the same token, which had to wait
+    /// for this answer.
     #[cold]
     pub(super) fn turn_is_over(
         &mut self,

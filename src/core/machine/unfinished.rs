@@ -9,13 +9,13 @@ use crate::core::request::RequestKind;
 use crate::core::state::node::{Node, ReplyTo};
 use crate::core::state::releases::{NEVER, PendingRelease};
 
-/// The unfinished work on one node.
+/// The releases, acquisitions and extensions that the handle has started on one node, but has not completed there.
 #[derive(Debug, Default)]
 pub(super) struct Unfinished {
-    /// Releases wait for a connection that is likely to be ready soon.
+    /// Whether any release is waiting to be sent on a connection that is likely to be ready soon.
     pub has_releases_to_send: bool,
-    /// Requests that set or extend a key may be held back (parked), usually until the node is connected. This is the
-    /// time on the wait clock at which the newest of them was parked, or `None` if there are none.
+    /// When the newest unsent request that sets or extends a key began to wait, on the wait clock. Such requests
+    /// usually wait for the node's connection. `None` if none is waiting.
     pub key_parked_mono_ns: Option<u64>,
     /// A request that sets or extends a key is in flight, and has not timed out.
     pub has_grant_in_flight: bool,
@@ -23,9 +23,8 @@ pub(super) struct Unfinished {
     /// delete a key that a failed attempt has set.
     pub may_need_more: bool,
     pub has_release_in_flight: bool,
-    /// The node or its replicas may still have keys whose release they have not confirmed. A release is ignored here
-    /// once its key's TTL has passed, even if the key might still exist, because the node may never come back to
-    /// confirm it.
+    /// Whether a released key may still exist, because the node or its replicas have not confirmed the release. Keys
+    /// whose TTL has passed are ignored even if they might still exist, because the node may never answer again.
     pub keeps_released_keys: bool,
 }
 
@@ -54,7 +53,7 @@ impl Machine {
         self.has_unfinished_work()
     }
 
-    /// Returns the unfinished work on this node.
+    /// Finds the releases, acquisitions and extensions that the handle has yet to complete on this node.
     pub(super) fn unfinished_at(&self, node: &Node) -> Unfinished {
         let is_live = |release: &PendingRelease| release.expiry_mono_ns != NEVER;
         let (pending, unreplicated) = (node.releases.pending(), node.answered_releases.unfinished());
@@ -97,8 +96,7 @@ impl Machine {
                 let reply_to = &self.nodes[node].parked[at].reply_to;
                 let is_its = match *reply_to {
                     ReplyTo::Vote { lease, .. } => lease == left,
-                    // The request of an extension that is still in progress is not detached from the lease, because
-                    // that operation needs the answer.
+                    // An extension that is still in progress needs the node's answer, so its request is left unchanged.
                     ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
                     _ => false,
                 };
