@@ -11,21 +11,21 @@ use crate::core::time::{Due, NS_PER_MS, Now};
 /// a failover, and the new master needs only some tens of milliseconds for this many.
 const COVERED_MAX: usize = 4_096;
 
-/// How long a release is remembered after the replicas have confirmed it. Its age is measured relative to the newest
-/// confirmed release, not to the present, because the failover may come a minute after the master has died and answered
-/// its last release.
+/// How long a release that the replicas have confirmed is kept, so that it can be repeated after a failover. It is
+/// dropped once a confirmed release is this much newer. The current time is not used, because a failover may come a
+/// minute after the master has died, and the master's last releases must still be known then.
 const COVERED_NS: u64 = 10_000 * NS_PER_MS;
 
-/// The releases that one node has answered, kept in case a failover loses them. Each list begins with the oldest
-/// release. A release is *covered* once a `WAIT` has shown that enough replicas have received it.
+/// The releases that one node has answered, kept in case a failover loses them. A release is *covered* once a `WAIT`
+/// has shown that enough replicas have received it. `covered` and `uncovered` begin with the oldest release.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct AnsweredReleases {
     /// The latest releases that enough replicas have confirmed. They are still kept, because a failover may promote one
     /// of the other replicas, which may have missed them.
     covered: VecDeque<Arc<PendingRelease>>,
     uncovered: VecDeque<Arc<PendingRelease>>,
-    /// How many entries at the front of `uncovered` the next `WAIT` can confirm. `WAIT` confirms only what the master
-    /// has executed up to the last write on the current connection, so later releases are not counted.
+    /// How many of the releases that await the replicas' confirmation (`uncovered`) the next `WAIT` can confirm,
+    /// counted from the oldest. `WAIT` confirms only the releases up to the last write on the current connection.
     coverable: usize,
     /// The releases that an earlier master has answered, and that have yet to be repeated on the current master.
     to_repeat: VecDeque<Arc<PendingRelease>>,
@@ -94,8 +94,9 @@ impl AnsweredReleases {
         self.to_repeat.retain(|release| may_have_key(release, now));
     }
 
-    /// Checks whether the client must write something before it sends `WAIT`, which confirms no release that came after
-    /// the last write on the current connection. Returns the newest such release, or `None` if no write is needed.
+    /// Returns the newest release that `WAIT` cannot confirm until the client writes something, or `None` if there is
+    /// none. `WAIT` confirms only the releases up to the last write on the current connection, and a release that found
+    /// no key is not a write.
     #[must_use]
     pub fn needs_write(&self) -> Option<&PendingRelease> {
         self.uncovered.back().filter(|_| self.coverable < self.uncovered.len()).map(Arc::as_ref)
@@ -107,7 +108,7 @@ impl AnsweredReleases {
         !self.uncovered.is_empty()
     }
 
-    /// Whether any release is yet to be sent to the current master.
+    /// Whether any release that an earlier master answered has yet to be repeated on the current master.
     #[must_use]
     pub fn has_more_to_repeat(&self) -> bool {
         !self.to_repeat.is_empty()

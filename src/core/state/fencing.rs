@@ -27,7 +27,8 @@ pub struct Fencing {
 }
 
 impl Fencing {
-    /// Creates the state for an attempt that starts now.
+    /// Creates the state for a new attempt that proposes `proposal` as its fencing token. `limit` is the highest
+    /// plausible value of a node's fencing counter, and `with_time` asks the nodes to report their clocks.
     #[must_use]
     pub fn new(proposal: u64, limit: u64, with_time: bool) -> Box<Fencing> {
         Box::new(Fencing {
@@ -53,8 +54,8 @@ impl Fencing {
         self.counters[node] > 0
     }
 
-    /// Records that the node has the lease's key, and has raised its fencing counter to the value that was last
-    /// requested from it. The counter may still be below the fencing token, which can have grown since that request.
+    /// Records that the node has the lease's key and has raised its fencing counter as last requested. The counter may
+    /// still be too low, because the attempt may have chosen a higher fencing token since that request.
     pub fn raised(&mut self, node: NodeId) {
         self.counters[node] = self.counters[node].max(self.wanted[node]);
     }
