@@ -62,15 +62,16 @@ impl Redial {
         self.not_before(now.mono_ns)
     }
 
-    /// Returns the time for the next connection attempt after the minimum pause, without backoff. Used when the next
-    /// attempt will leave out a handshake command that may have caused the failure, so that there is no reason to
-    /// expect another failure.
+    /// Returns the time of the next connection attempt, with only the minimum pause and no backoff. Used when a
+    /// handshake command may have made the last attempt fail. The next attempt omits that command, so it is expected to
+    /// succeed.
     #[must_use]
     pub fn again(&self, now: Now) -> u64 {
         self.not_before(now.mono_after_ms(REST_MIN_MS))
     }
 
-    /// The number of consecutive failed attempts.
+    /// The number of consecutive connection attempts that have failed. A connection that ended early without answering
+    /// a request counts as a failure too.
     #[must_use]
     pub fn failures(&self) -> u32 {
         self.failures
