@@ -16,15 +16,16 @@ const LAG_NS: u64 = 12_000 * NS_PER_MS;
 /// What a handle knows about the server processes that ran at a node's address before the current one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum Past {
-    /// The current server process answered the handle's first connection attempt, so it was already running when the
-    /// handle began to use the node.
+    /// The handle has seen no sign of a restart. The current server process answered its first connection attempt, and
+    /// so was already running when the handle began to use the node.
     #[default]
     Found,
-    /// The handle's first connection attempt failed, at this time on the wait clock. An earlier server process may have
-    /// been running but unreachable then, and may have ended since.
+    /// The handle cannot rule out a restart, because the node was unreachable at first. An earlier server process may
+    /// have been running then, and the current one may lack its keys. `since_mono_ns` is the time on the wait clock at
+    /// which the first connection attempt failed.
     Awaited { since_mono_ns: u64 },
-    /// The handle was connected to an earlier server process, which was certainly still running at this time on the
-    /// wait clock.
+    /// The server has restarted or been replaced since the handle was last connected, so it may have lost keys.
+    /// `alive_mono_ns` is the latest time on the wait clock at which the earlier process was certainly running.
     Replaced { alive_mono_ns: u64 },
 }
 
@@ -75,8 +76,8 @@ impl Process {
         let is_possible = claimed_ns <= possible_ns;
         Process {
             met_mono_ns: now.mono_ns,
-            // If the reported uptime reaches back to when the previous process was still running, the server's clock
-            // was stepped, and the uptime is ignored.
+            // This process cannot have started while the previous one was still running. If its reported uptime says
+            // otherwise, the server's clock was stepped, and the uptime is ignored.
             claimed_age_ns: if is_possible { claimed_ns } else { 0 },
             past,
             promotion: info.promotion.clone(),
@@ -115,7 +116,7 @@ impl Process {
     }
 }
 
-/// Returns why the `run_id` of a server is unknown, if it is.
+/// Returns why `info` lacks the server's `run_id`, as a text for messages; `None` if it has the `run_id`.
 #[must_use]
 pub fn why_nameless(info: &ServerInfo) -> Option<&'static str> {
     match (info.run_id.is_empty(), info.has_no_run_id) {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::core::operation::LeaseId;
 use crate::core::time::{Due, Now};
 
-/// The request that a node is due to get for a held lease.
+/// A request that must be sent to a node to renew or to check the key of a held lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Question {
     /// Extend the lease's key, or restore it if it is missing.
@@ -17,7 +17,8 @@ pub enum Question {
     Check(LeaseId),
 }
 
-/// The leases that are yet to be renewed or checked on one connection.
+/// The leases for which a request is yet to be sent on one connection. The request is either a renewal, which extends
+/// or restores the lease's key, or a check, which reads the key with client tracking.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Renewals {
     /// The leases whose keys the node may have lost.
@@ -56,13 +57,15 @@ impl Renewals {
         renewal.map(Question::Renew).or_else(|| self.to_check.pop_first().map(Question::Check))
     }
 
-    /// Removes this lease from those to renew. Returns whether it was among them.
+    /// Removes this lease from the leases that wait for a renewal, so that the caller can renew it at once. Returns
+    /// false if it was not waiting for one.
     pub fn take(&mut self, lease: LeaseId) -> bool {
         self.to_renew.remove(&lease) | self.failed.remove(&lease)
     }
 
-    /// Counts a renewal or check that was just sent as part of the current batch. `in_flight` is the number of
-    /// unanswered requests on the connection, including this one. The batch is complete after that many answers.
+    /// Adds a renewal or check that was just sent to the current batch. `in_flight` is the number of unanswered
+    /// requests on the connection, including this one. The node answers in order, so the whole batch has been answered
+    /// after that many more answers.
     pub fn sent(&mut self, in_flight: usize) {
         (self.batch, self.unanswered) = (self.batch + 1, in_flight);
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use crate::core::request::{Fault, Push, Reply};
 
-/// A message from a node.
+/// A message from a node, in a form that can be stored until the node's replicas have confirmed a granted lock.
 #[derive(Debug, Clone, Hash)]
 pub enum Heard {
     /// The answer to a request.
@@ -20,7 +20,7 @@ pub enum Heard {
 /// The state of the replicas' confirmations (`WAIT`) on one connection.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Confirmations {
-    /// A `WAIT` is in flight.
+    /// Whether a `WAIT` command, which asks for the replicas' confirmation, has been sent and not answered yet.
     pub is_asked: bool,
     /// Whether requests that acquire or extend a lock were sent after the `WAIT` that is in flight. That `WAIT` does
     /// not cover them, so another one must follow.
@@ -46,14 +46,14 @@ impl Confirmations {
         Some(heard)
     }
 
-    /// The number of answers that are being held back. They belong to the oldest requests that still count as in
-    /// flight.
+    /// The number of answers that have arrived, but are held back until the replicas confirm a granted lock. The
+    /// requests that they answer still count as in flight, and are the oldest such requests.
     #[must_use]
     pub fn answers(&self) -> usize {
         self.answers
     }
 
-    /// How many pushes are being held back.
+    /// The number of invalidation messages that are held back until the replicas confirm a granted lock.
     #[must_use]
     pub fn pushes(&self) -> usize {
         self.held.len() - self.answers

@@ -8,16 +8,17 @@ pub const SEARCH_INTERVAL_NS: u64 = 1_000 * NS_PER_MS;
 /// The state of the search for a node's master. All times are on the wait clock.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct MasterSearch {
-    /// The earliest time for the next search for the master. A search that a call waits for may begin sooner.
+    /// The earliest time at which the client may search for the master again. This rate limit does not apply if a call
+    /// is waiting for the new master to be found.
     next_mono_ns: u64,
     /// Until this time, a failed connection attempt does not fail the requests that wait for a connection. They wait
     /// for the next connection attempt instead.
     insists_until_mono_ns: u64,
-    /// When the requests that wait for a connection to the new master fail, even if another connection attempt is
-    /// planned. Set only after a connection attempt has failed.
+    /// The deadline for finding the new master. At this time, the requests that wait for a connection fail, even if
+    /// another connection attempt is planned. Set only after a connection attempt has failed.
     pub end: Due,
-    /// When the last graceful close of a connection to the node finished. While a close is in progress, the time by
-    /// which it will finish.
+    /// The time at which the client finished closing its old connection gracefully, which means after waiting for the
+    /// requests in flight. While it is still waiting for them, this is the deadline of that wait.
     left_mono_ns: u64,
 }
 
@@ -57,8 +58,8 @@ impl MasterSearch {
         insists
     }
 
-    /// When the connect timeout begins for a request that has waited since `since`. The time that it takes to close the
-    /// old connection gracefully does not count.
+    /// The time from which the connect timeout counts for a request that began to wait for a connection at `since`.
+    /// This is `since`, or the end of the old connection's graceful close if that is later.
     #[must_use]
     pub fn waits_from_ns(&self, since: Now) -> u64 {
         since.mono_ns.max(self.left_mono_ns)

@@ -33,7 +33,7 @@ impl ServerTime {
         (self.time_us != 0).then(|| self.time_us.saturating_add(passed_us))
     }
 
-    /// Whether the clock was read recently.
+    /// Whether the node's clock was read less than `RECENT_NS` ago, so that it cannot have drifted far since.
     #[must_use]
     pub fn is_recent(self, now: Now) -> bool {
         self.time_us != 0 && now.mono_ns.saturating_sub(self.read_mono_ns) < RECENT_NS

@@ -25,7 +25,8 @@ pub enum Sleeper {
 }
 
 impl Sleeper {
-    /// The index of this timer owner's map in [`Timers::due`], and its key in that map.
+    /// Where this owner's due time is stored. [`Timers::due`] has one map for each kind of owner, and the result is the
+    /// index of the map and the key within it.
     fn place(self) -> (usize, DefaultKey) {
         match self {
             Sleeper::Op(op) => (0, op.data().into()),
@@ -76,7 +77,7 @@ impl Timers {
         }
     }
 
-    /// When the timer of this owner expires.
+    /// The time on the wait clock at which the timer of `sleeper` expires; `None` if it has no timer.
     #[must_use]
     pub fn of(&self, sleeper: Sleeper) -> Option<u64> {
         let (kind, key) = sleeper.place();
@@ -99,7 +100,7 @@ impl Timers {
         self.due.iter().map(SecondaryMap::len).sum()
     }
 
-    /// When the next timer expires.
+    /// The time on the wait clock at which the earliest timer expires; `None` if there are no timers.
     #[must_use]
     pub fn next(&self) -> Option<u64> {
         self.first().map(|(due, _)| due)

@@ -22,7 +22,8 @@ pub const ORDINARY_MAX_MS: u64 = 60_000;
 /// restart guard still applies the TTL that the current request asks for.
 const NAMES_MAX: usize = 4_096;
 
-/// The longest TTL that was used for one lock name. It is recorded only if it exceeds the ordinary maximum.
+/// The longest TTL that was used for one lock name. It is recorded only if it exceeds `ordinary_max_ms`, the limit
+/// above which the restart guard applies a TTL to single names instead of all locks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct LongTtl {
     ttl_ms: u64,
@@ -48,9 +49,8 @@ pub struct Ttls {
 }
 
 impl Ttls {
-    /// Creates the record for a handle that has used no TTL yet. TTLs above `ordinary_max_ms` are recorded per lock
-    /// name. No names are recorded if the restart guard is not in use or `max_ttl_ms` is configured, because nothing
-    /// needs them then.
+    /// Creates an empty record of TTLs. It stores TTLs above `ordinary_max_ms` separately for each lock name. If the
+    /// restart guard is not in use or `max_ttl_ms` is configured, TTLs per name are not needed, and none are stored.
     #[must_use]
     pub fn new(config: &Config, ordinary_max_ms: u64) -> Ttls {
         let is_guarded = match config.restart_guard {
@@ -62,9 +62,9 @@ impl Ttls {
         Ttls { ordinary_max_ms, of_all_ms: 0, of_names: BTreeMap::new(), uses: 0 }
     }
 
-    /// Records a TTL for the restart guard. `asked_ms` is the TTL or minimum hold time that the caller asked for, and
-    /// `ttl_ms` is the TTL that the claim's keys get as a result. `asked_ms` decides whether `ttl_ms` is recorded for
-    /// all lock names, or only for those of the claim.
+    /// Records for the restart guard that the keys of `claim` get the TTL `ttl_ms`. `asked_ms` is the TTL or minimum
+    /// hold time that the caller asked for. If `asked_ms` exceeds `ordinary_max_ms`, the TTL is recorded only for the
+    /// names of the claim. Otherwise it is recorded for all lock names.
     pub fn note(&mut self, claim: &Claim, asked_ms: u64, ttl_ms: u64) {
         if asked_ms <= self.ordinary_max_ms {
             self.of_all_ms = self.of_all_ms.max(ttl_ms);
@@ -95,9 +95,8 @@ impl Ttls {
         !self.of_names.is_empty()
     }
 
-    /// The longest TTL that the restart guard must apply specifically to the names of `claim`. The candidates are the
-    /// request's own `ttl_ms` and the TTLs used earlier for these names, as far as they exceed `ordinary_max_ms`.
-    /// Returns 0 if there is no such TTL.
+    /// The longest TTL that has been used for any name of `claim`, including the current request's `ttl_ms`, or 0 if
+    /// none exceeds `ordinary_max_ms`. The restart guard applies such a long TTL only to these names, not to all locks.
     #[must_use]
     pub fn long_ms(&self, claim: &Claim, ttl_ms: u64) -> u64 {
         if !self.has_long() {
