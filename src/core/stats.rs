@@ -21,7 +21,7 @@ pub struct Stats {
     pub extended: u64,
     /// Leases that ended before they were released.
     pub lost: u64,
-    /// Total time from submission to acquisition in nanoseconds, over all acquired locks.
+    /// The time from the start of a lock call until it had the lock, in nanoseconds, summed over all acquired locks.
     pub acquire_ns_sum: u64,
     /// The counters of each node, in order. Entries beyond the number of nodes stay zero.
     pub nodes: [NodeStats; MAX_NODES],
