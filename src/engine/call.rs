@@ -79,7 +79,7 @@ impl<T> fmt::Debug for Call<T> {
 }
 
 impl Redlock {
-    /// Starts [`Redlock::lock`].
+    /// Starts to acquire a lock, and returns a future for the lease. The blocking form is [`Redlock::lock`].
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`]. A request that has a
@@ -96,7 +96,8 @@ impl Redlock {
         })
     }
 
-    /// Starts [`Redlock::wait_ready`].
+    /// Returns a future that waits until a quorum of nodes is connected, for at most `timeout_ms` milliseconds (−1: no
+    /// limit). The blocking form is [`Redlock::wait_ready`].
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
@@ -104,7 +105,8 @@ impl Redlock {
         Call::start(&self.shared, Operation::Ready { wait_ms: wait_ms(timeout_ms)? }, tag, None, nothing)
     }
 
-    /// Starts [`Redlock::unlock_token`].
+    /// Starts to release a lock by its token, and returns a future for the result. The blocking form is
+    /// [`Redlock::unlock_token`].
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
@@ -113,7 +115,8 @@ impl Redlock {
         Call::start(&self.shared, Operation::UnlockToken { key: key.clone(), token }, 0, Some(key), nothing)
     }
 
-    /// Starts [`Redlock::extend_token`].
+    /// Starts to extend a lock by its token to last `ttl_ms` milliseconds from now, and returns a future for the
+    /// result. The blocking form is [`Redlock::extend_token`].
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
@@ -123,7 +126,8 @@ impl Redlock {
         Call::start(&self.shared, Operation::ExtendToken { key: key.clone(), token, ttl_ms }, 0, Some(key), nothing)
     }
 
-    /// Starts [`Redlock::inspect`].
+    /// Asks the nodes who holds a lock, and returns a future for their answers. The blocking form is
+    /// [`Redlock::inspect`].
     ///
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
@@ -153,7 +157,7 @@ impl Redlock {
 }
 
 impl Lease {
-    /// Starts [`Lease::unlock`].
+    /// Starts to release the lock, and returns a future for the result. The blocking form is [`Lease::unlock`].
     ///
     /// # Errors
     /// [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].

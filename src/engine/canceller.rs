@@ -40,7 +40,7 @@ struct Subscriber {
 }
 
 impl Canceller {
-    /// Creates a canceller.
+    /// Creates a canceller that has not been cancelled yet.
     #[must_use]
     pub fn new() -> Canceller {
         Canceller::default()

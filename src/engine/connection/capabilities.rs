@@ -13,7 +13,8 @@ const LEFT_OUT_NS: u64 = 3_600_000 * NS_PER_MS;
 /// cause. If that does not help, the client repeats the experiment each time this many more connections have failed.
 const FAILURES_BETWEEN_TRIALS: u32 = 8;
 
-/// The capabilities of one node.
+/// What earlier connections have shown about the commands and the protocol that one node accepts. It is kept across
+/// connections, so that the client can avoid commands that the node refuses or that make it close the connection.
 #[derive(Default)]
 pub(super) struct Capabilities {
     /// The server's `run_id` at the last handshake; empty if the server does not permit INFO.
@@ -64,9 +65,9 @@ impl Capabilities {
     /// `family` is the group of optional commands to which `command` belongs, or `None` if `command` cannot be omitted.
     /// `has_heard` is true if the peer had sent something. `failures` counts the failed connections in a row.
     ///
-    /// Returns `None` if the caller should connect again at once. The first retry repeats the same handshake, because a
-    /// server that was just restarted also closes connections. The second retry omits `family`. Returns `Some` if the
-    /// caller should report the failure, with the name of the command to blame.
+    /// Returns the name of the command to blame if the caller should report a failure, or `None` if it should connect
+    /// again at once. The first such retry repeats the same handshake, because the cause may have been a server restart
+    /// and not the command. The second retry omits the commands in `family`.
     pub(super) fn closed_over(
         &mut self,
         command: &'static str,
@@ -106,9 +107,9 @@ impl Capabilities {
         is_guess
     }
 
-    /// Records which commands the server answered or refused in a successful handshake, whose result is `greeting`.
-    /// Also changes `greeting` to use Lua scripts if an earlier connection has shown that releases need them.
-    /// `begun_mono_ns` is when the connection attempt started.
+    /// Records which commands the server answered or refused in a successful handshake, whose result is `greeting`. If
+    /// the server refused `DELEX` or `DELIFEQ` on an earlier connection, also sets `greeting.dialect` so that releases
+    /// use a Lua script. `begun_mono_ns` is when the connection attempt started.
     pub(super) fn greeted(&mut self, begun_mono_ns: u64, greeting: &mut Greeting) {
         let run_id = &greeting.info.run_id;
         if *run_id != self.run_id && !self.run_id.is_empty() {

@@ -43,7 +43,8 @@ impl Channel {
         }
     }
 
-    /// Whether no bytes are waiting for the socket to become writable.
+    /// Whether the socket has accepted everything that was flushed so far. False while bytes wait for it to become
+    /// writable.
     #[inline]
     pub(super) fn is_flowing(&self) -> bool {
         !self.is_blocked && !self.stream.wants_write()
@@ -148,7 +149,7 @@ impl Channel {
         self.sent == 0 && !self.outgoing.is_empty() && !self.is_blocked
     }
 
-    /// The descriptor and the events to poll for.
+    /// The socket's descriptor and the events to poll it for; `None` if the stream has failed.
     pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         let (fd, _) = self.stream.interest()?;
         Some((fd, if self.is_blocked { Interest::BOTH } else { Interest::READ }))
