@@ -25,8 +25,8 @@ mod failure;
 
 /// The state of the current connection attempt.
 enum Phase {
-    /// No connection attempt is made before `until_mono_ns`. That time is `u64::MAX` if a connection is already
-    /// established, or if the dialer is closed.
+    /// The dialer is idle, and starts its next connection attempt at `until_mono_ns`. That time is `u64::MAX` if a
+    /// connection is already established, or if the dialer is closed.
     Resting {
         until_mono_ns: u64,
     },
@@ -47,8 +47,8 @@ enum Phase {
         handshake: Box<Handshake>,
         since_mono_ns: u64,
     },
-    /// The connection attempt has failed. Before the failure is reported, a probe tests whether the server speaks
-    /// another protocol.
+    /// The connection attempt has failed. Before the failure is reported, an extra connection (the probe) tests whether
+    /// the port speaks a different protocol than the URL says, such as TLS instead of plain RESP.
     Probing {
         probe: Box<Probe>,
         failure: Failure,
@@ -65,7 +65,7 @@ struct Failure {
     has_heard: bool,
 }
 
-/// What has become of a connection attempt.
+/// An event that the dialer reports: a connection attempt has begun or has failed.
 pub(super) enum Dialled {
     /// A connection attempt has begun.
     Begun,
@@ -212,8 +212,9 @@ impl Dialer {
         let has_changed = stream.interest() != interest;
         let has_moved = has_changed || stream.heard_bytes() != heard;
         let progress = match driven {
-            // A connection attempt that is past its timeout fails only if this step has made no progress. The delay may
-            // be the client's own, because the timeout also runs while no thread polls the socket.
+            // After the connect timeout, the connection attempt fails only if this call has made no progress. The
+            // timeout alone does not show that the server is slow, because it also runs while no thread polls the
+            // socket.
             Ok(Progress::Pending) if is_overdue && !has_moved => {
                 let fault = too_slow(connect_timeout_ns, &stream.stage().to_string());
                 return self.fail(now, registration, fault);
@@ -222,8 +223,8 @@ impl Dialer {
             Err(fault) => return self.fail(now, registration, fault),
         };
         if is_overdue {
-            // The connection has made progress although the timeout has passed, so the delay arose while no thread
-            // polled the socket. The timeout starts again for the next step of connecting.
+            // The connect timeout has passed, but connecting has just made progress. The server may have answered in
+            // time while no thread polled the socket, so the timeout starts again.
             *since_mono_ns = now.mono_ns;
         }
         if progress == Progress::Open {
@@ -290,7 +291,8 @@ impl Dialer {
         Some(self.down(now, registration, too_slow(self.connect_timeout_ns, "logging in")))
     }
 
-    /// Processes the handshake replies that have arrived. `Some`: the connection is ready.
+    /// Processes the handshake replies that have arrived. Returns the new connection if it is now ready for requests,
+    /// and otherwise `None`.
     pub(super) fn continue_handshake(
         &mut self,
         now: Now,
@@ -302,8 +304,8 @@ impl Dialer {
         let without_quotation = |fault: Fault| if has_password { Fault::new(fault.kind, "not RESP") } else { fault };
         while let Some(length) = channel.next_frame().map_err(without_quotation)? {
             if now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns) {
-                // A reply is here although the connect timeout has passed, so it arrived while no thread polled the
-                // socket. The timeout starts again for the next reply.
+                // This reply is read after the connect timeout, but it may have arrived in time, while no thread polled
+                // the socket. So the reply is accepted, and the timeout starts again for the next one.
                 *since_mono_ns = now.mono_ns;
                 handshake.frame_has_waited();
             }
@@ -355,7 +357,8 @@ impl Dialer {
         Ok(())
     }
 
-    /// The descriptor and the events to poll for.
+    /// Returns the descriptor of the current connection attempt, and the events to poll it for. `None` if there is
+    /// nothing to poll, for example during the back-off.
     pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         match &self.phase {
             Phase::Resting { .. } | Phase::Unprovided { .. } => None,
@@ -365,7 +368,9 @@ impl Dialer {
         }
     }
 
-    /// When [`Dialer::advance`] must be called although no descriptor is ready.
+    /// Returns the time at which the current timeout or back-off ends, on the wait clock. [`Dialer::advance`] must be
+    /// called at that time, even without activity on the socket. `None` if the connection is established, or if the
+    /// dialer is closed.
     pub(super) fn deadline_mono_ns(&self) -> Option<u64> {
         match &self.phase {
             Phase::Resting { until_mono_ns: u64::MAX } => None,
@@ -434,9 +439,9 @@ impl Dialer {
     }
 }
 
-/// Returns when to give up the current IP address and try the host's next one; `u64::MAX` if there is no other. An
-/// address gets only half of the remaining connect timeout. A slower connection would time out anyway, because the
-/// login that follows takes at least as long as connecting.
+/// Returns the time at which to give up the current IP address and try the host's next one; `u64::MAX` if there is no
+/// other. An address gets half of the remaining connect timeout. If connecting took longer than that, too little time
+/// would be left for the login, which takes at least as long as connecting.
 fn next_address_mono_ns(now: Now, stream: &Stream, since_mono_ns: u64, connect_timeout_ns: u64) -> u64 {
     let left_ns = since_mono_ns.saturating_add(connect_timeout_ns).saturating_sub(now.mono_ns);
     if stream.has_more_addresses() { now.mono_ns + left_ns / 2 } else { u64::MAX }

@@ -73,7 +73,8 @@ impl Probe {
         })
     }
 
-    /// The descriptor and the events to poll for.
+    /// Returns the descriptor of the probe's connection, and the events to poll it for. `None` if that connection has
+    /// failed.
     pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         let (fd, interest) = self.stream.interest()?;
         let is_open = self.stream.stage() == Stage::Open;

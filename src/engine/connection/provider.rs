@@ -63,8 +63,8 @@ impl Provider {
         self.due_ns
     }
 
-    /// When the event loop must be told about the next request to the provider; `None` if it has been told, or no
-    /// request is planned.
+    /// Returns the time at which the event loop must be told that new credentials are needed. `None` if the loop has
+    /// already been told, or if no request to the provider is planned.
     pub(super) fn unannounced_mono_ns(&self) -> Option<u64> {
         (!self.is_announced && self.due_ns != u64::MAX).then_some(self.due_ns)
     }
@@ -97,8 +97,8 @@ impl Provider {
         self.answered(now, pause_ns(now, since_ns));
     }
 
-    /// Brings the next request to the provider forward, because the server has been refusing the credentials since
-    /// `since_ns`.
+    /// Schedules an earlier request for new credentials, because the server has been refusing the current ones since
+    /// `since_ns`. Has no effect if the provider's last answer was a failure.
     pub(super) fn refused(&mut self, now: Now, since_ns: u64) {
         let due_ns = self.answered_ns.saturating_add(pause_ns(now, since_ns));
         if due_ns < self.due_ns && self.failure.is_none() {
@@ -113,8 +113,8 @@ impl Provider {
     }
 }
 
-/// The back-off before the credential provider is asked again. The provider or the logins have been failing since
-/// `since_ns`, and the back-off is half of the time since then. So it grows exponentially without a retry counter.
+/// Returns the back-off before the credential provider is asked again. `since_ns` is when the provider or the logins
+/// began to fail. The back-off is half of the time since then, so it grows exponentially without a retry counter.
 fn pause_ns(now: Now, since_ns: u64) -> u64 {
     (now.mono_ns.saturating_sub(since_ns) / 2).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS)
 }

@@ -9,9 +9,10 @@ use crate::net::sys::{Epoll, Interest};
 /// Tracks which descriptor and events of one node's connection are registered for polling.
 #[derive(Default)]
 pub(super) struct Registration {
-    /// Increases whenever the descriptor or the events to wait for change.
+    /// A counter that increases whenever the descriptor or the events to wait for change. It shows whether a sleeping
+    /// thread polls an outdated set of descriptors.
     generation: u64,
-    /// The descriptor and events that are registered in the epoll set.
+    /// The descriptor and events that are registered in the epoll set; `None` if the connection has no entry there.
     current: Option<(Fd, Interest)>,
     epoll: Option<Arc<Epoll>>,
 }
@@ -36,8 +37,8 @@ impl Registration {
         }
     }
 
-    /// Updates the epoll set, so that this connection's entry has the descriptor and events in `wanted`. Returns false
-    /// if that fails because the kernel is out of resources; the update must then be repeated later.
+    /// Updates this connection's entry in the epoll set to the descriptor and events in `wanted`, or removes the entry
+    /// if `wanted` is `None`. Returns false if the kernel is out of resources; the update must then be repeated later.
     pub(super) fn update(&mut self, epoll: &Arc<Epoll>, wanted: Option<(Fd, Interest)>) -> bool {
         if wanted == self.current && self.epoll.is_some() {
             return true;

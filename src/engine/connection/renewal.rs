@@ -34,7 +34,7 @@ pub(super) struct Renewal {
     /// The application has set a password, which is used instead of the one in the password file.
     is_file_replaced: bool,
     pub(super) provider: Option<Provider>,
-    /// When the application last set credentials, on the wait clock.
+    /// When the application last set credentials, on the wait clock; `None` if it never has.
     set_ns: Option<u64>,
     /// The credentials have changed since they were last sent to the server.
     pub(super) is_unsent: bool,
@@ -124,8 +124,8 @@ impl Renewal {
         let is_temporary = match &mut self.provider {
             Some(provider) => {
                 provider.refused(now, since_ns);
-                // The refusal can be permanent only after the provider has had a chance to help: it has supplied new
-                // credentials since the first refusal, and the server has refused those too.
+                // A refused login stays a temporary failure at least until the credential provider has supplied new
+                // credentials after the first refusal, and the server has refused those too.
                 is_recent || provider.failure.is_some() || self.set_ns.is_none_or(|set_ns| set_ns <= since_ns)
             }
             None => is_recent && self.is_renewable(),
@@ -143,10 +143,12 @@ impl Renewal {
         self.lacks_credentials() || self.refused_since_ns.is_some()
     }
 
-    /// Returns the deadline until which a connection attempt waits for the credential provider, or `None` if it must
-    /// fail without waiting. It waits only if the provider has not supplied any credentials yet, or right after the
-    /// first refused login of a series, and never if the provider's last answer was a failure. Waiting lets even a lock
-    /// call without retries succeed after an access token has expired.
+    /// Returns the deadline for a connection attempt to wait for the credential provider, or `None` if the attempt must
+    /// fail at once.
+    ///
+    /// An attempt waits in two cases: the provider has not supplied any credentials yet, or the server has just begun
+    /// to refuse logins. It never waits if the provider's last answer was a failure. Waiting lets a lock call succeed
+    /// after an access token has expired, even if the call has no retries.
     pub(super) fn patience_mono_ns(&self, now: Now) -> Option<u64> {
         let is_hopeful = self.provider.as_ref().is_some_and(|provider| provider.failure.is_none());
         let is_first = self.set_ns.is_none() || self.refused_since_ns == Some(now.mono_ns);

@@ -18,10 +18,12 @@ use crate::redis::url::SEVERAL;
 /// redirect the client forever.
 const HOPS_MAX: u32 = 4;
 
-/// For how long a replica at a node's address counts as a temporary failure, because the address may still lead to the
-/// old master after a failover. After this time it is a configuration error, unless the client has reached a master
-/// there before. A refused login is treated as temporary for the same period, because a password may be changed on the
-/// server before the client gets the new one.
+/// For how long two kinds of failure count as temporary, before they become configuration errors.
+///
+/// The first is reaching a replica: after a failover, a node's address may lead to the old master for a while. This
+/// limit does not apply if the client has reached a master at that address before.
+///
+/// The second is a refused login: a password may be changed on the server before the client gets the new one.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
 /// An address that is dialled first to reach a node, before any redirection.
@@ -43,12 +45,13 @@ impl Seed {
 
 /// Where the next connection to a node goes.
 pub(super) struct Route {
-    /// The hosts in the URL, which may be Sentinels, and then the other members of a cluster.
+    /// The addresses at which a connection can start. The hosts in the URL come first, and may be Sentinels. In a
+    /// cluster, they are followed by the other members that the client has learned of.
     seeds: Vec<Seed>,
     /// The host names in the URL. If the client is redirected to another server, that server's TLS certificate is also
     /// accepted if it is valid for one of these names.
     names: Arc<[String]>,
-    /// The TLS settings for servers to which the client is redirected.
+    /// The TLS settings for servers to which the client is redirected. `None`: those connections do not use TLS.
     tls: Option<Arc<TlsContext>>,
     /// The login for the Sentinels, if the hosts in the URL are Sentinels.
     sentinels: Option<Login>,
@@ -61,16 +64,18 @@ pub(super) struct Route {
     failed: usize,
     /// The host and port to which the current connection was redirected, if it was.
     place: Option<(String, u16)>,
-    /// The target of a redirection that is yet to be followed.
+    /// The server that the next connection attempt dials, because the client was redirected there. `None`: the attempt
+    /// starts at an address in `seeds`.
     next: Option<Arc<Endpoint>>,
-    /// The number of redirections in a row.
+    /// How many times Sentinels or cluster servers have redirected the client since it last dialled an address in
+    /// `seeds` or completed a handshake with the node. The count detects redirection loops.
     hops: u32,
     /// If a Sentinel has redirected the client: for how many seconds the Sentinels have known the target server as the
     /// master. Otherwise 0.
     master_for_s: u64,
     /// When a connection to this node first reached a replica instead of a master, on the wait clock; `None` if none
-    /// has. For `FAILOVER_NS` from then, reaching a replica is a temporary failure, because a failover may be in
-    /// progress. Afterwards it is a configuration error. The limit applies only until a master has been reached.
+    /// has. A failover may be in progress, so the failure is temporary at first. It becomes a configuration error
+    /// `FAILOVER_NS` after this time, unless the client has ever reached the node's master.
     replica_since_mono_ns: Option<u64>,
     has_met_master: bool,
 }
@@ -115,13 +120,14 @@ impl Route {
         Arc::clone(&self.seeds[self.last].endpoint)
     }
 
-    /// The login for the current connection if it leads to a Sentinel.
+    /// Returns the login for the Sentinels if the current connection leads to a Sentinel, and otherwise `None`.
     pub(super) fn sentinel_login(&self) -> Option<&Login> {
         self.sentinels.as_ref().filter(|_| self.place.is_none())
     }
 
-    /// Directs the next connection to `place`, which the peer has named as the node's address. `master_for_s`: for how
-    /// long the Sentinels have known that server as the master.
+    /// Directs the next connection to `place`, which a Sentinel or cluster server has named as the node's address.
+    /// `master_for_s` says for how many seconds the Sentinels have known that server as the master, and is 0 without
+    /// Sentinels. Fails after too many redirections in a row.
     pub(super) fn send_on(&mut self, place: ServerAddress, master_for_s: u64) -> Result<(), Fault> {
         self.hops += 1;
         if self.hops > HOPS_MAX {
@@ -138,7 +144,8 @@ impl Route {
         Ok(())
     }
 
-    /// Returns a route that leads only to the server at `place`, with the same TLS settings.
+    /// Returns a route that leads only to `place`, the cluster server that an ASK redirection names. The connection to
+    /// that server uses this route's TLS settings.
     pub(super) fn for_importer(&self, place: ServerAddress) -> Route {
         let (host, port) = self.address_of(place);
         let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
@@ -194,9 +201,11 @@ impl Route {
     }
 
     /// Fails with a temporary fault if the server is a replica and a recent failover may be the cause. Sentinels and
-    /// the address of a managed service can still lead to the old master for a while after a failover. Without
-    /// Sentinels, a replica passes this check after `FAILOVER_NS`, or if a master was reached before. The state machine
-    /// then rejects the replica, and decides whether that is a configuration error.
+    /// the address of a managed service can still lead to the old master for a while after a failover.
+    ///
+    /// For a node without Sentinels, the result is `Ok` even for a replica in two cases: a master was reached before,
+    /// or the first replica was reached at least `FAILOVER_NS` ago. It is then left to the state machine to reject the
+    /// replica, and to decide whether that is a configuration error.
     fn check_role(&mut self, now: Now, info: &mut ServerInfo) -> Result<(), Fault> {
         if !info.is_replica {
             self.has_met_master = true;
@@ -220,8 +229,8 @@ impl Route {
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
         if self.sentinels.is_none() && self.last >= own {
-            // The next pass asks another cluster member. The member that was just tried may be cut off from the rest of
-            // the cluster, and may keep reporting a master that is down.
+            // Rotate the cluster members that are not in the URL, so that a different one is asked next time. The one
+            // that was just tried may be cut off from the cluster, and may keep reporting a master that is down.
             self.seeds[own..].rotate_left(1);
         }
         if self.place.is_some() {

@@ -22,8 +22,8 @@ impl Link {
         let was_untagged = connection.dialect != Dialect::LuaInCluster
             && !self.dialer.login.has_tag()
             && self.tagged_from.is_none_or(|first| connection.relogin.answered <= first);
-        // A request for a fencing token is not retried. The key of the fencing counter always has a hash tag, so a
-        // retry would change nothing.
+        // A request for a fencing token is not retried with hash tags. That would not avoid the CROSSSLOT error,
+        // because the key of the fencing counter always has a hash tag already.
         if fault.cause == Cause::CrossSlot && was_untagged && !matches!(awaited, Some(RequestKind::Fenced(_))) {
             Incoming::Retry(RetryReason::NeedsTags, Fault::new(FaultKind::Refused, fault.text.clone()))
         } else {

@@ -39,8 +39,8 @@ pub(super) struct AskRedirect {
     /// the state machine, whose restart guard needs it.
     pub(super) met: Option<ServerInfo>,
     unconfirmed: Unconfirmed,
-    /// While a `WAIT` is also being sent to the server that is importing the slot: the number of replicas that the
-    /// node's own server has reported for that `WAIT`.
+    /// The number of replicas that the slot's old server has reported for a `WAIT`. It is kept until the importing
+    /// server has answered the same `WAIT`, because the smaller number counts. `None` at any other time.
     old_replicas: Option<u64>,
     /// The last read from the node's own server may have left data in the TLS session's buffer. Polling the socket does
     /// not detect such data, so the connection must be read again.
@@ -112,8 +112,8 @@ impl AskRedirect {
         Ok(&self.sent[begin..self.answered])
     }
 
-    /// The address of the server that is importing the slot, if that server has executed redirected commands since the
-    /// last `WAIT`.
+    /// Returns the address of the server that is importing the slot, if the next `WAIT` must be sent there too. That is
+    /// the case if the server has answered redirected commands since the last `WAIT`.
     pub(super) fn unconfirmed_place(&self) -> Option<ServerAddress> {
         self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None).map(|other| other.place.clone())
     }
@@ -188,8 +188,8 @@ impl AskRedirect {
         Ok(())
     }
 
-    /// Reads once from the connection to the importing server. Returns true if more data may be ready to read, from
-    /// that server or from the node's own server.
+    /// Reads once from the connection to the server that is importing the slot. Returns true if more data may be ready
+    /// to read, either from that server or from the server that answered ASK.
     pub(super) fn receive(&mut self) -> Result<bool, Fault> {
         let more = match &mut self.other {
             Some(Other { channel: Some(channel), .. }) => channel.receive()?,
@@ -280,7 +280,8 @@ impl AskRedirect {
         }
     }
 
-    /// The descriptor and the events to poll for.
+    /// Returns the descriptor of the connection to the server that is importing the slot, and the events to poll it
+    /// for. `None` if there is nothing to poll.
     pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         match self.other.as_ref()? {
             Other { channel: Some(channel), .. } => channel.interest(),
@@ -288,7 +289,9 @@ impl AskRedirect {
         }
     }
 
-    /// When the next step is due although no descriptor is ready.
+    /// Returns the time of the next timeout or retry in connecting to the server that is importing the slot, on the
+    /// wait clock. Returns 0 if connecting has failed, so that the failure is reported at once. Returns `None` if no
+    /// connection is being made.
     pub(super) fn deadline_mono_ns(&self) -> Option<u64> {
         match (&self.stage, &self.other) {
             (Stage::Failed(_), _) => Some(0),

@@ -21,8 +21,8 @@ pub(super) struct Relogin {
     pub(super) asked: u64,
     /// The number of requests that were answered on the connection. The AUTH and HELLO of a new login do not count.
     pub(super) answered: u64,
-    /// While an AUTH or the HELLO that follows it is unanswered: the number of requests that were queued before the
-    /// AUTH.
+    /// The number of requests that were queued before the AUTH, and whose replies therefore come before the AUTH's.
+    /// `None` if neither an AUTH nor the HELLO that follows it is unanswered.
     awaited_at: Option<u64>,
     /// The AUTH has been answered, and only the reply to the HELLO that follows it is outstanding.
     has_verdict: bool,
@@ -83,14 +83,14 @@ impl Link {
         self.dialer.renewal.provider.as_ref().map_or(u64::MAX, |provider| provider.due_mono_ns())
     }
 
-    /// When the event loop must be told that this node needs credentials from the credential provider. `None` if the
-    /// loop has already been told, or if no request to the provider is planned.
+    /// Returns the time at which the event loop must be told that this node needs new credentials. `None` if the loop
+    /// has already been told, or if no request to the credential provider is planned.
     pub(crate) fn unannounced_mono_ns(&self) -> Option<u64> {
         self.dialer.renewal.provider.as_ref()?.unannounced_mono_ns()
     }
 
-    /// Returns true once for each request to the credential provider that has become due, so that the event loop is
-    /// told once.
+    /// Returns whether the event loop must be told now that this node needs new credentials. The result is true only
+    /// once for each request to the credential provider.
     pub(crate) fn announce_request(&mut self, now: Now) -> bool {
         self.dialer.renewal.provider.as_mut().is_some_and(|provider| provider.announce(now))
     }
@@ -113,7 +113,8 @@ impl Link {
         }
     }
 
-    /// Sends credentials that have changed since the connection last logged in.
+    /// Queues an AUTH if the credentials have changed since they were last sent. Does nothing if there is no
+    /// connection, or while an earlier AUTH is in progress.
     pub(super) fn send_new_credentials(&mut self) {
         if self.is_free_to_log_in() && std::mem::take(&mut self.dialer.renewal.is_unsent) {
             self.send_auth(None);
@@ -140,7 +141,7 @@ impl Link {
     }
 
     /// Handles a reply to one of the two commands that log in again on an open connection: the AUTH, or the HELLO after
-    /// it. `is_marker` is true for the reply to the HELLO. The text of the reply is never shown, because it may quote
+    /// it. `is_marker` is true for the reply to the HELLO. The reply's text is left out of errors, because it may quote
     /// the password.
     pub(super) fn auth_answered(&mut self, now: Now, is_accepted: bool, is_marker: bool) {
         let Some(Connection { channel, relogin, .. }) = &mut self.connection else { return };
