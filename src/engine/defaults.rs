@@ -12,12 +12,13 @@ use super::servers::unquoted;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Defaults {
-    /// The value for [`ExtraOptions::min_replicas`](super::ExtraOptions::min_replicas), if the variable is set.
+    /// The value for [`ExtraOptions::min_replicas`](super::ExtraOptions::min_replicas); `None` if
+    /// `REDLOCK_MIN_REPLICAS` is unset.
     pub min_replicas: Option<u64>,
     /// The default TTL in milliseconds, for locks that specify none. `None` if `REDLOCK_TTL` is unset, or is ignored
     /// because its value has no unit.
     pub ttl_ms: Option<u64>,
-    /// A line for the log that says why a variable is ignored.
+    /// A warning for the caller to log if `REDLOCK_TTL` is ignored because its value has no unit; otherwise `None`.
     pub warning: Option<String>,
 }
 
@@ -80,7 +81,8 @@ fn decimal(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| text.chars().all(is_in_number))
 }
 
-/// Parses a duration such as `2.5s` or `1h 30m` into seconds. Every number needs one of the units that the CLI accepts.
+/// Parses a duration such as `2.5s` or `1h 30m` into seconds; `None` if it is malformed. Every number needs a unit, as
+/// in the CLI: `ms`, `s`, `m`, `min`, `h` or `d`.
 fn seconds(mut text: &str) -> Option<f64> {
     let mut sum = 0.0;
     while !text.is_empty() {

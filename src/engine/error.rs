@@ -23,24 +23,25 @@ pub struct ErrorDetails {
     pub nodes: Vec<NodeDetail>,
 }
 
-/// The outcome on one node.
+/// What happened on one node during a failed call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeDetail {
     /// The URL of the node, without credentials.
     pub url: Arc<str>,
-    /// The outcome.
+    /// How the node answered the request, or why it gave no answer that counts.
     pub outcome: Outcome,
     /// Time from the request to the outcome, in milliseconds.
     pub elapsed_ms: u64,
 }
 
 impl Error {
-    /// An error that concerns no node.
+    /// Creates an error without details about individual nodes, for example for an invalid argument.
     pub fn plain(status: Status, detail: impl Into<Box<str>>) -> Error {
         Error::from_failure(Failure::plain(status, detail), None, &[])
     }
 
-    /// Converts a failure of the core, and adds the name of the resource and the URLs of the nodes.
+    /// Converts the state machine's `failure` to the public error. Adds the lock name `resource`, if any, to the
+    /// message, and each node's URL to that node's details.
     #[must_use]
     pub(crate) fn from_failure(failure: Failure, resource: Option<&[u8]>, urls: &[Arc<str>]) -> Error {
         let message = failure.about(resource).to_string();

@@ -13,7 +13,8 @@ use super::options::{MIN_REPLICAS_RANGE, Options, Secret, in_range};
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct ExtraOptions {
-    /// How many replicas of a node must confirm a grant or an extension before it counts. A node's URL overrides this.
+    /// How many replicas of a node must confirm an acquisition or an extension before the node's vote counts. A value
+    /// in a node's URL overrides this option for that node.
     pub min_replicas: u64,
     /// The CA certificates as PEM text, in place of [`Options::tls_ca_file`].
     pub tls_ca_pem: Option<String>,
