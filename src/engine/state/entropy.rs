@@ -25,7 +25,7 @@ pub struct SystemEntropy {
     /// nothing if there is no label.
     suffix: Box<[u8]>,
     bytes: [u8; TOKENS_PER_CALL * TOKEN_BYTES],
-    /// Number of unused bytes, at the beginning of `bytes`.
+    /// How many of the random bytes that were fetched in advance are still unused. They are `bytes[..left]`.
     left: usize,
     bought_mono_ns: u64,
     now_mono_ns: u64,

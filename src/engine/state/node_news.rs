@@ -23,7 +23,8 @@ pub(crate) enum News {
     Note { node: NodeId, note: Box<str> },
 }
 
-/// The changes of nodes that are yet to be reported, and the state that was last reported.
+/// Produces the event-loop API's events about nodes: connections, disconnections and problems. It remembers what was
+/// last reported about each node, so that only changes cause an event.
 #[derive(Debug, Default)]
 pub(crate) struct NodeNews {
     /// Nodes that connected or disconnected since the last report. One entry per node, so that the list stays bounded.
@@ -48,7 +49,8 @@ impl NodeNews {
         self.is_stale = true;
     }
 
-    /// Whether there is certainly no event about a node to report.
+    /// Returns true if no event about a node is pending. False means only that there may be one: a node may turn out to
+    /// be in the state that was last reported.
     pub(crate) fn is_empty(&self) -> bool {
         self.changed.is_empty() && !self.is_stale
     }
@@ -59,7 +61,8 @@ impl NodeNews {
         self.due_mono_ns
     }
 
-    /// If the periodic check of the nodes' problems is due, makes the next call of `next` perform it.
+    /// Runs the timer for the periodic check of whether a node's problem has begun or ended. If the timer has expired,
+    /// the check is made when the program next fetches an event about nodes.
     pub(crate) fn tick(&mut self, now: Now) {
         if self.due_mono_ns.is_some_and(|due| due <= now.mono_ns) {
             self.due_mono_ns = None;

@@ -21,7 +21,7 @@ pub(crate) struct Returned {
     pub(crate) leaves_work: bool,
 }
 
-/// A successful result.
+/// The value that a successful operation returns to its caller, which depends on the kind of operation.
 #[derive(Debug)]
 pub(crate) enum Success {
     /// A lock was acquired.

@@ -3,7 +3,7 @@
 use crate::core::request::NodeId;
 use crate::net::sys::PollFd;
 
-/// Descriptors to poll, and the node of each.
+/// The descriptors for one call of `poll`, together with the node to which each socket belongs.
 #[derive(Debug, Default)]
 pub(crate) struct PollSet {
     pub(crate) fds: Vec<PollFd>,

@@ -25,7 +25,8 @@ const LONG_WAIT_MS: u64 = 2_000;
 /// programs poll for reports.
 const NOTICE_NS: u64 = 400 * NS_PER_MS;
 
-/// What has been reported about the leases of a handle.
+/// The state behind the reports for the application's log: which lost leases and failed extensions have been reported,
+/// which reports have not been fetched yet, and the rate limit.
 #[derive(Default)]
 pub(super) struct ReportLog {
     /// For each lease, the owner's choice whether its loss is reported. By default only the loss of an auto-extending
@@ -74,7 +75,9 @@ impl State {
         self.report_log.ready.pop_front()
     }
 
-    /// Whether there may be a report to fetch in the future, even if the program starts no further lock call.
+    /// Whether the program should keep polling for reports for its log, even if it starts no further lock call. That is
+    /// the case while a call waits for a lock, while there is a lease whose loss or failed extension would be reported,
+    /// and while a report or a summary of suppressed reports is pending.
     pub(crate) fn expects_reports(&self, now: Now) -> bool {
         let log = &self.report_log;
         let is_watched = |lease| log.health(&self.machine, now, lease).is_some();
@@ -94,8 +97,8 @@ impl State {
 }
 
 impl ReportLog {
-    /// Returns whether a lease is held, failing to be extended, or lost. Returns `None` if the lease is of no interest
-    /// for reports, for example because its loss has already been reported.
+    /// Returns the state of a lease for the application's log: held, failing to be extended, or lost. Returns `None` if
+    /// the lease need not be watched, for example because its loss has already been logged or is not to be logged.
     fn health(&self, machine: &Machine, now: Now, lease: LeaseId) -> Option<Health> {
         let is_wanted = self.choices.get(lease).copied().unwrap_or_else(|| machine.extends_itself(lease));
         let is_done = self.troubles.get(lease) == Some(&Trouble::LossReported);

@@ -22,20 +22,23 @@ const LINGER_NS: u64 = 10 * NS_PER_MS;
 /// wait for the other.
 const BATCHES: usize = 4;
 
-/// The batch size for a moderate number of async tasks. If splitting their requests into [`BATCHES`] batches would make
-/// the batches smaller than this, each batch takes this many requests instead, or half of all requests if that is
-/// fewer.
+/// The preferred minimum number of requests in a batch. The requests of concurrent async tasks are split into fewer
+/// than [`BATCHES`] batches if that is needed to reach this size. If there are too few requests for two batches of this
+/// size, a batch takes half of the requests instead, but at least `BATCH_MIN`.
 const SMALL_BATCH: usize = 16;
 
-/// The smallest number of requests at which a batch counts as full, and is sent without waiting for the requests of
-/// further tasks. With smaller batches, the additional system calls would cost more than they gain.
+/// The requests of async tasks are collected in a batch, which is sent as soon as it is full. The capacity of a batch
+/// depends on the number of tasks, but is at least this many requests. With smaller batches, the additional system
+/// calls would cost more than they gain.
 const BATCH_MIN: usize = 4;
 
-/// The library estimates how many async tasks are about to make requests, and lets a task yield so that those tasks can
-/// join its batch. Whenever no task joins, the estimate is reduced by the fraction `1 / GIVE_UP_ONE_IN`.
+/// Controls how quickly an async task stops waiting for others to add requests to its batch. A task yields before
+/// sending as long as other tasks are expected to make requests. After each yield during which none did, the number of
+/// expected tasks is reduced by the fraction `1 / GIVE_UP_ONE_IN`.
 const GIVE_UP_ONE_IN: usize = 16;
 
-/// Where a future finds its result, without taking the state mutex.
+/// Holds the result of an operation until the future that waits for it takes it. A promise has its own mutex, so the
+/// future can check for the result without taking the state mutex.
 #[derive(Debug, Default)]
 pub(crate) struct Promise(Mutex<Kept>);
 
@@ -59,7 +62,7 @@ impl Promise {
         finished
     }
 
-    /// Removes the waker, so that the result wakes no task.
+    /// Removes the stored waker when the future is dropped, so that its task is not woken when the result arrives.
     pub(crate) fn forget_waker(&self) {
         let waker = self.lock().waker.take();
         drop(waker);
@@ -91,7 +94,8 @@ pub(crate) enum Sender {
     Another,
 }
 
-/// The futures of one handle; part of its state.
+/// Tracks the async tasks that wait for a handle's operations: which of them must be woken, how their requests are
+/// batched, and whether the driver reads the sockets for them.
 #[derive(Debug, Default)]
 pub(crate) struct Tasks {
     /// The number of operations for which futures wait.
@@ -99,9 +103,9 @@ pub(crate) struct Tasks {
     /// Until this time on the wait clock, the driver keeps polling the sockets even if no future is waiting, so that
     /// the next operation need not wake the driver.
     linger_until_mono_ns: u64,
-    /// The last result of [`Tasks::attend`]: the time on the wait clock by which the driver next decides whether to
-    /// keep reading the sockets for futures. `u64::MAX`: it reads without a time limit. `None`: it is not reading for
-    /// futures, so a future that starts an operation must wake it.
+    /// Until when the driver reads the sockets on behalf of futures, on the wait clock. At that time it calls
+    /// [`Tasks::attend`] again to decide whether to continue. `u64::MAX`: it reads without a time limit. `None`: it is
+    /// not reading for futures, so a future that starts an operation must wake it.
     attended_until_mono_ns: Option<u64>,
     /// The number of tasks that have just received their results and may start their next operations soon.
     returning: usize,
@@ -125,8 +129,8 @@ impl Tasks {
         self.returning = self.returning.saturating_sub(1);
     }
 
-    /// Records that a future has started to wait for the end of a lease. Unlike `begin`, this does not lower the number
-    /// of tasks that are expected to add a request to the next batch, because such a wait usually sends nothing.
+    /// Records that a future has started to wait for the end of a lease. Such a wait usually sends no request, so it
+    /// does not change the number of tasks that are expected to join the next batch of requests.
     pub(super) fn begin_watch(&mut self) {
         self.count += 1;
     }
@@ -146,9 +150,9 @@ impl Tasks {
         }
     }
 
-    /// Decides whether the driver must read the sockets on behalf of futures. The driver calls this in each iteration
-    /// of its loop. Returns `None` if it need not read for them. Otherwise returns the time on the wait clock by which
-    /// the driver must call this method again.
+    /// Returns the time on the wait clock until which the driver must read the sockets on behalf of futures, or
+    /// `u64::MAX` for no limit. Returns `None` if no future is waiting or has just received its result. The driver
+    /// calls this in each iteration of its loop, and at the latest at the returned time.
     pub(crate) fn attend(&mut self, now: Now) -> Option<u64> {
         // If a task is collecting a batch of requests, stop waiting for it, because its executor may be blocked. The
         // driver or the event loop sends the queued requests instead.
@@ -164,9 +168,9 @@ impl Tasks {
         self.attended_until_mono_ns.is_some()
     }
 
-    /// Decides who sends the request that a task has just queued. A request is held back for a batch only while the
-    /// driver is due to wake soon. The driver can then send the batch if the task that should send it cannot run
-    /// because its executor is blocked.
+    /// Decides whether the request that an async task has just queued is sent at once, or later in a batch with the
+    /// requests of other tasks. The task that is to send a batch may fail to run because its executor is blocked.
+    /// Requests are therefore batched only if the driver will wake soon and can send them instead.
     pub(crate) fn choose_sender(&mut self) -> Sender {
         let may_wait = self.returning > 0 && self.attended_until_mono_ns.is_some_and(|until| until != u64::MAX);
         let joined = self.joined.map_or(0, |joined| joined + 1);
@@ -185,17 +189,19 @@ impl Tasks {
         self.joined.is_some()
     }
 
-    /// Records that the current batch of requests is complete and is being sent. If no other task has joined the batch,
-    /// lowers the estimate of how many tasks are about to make requests. The estimate does not drop straight to zero,
-    /// because the expected tasks may be waiting to run on another worker thread. With an estimate of zero, each of
-    /// them would send its request alone.
+    /// Stops collecting the requests of async tasks in the current batch, which is about to be sent.
+    ///
+    /// If no other task has joined the batch, the estimate of how many tasks are about to make requests is lowered a
+    /// little. It is not set to zero, which would turn batching off, because those tasks may just be waiting to run on
+    /// another worker thread.
     pub(crate) fn end_gathering(&mut self) {
         if self.joined.take() == Some(0) {
             self.returning -= self.returning.div_ceil(GIVE_UP_ONE_IN);
         }
     }
 
-    /// Takes the wakers that must be called after the state mutex has been released.
+    /// Removes and returns the wakers of the tasks whose results have arrived, or `None` if there are none. The caller
+    /// must wake them after releasing the state mutex.
     #[inline(always)]
     pub(crate) fn take_woken(&mut self) -> Option<Vec<Waker>> {
         (!self.woken.is_empty()).then(|| std::mem::take(&mut self.woken))

@@ -38,9 +38,11 @@ const SIGHTINGS_MAX: usize = 256;
 /// Records which waiting calls have been reported, and caches who holds their locks according to the nodes.
 #[derive(Default)]
 pub(super) struct WaitLog {
-    /// The last obstacle that was reported for each call.
+    /// For each waiting call, the reason for waiting that was last reported for the application's log. The call is
+    /// reported again only if the reason changes.
     reported: SecondaryMap<OpId, Discriminant<Obstacle>>,
-    /// When each lock was last reported with each kind of obstacle, on the wait clock.
+    /// For each pair of a lock and a reason for waiting, the time on the wait clock at which such a wait was last
+    /// reported. It is used to suppress repeated reports when many calls wait for one lock.
     told: HashMap<(Claim, Discriminant<Obstacle>), u64, RandomState>,
     /// For each key, the cached result of looking up its holders; `None` while the lookup is in progress.
     sightings: HashMap<Bytes, Option<Sighting>, RandomState>,
@@ -103,9 +105,9 @@ impl State {
         waits.filter_map(describe).collect()
     }
 
-    /// Returns the calls that have waited for at least five eighths of `after_ms`. The flag in each entry says whether
-    /// the call has waited for the full `after_ms`, so that its report is due. Calls are included early so that the
-    /// holder of the lock can be looked up before the report is due.
+    /// Returns the lock calls that have waited for `after_ms` and must be reported, or soon will have. A call is
+    /// included after five eighths of that time, so that the lock's holder can be looked up before the report is due.
+    /// The flag in each entry says whether the full `after_ms` has passed.
     fn long_waits(&mut self, now: Now, after_ms: u64) -> Vec<(OpId, Claim, Obstacle, bool)> {
         self.wait_log.forget_old(now);
         let after_ns = after_ms.saturating_mul(NS_PER_MS);

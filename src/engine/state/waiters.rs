@@ -20,7 +20,8 @@ pub(super) enum Waiter {
     Thread(u64),
     /// The event queue, for an operation that was submitted through the event-loop API.
     Queue(Submission),
-    /// The `WaitLog`, which looks up the holder of this key for a report about a long wait.
+    /// The library itself, which has asked the nodes who holds the lock with this Redis key. The result goes to the
+    /// `WaitLog`, which names the holder in its report about a long wait.
     WaitLog(Bytes),
     /// A future, with the tag by which its operation can be cancelled and the promise that receives the result.
     Task(u64, Arc<Promise>),
@@ -36,7 +37,7 @@ impl Waiter {
     }
 }
 
-/// The recipient of one result.
+/// Records who receives the result of an operation in progress, together with the operation's sequence number.
 #[derive(Debug)]
 struct Recipient {
     waiter: Waiter,
@@ -101,7 +102,7 @@ impl Waiters {
 }
 
 impl Recipient {
-    /// The recipient's key in [`Waiters::by_tag`].
+    /// Returns the operation's tag and sequence number, which together are its key in the index [`Waiters::by_tag`].
     fn position(&self) -> (u64, u64) {
         (self.waiter.tag(), self.number)
     }
