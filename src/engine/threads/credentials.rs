@@ -14,10 +14,11 @@ use crate::engine::error::Error;
 use crate::engine::state::State;
 
 impl Shared {
-    /// Passes the credential provider's answer (new credentials or a failure) to one node's connection, or to all
-    /// connections if `node` is `None`. Calls `answer` on each of these connections, and sends the resulting commands.
-    /// `answer` returns true if another connection attempt will follow, which makes the node's last login failure
-    /// obsolete.
+    /// Passes new credentials, or the credential provider's failure, to the connection of `node`, or to all connections
+    /// if `node` is `None`. Then sends the resulting commands.
+    ///
+    /// The callback `answer` hands the credentials or the failure to one connection. It returns true if that connection
+    /// will try to connect again, in which case the node's last login failure is forgotten.
     pub(crate) fn answer_for(
         self: &Arc<Shared>,
         node: Option<usize>,

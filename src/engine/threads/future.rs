@@ -30,8 +30,8 @@ pub(crate) struct Started {
     /// cancelled if its future is dropped. Other operations keep running, because they end within the node timeout
     /// anyway.
     is_wait: bool,
-    /// The operation waits for the end of a lease. Such a wait seldom sends anything, so it takes no part in the
-    /// batching of requests.
+    /// Whether the operation only waits for a lease to end. Such an operation seldom sends a request, so it is left out
+    /// when the requests of several async tasks are collected in a batch.
     is_watch: bool,
     sender: Sender,
     has_yielded: bool,
@@ -62,8 +62,10 @@ impl Shared {
         Ok(started)
     }
 
-    /// Polls a future's operation: returns its result if it has ended, or else arranges for `waker` to be woken. If the
-    /// task is collecting a batch of requests, the first poll only yields, and the second sends the batch.
+    /// Polls a future's operation: returns its result if it has ended, or else arranges for `waker` to be woken.
+    ///
+    /// If this future was chosen to send a batch of requests, its first poll only yields to the executor, so that other
+    /// tasks can add their requests. Its second poll sends the batch.
     pub(crate) fn poll_started(&self, started: &mut Started, waker: &Waker) -> Poll<Result<Finished, Error>> {
         if self.is_forked() {
             return Poll::Ready(Err(forked()));
@@ -118,7 +120,8 @@ impl Shared {
         if state.tasks.is_gathering() { self.leave_unsent(state) } else { self.leave(state) }
     }
 
-    /// Counts the locks that may still be taken, because too few nodes have confirmed their release.
+    /// Counts the locks that this handle has released but that may still block other clients, because too few nodes
+    /// have confirmed the release.
     pub(crate) fn unconfirmed_releases(&self) -> usize {
         let Ok(state) = self.enter() else { return 0 };
         let count = state.machine.locks_left(self.clock.now());
