@@ -9,20 +9,22 @@ pub struct Report {
     /// The level at which to log the message. `None` means that the message should not be logged: either it repeats an
     /// earlier report, or the rate limit has suppressed it and a later summary will count it.
     pub level: Option<Level>,
-    /// A complete line, such as `12 more locks were lost in the last 10 s`.
+    /// The complete text to write to the log, such as `12 more locks were lost in the last 10 s`.
     pub message: String,
-    /// The lock name; empty for a summary.
+    /// The name of the lock that the report is about. It is empty in a summary of the reports that the rate limit has
+    /// suppressed.
     pub resource: Vec<u8>,
-    /// What the report is about.
+    /// The kind of report: a long wait, a failed extension, a lost lease, or a summary of suppressed reports.
     pub subject: Subject,
 }
 
-/// The level of a [`Report`].
+/// The severity with which the application should log a [`Report`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Level {
     /// Nothing is wrong: a call is waiting because others hold the lock or are ahead in its queue.
     Info,
-    /// Something is wrong.
+    /// The report describes a problem, such as a lost lease, a failed extension, or nodes that fail while a call waits
+    /// for a lock.
     Warning,
 }
 

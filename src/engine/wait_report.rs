@@ -17,7 +17,8 @@ pub enum WaitReason {
     /// The lock is held by leases of the same handle that the call uses. If the waiting task owns one of these leases,
     /// the task is waiting for itself.
     HeldByHandle,
-    /// The key has no expiry, so something other than a lock client has set it.
+    /// The lock's Redis key exists and has no expiry. Lock clients always set an expiry, so something else has written
+    /// the key.
     NeverExpires,
     /// The nodes are the problem: they fail, do not count toward the quorum yet, or grant the lock too late.
     Nodes,
@@ -31,7 +32,8 @@ pub enum WaitReason {
 pub struct WaitReport {
     /// The tag that the caller gave to the waiting call, by which the call can be cancelled; 0 if there is none.
     pub tag: u64,
-    /// The lock name. For a multi-lock, it is the name that blocks the call.
+    /// The name of the lock that the call waits for. If the call locks several names at once, this is the name that
+    /// blocks it.
     pub resource: Vec<u8>,
     /// Why the call is waiting.
     pub reason: WaitReason,
@@ -82,8 +84,9 @@ impl WaitReport {
         WaitReport::new(name, WaitReason::Nodes, &format!("but the nodes do not grant it: {failure}"), None)
     }
 
-    /// Creates the report for a lock that other clients hold or wait for. `holders` are the lock's holders according to
-    /// the nodes, starting with the holder that the most nodes reported.
+    /// Creates the report for a call that waits because of other clients. `holders` lists who holds the lock, starting
+    /// with the holder that the most nodes reported. If the list is empty, the report says that other callers are ahead
+    /// in the lock's queue.
     pub(super) fn others(name: &[u8], holders: &[Holder]) -> WaitReport {
         let Some(first) = holders.iter().find(|holder| !holder.is_own).or(holders.first()) else {
             return WaitReport::new(name, WaitReason::Queued, "for which other callers are ahead in the queue", None);
