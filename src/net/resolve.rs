@@ -242,6 +242,8 @@ mod tests {
         tasks.flatten().find_map(|task| {
             let status = std::fs::read_to_string(task.path().join("status")).ok()?;
             status.starts_with("Name:\tredlock-resolve\n").then_some(())?;
+            // For a thread that has just exited, the kernel reports no threads and an empty mask.
+            (!status.contains("\nThreads:\t0\n")).then_some(())?;
             let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:\t"))?;
             u64::from_str_radix(mask, 16).ok()
         })
