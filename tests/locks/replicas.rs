@@ -53,14 +53,18 @@ fn every_kind_of_lock_is_on_the_replica_when_it_is_granted() {
     let (master, replica) = pair();
     let handle = connect_with(&[master.url() + "?min_replicas=1"], &Options { node_timeout_ms: 4_000, ..options() });
     let before = calls(&master, "wait");
-    for kind in kinds("confirmed") {
+    let leases = kinds("confirmed").map(|kind| {
         let lease = handle.lock(&kind).expect("confirmed");
         let keys = |node: &Node| node.cli(&["KEYS", "*confirmed*"]).lines().count();
         assert_eq!(keys(&replica), keys(&master), "{kind:?}");
         lease.extend(TTL_MS).expect("confirmed");
+        lease
+    });
+    // Counted before the releases, because a release gets a WAIT of its own unless a grant follows soon.
+    assert_eq!(calls(&master, "wait") - before, 10, "one for each grant and extension");
+    for lease in leases {
         lease.unlock().expect("ours");
     }
-    assert_eq!(calls(&master, "wait") - before, 10, "one for each grant and extension");
 }
 
 #[test]
