@@ -77,9 +77,13 @@ fn servers_that_restarted_empty() {
 fn keys_that_somebody_deleted_or_flushed() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
-    for command in [&["DEL", "deleted"][..], &["FLUSHALL"], &["PEXPIRE", "deleted", "1"]] {
-        let _lease = lock(&holder, "deleted");
-        assert_served(&waiter, "deleted", || cluster.iter().for_each(|node| _ = node.cli(command)));
+    // The holder must have the key on every node. Otherwise the waiter could get a node that the command has yet to
+    // reach, and lose its own key there. Each command has its own key, because the last release may still be in flight.
+    assert!(wait_for(SOON, || up_count(&holder) == 3));
+    for (key, command) in [("a", &["DEL", "a"][..]), ("b", &["FLUSHALL"]), ("c", &["PEXPIRE", "c", "1"])] {
+        let _lease = lock(&holder, key);
+        assert!(wait_for(SOON, || cluster.holding(key) == 3));
+        assert_served(&waiter, key, || cluster.iter().for_each(|node| _ = node.cli(command)));
     }
 }
 
