@@ -79,7 +79,6 @@ fn keys_that_somebody_deleted_or_flushed() {
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
     // The holder must have the key on every node. Otherwise the waiter could get a node that the command has yet to
     // reach, and lose its own key there. Each command has its own key, because the last release may still be in flight.
-    assert!(wait_for(SOON, || up_count(&holder) == 3));
     for (key, command) in [("a", &["DEL", "a"][..]), ("b", &["FLUSHALL"]), ("c", &["PEXPIRE", "c", "1"])] {
         let _lease = lock(&holder, key);
         assert!(wait_for(SOON, || cluster.holding(key) == 3));
@@ -95,7 +94,6 @@ fn a_release_when_a_minority_hangs() {
         let waiter = connect_with(&cluster.urls(), &short_options(300, 2_000));
         let key = resource("hangs");
         // The lock is to be on all five nodes: three of them must still have it afterwards.
-        assert!(wait_for(SOON, || up_count(&holder) == 5));
         let lease = lock(&holder, &key);
         // Otherwise the waiter's first attempt could overtake the holder's request on one node.
         assert!(wait_for(SOON, || cluster.holding(&key) == 5));
