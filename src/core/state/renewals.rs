@@ -44,8 +44,9 @@ impl Renewals {
         self.to_renew.is_empty() && self.to_check.is_empty() && self.failed.is_empty()
     }
 
-    /// Removes and returns the next renewal or check to send. `None` if nothing is due, or if the current batch already
-    /// has `batch_max` leases.
+    /// Takes the next request to send to the node off the queues. Renewals come before checks, except during the pause
+    /// after a failed renewal, when only checks are sent. Returns `None` if no request is ready, or if `batch_max`
+    /// requests have been sent and the node has not yet answered them all.
     pub fn next(&mut self, batch_max: usize) -> Option<Question> {
         if self.batch >= batch_max {
             return None;
