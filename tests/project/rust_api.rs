@@ -1,6 +1,8 @@
-//! Programs may build these structs by naming every field, so a new field would break them.
+//! Programs may build these structs by naming every field, and match on every status, so a new field or variant would
+//! break them.
 
-use redlock::engine::{LockRequest, Options};
+use redlock::core::report::Status;
+use redlock::engine::{LockRequest, Options, Redlock};
 
 #[test]
 fn options_and_requests_have_the_fields_that_were_released() {
@@ -19,4 +21,17 @@ fn options_and_requests_have_the_fields_that_were_released() {
         tag: _, auto_extend: _, max_hold_ms: _, fence: _, report_remaining: _, watch: _, canceller: _,
     } = LockRequest::default();
     assert_eq!((node_timeout_ms, wait_ms), (100, 0));
+}
+
+#[test]
+fn a_match_on_the_released_statuses_is_exhaustive() {
+    // The match has no `_`, so it stops compiling when a variant is added.
+    let is_worth_retrying = |status: Status| match status {
+        Status::NotAcquired | Status::NoQuorum | Status::Interrupted | Status::Unknown => true,
+        Status::Lost | Status::Cancelled | Status::Closed => false,
+        Status::Invalid | Status::Config | Status::Forked | Status::Internal => false,
+    };
+    let no_nodes: [&str; 0] = [];
+    let Err(error) = Redlock::new(&no_nodes, &Options::default()) else { panic!("a handle needs a node") };
+    assert!(!is_worth_retrying(error.status), "{error}");
 }
