@@ -96,7 +96,8 @@ impl Machine {
                 let reply_to = &self.nodes[node].parked[at].reply_to;
                 let is_its = match *reply_to {
                     ReplyTo::Vote { lease, .. } => lease == left,
-                    // An extension that is still in progress needs the node's answer, so its request is left unchanged.
+                    // A request is not detached while its extension is still in progress: the reply to a detached request
+                    // is ignored, and the extension needs that reply to reach a quorum.
                     ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
                     _ => false,
                 };
