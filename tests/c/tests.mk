@@ -3,15 +3,20 @@
 C_SOURCES := $(filter-out $(if $(THOROUGH),,tests/c/test_support.c),$(wildcard tests/c/test_*.c))
 C_TESTS := $(patsubst tests/c/%.c,$(TARGET)/tests-c/%,$(C_SOURCES))
 C_SUPPORT := $(wildcard tests/c/support/*.c)
-C_FIXTURE := -Itests/c -I$(TARGET)/tests-c -DSERVERS_PROGRAM='"$(CURDIR)/tools/servers"' $(C_SUPPORT)
+C_FIXTURE_FLAGS := -Itests/c -I$(TARGET)/tests-c -DSERVERS_PROGRAM='"$(CURDIR)/tools/servers"'
+C_FIXTURE := $(C_FIXTURE_FLAGS) $(C_SUPPORT)
+C_SUPPORT_OBJECTS := $(C_SUPPORT:tests/c/%.c=$(TARGET)/tests-c/%.o)
 
 .PHONY: c-tests c-tests-asan
 c-tests: build $(C_TESTS)
 c-tests-asan: $(C_TESTS:$(TARGET)/tests-c/%=$(TARGET)/tests-asan/%)
 
-$(TARGET)/tests-c/%: tests/c/%.c $(C_SUPPORT) $(wildcard tests/c/support/*.h) $(RELEASE)/libredlock.so
+$(C_SUPPORT_OBJECTS): $(TARGET)/tests-c/%.o: tests/c/%.c $(wildcard tests/c/support/*.h) include/redlock.h
 	@mkdir -p $(@D)
-	$(CC) -std=gnu11 $(CFLAGS) $(WARNINGS) -Iinclude $< $(C_FIXTURE) $(LINK) -lcmocka -o $@
+	$(CC) -std=gnu11 $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) -c $< -o $@
+
+$(TARGET)/tests-c/%: tests/c/%.c $(C_SUPPORT_OBJECTS) $(RELEASE)/libredlock.so
+	$(CC) -std=gnu11 $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(LINK) -lcmocka -o $@
 
 $(foreach build,c asan tsan,$(TARGET)/tests-$(build)/test_null): $(TARGET)/tests-c/null_calls.h
 $(TARGET)/tests-c/null_calls.h: tests/c/null-calls include/redlock.json
