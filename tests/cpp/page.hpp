@@ -1,5 +1,4 @@
 // What the fragments of docs/cpp.md take for granted. tests/cpp/run appends each of them as a test in the namespace `page`.
-#define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
 #if defined(WITH_ASIO)
 #include <asio.hpp>
 

@@ -1,5 +1,4 @@
 // Tests redlock/cpp/asio.hpp: tools/servers run 3 -- test_asio.
-#define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
 #include "support.hpp"
 
 #include <asio.hpp>

@@ -1,5 +1,4 @@
 // Runs the tables that all languages share. Its input is the output of the script `scenarios`.
-#define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
 #include "support.hpp"
 
 #include <iostream>

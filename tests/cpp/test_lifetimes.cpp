@@ -1,5 +1,4 @@
 // Tests leases that outlive their client, and what an observer is told: tools/servers run 3 -- test_lifetimes.
-#define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
 #include "support.hpp"
 
 #include <signal.h>

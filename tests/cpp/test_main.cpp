@@ -1,5 +1,4 @@
 // Tests the C++ layer on real servers: tools/servers run 3 -- test_cpp. Compiled once per standard and compiler.
-#define DOCTEST_CONFIG_IMPLEMENT_WITH_MAIN
 #include "support.hpp"
 
 #include <atomic>
