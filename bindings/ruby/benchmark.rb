@@ -30,7 +30,7 @@ def contestant(which)
   if which == "redis-rb"
     require "redis"
     require "securerandom"
-    return ["`SET` and `EVALSHA` through redis-rb #{Redis::VERSION}", method(:by_hand)]
+    return ["by hand on redis-rb #{Redis::VERSION}", method(:by_hand)]
   end
   require "redlock/ffi"
   client = Redlock::FFI::Client.new
