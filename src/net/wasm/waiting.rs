@@ -155,17 +155,6 @@ impl SignalsBlocked {
 
 pub type SignalsOnlyInSleeps = SignalsBlocked;
 
-#[derive(Debug)]
-pub struct Urgency;
-
-impl Urgency {
-    pub fn of_this_thread() -> Urgency {
-        Urgency
-    }
-
-    pub fn set(&mut self, _is_urgent: bool) {}
-}
-
 pub fn niceness() -> i32 {
     0
 }

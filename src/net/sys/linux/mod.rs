@@ -2,9 +2,9 @@
 
 mod epoll;
 mod futex;
-mod urgency;
+mod priority;
 
 pub use epoll::Epoll;
 pub use futex::Futex;
 pub(super) use libc::ppoll;
-pub use urgency::{Urgency, niceness};
+pub use priority::niceness;

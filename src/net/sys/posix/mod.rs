@@ -3,10 +3,10 @@
 pub mod caught;
 mod futex;
 mod ppoll;
-mod urgency;
+mod priority;
 mod watcher;
 
 pub use futex::Futex;
 pub(super) use ppoll::ppoll;
-pub use urgency::{Urgency, niceness};
+pub use priority::niceness;
 pub use watcher::Epoll;

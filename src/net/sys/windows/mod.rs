@@ -7,7 +7,7 @@
 #[path = "../posix"]
 mod calls {
     pub mod futex;
-    pub mod urgency;
+    pub mod priority;
     pub mod watcher;
 }
 mod descriptor;
@@ -39,7 +39,7 @@ use windows_sys::Win32::System::Performance::{QueryPerformanceCounter, QueryPerf
 use windows_sys::Win32::System::Threading::{GetCurrentThreadId, GetThreadId};
 
 pub use calls::futex::Futex;
-pub use calls::urgency::{Urgency, niceness};
+pub use calls::priority::niceness;
 pub use calls::watcher::Epoll;
 use descriptor::Descriptor;
 pub use eventfd::EventFd;
