@@ -14,7 +14,7 @@ use std::task::{Poll, Waker};
 use crate::core::operation::{Input, OpId, Operation};
 use crate::core::report::{Failure, Status};
 
-use super::shared::{AFTER_PANIC, Shared, closed, forked};
+use super::shared::{AFTER_PANIC, Shared, closed, forked, wake_tasks};
 use crate::engine::error::Error;
 use crate::engine::state::State;
 use crate::engine::state::outcome::Finished;
@@ -139,7 +139,7 @@ impl Drop for LastWake<'_> {
     fn drop(&mut self) {
         let Err(poisoned) = self.0.state.lock() else { return };
         let wakers = poisoned.into_inner().fail_tasks(&Failure::plain(Status::Internal, AFTER_PANIC));
-        wakers.into_iter().for_each(Waker::wake);
+        wake_tasks(wakers);
     }
 }
 
@@ -158,6 +158,29 @@ mod tests {
     impl Wake for Notify {
         fn wake(self: Arc<Notify>) {
             let _ = self.0.send(());
+        }
+    }
+
+    struct Broken(Notify);
+
+    impl Wake for Broken {
+        fn wake(self: Arc<Broken>) {
+            let _ = self.0.0.send(());
+            panic!("the executor is gone");
+        }
+    }
+
+    #[test]
+    fn the_driver_outlives_wakers_that_panic() {
+        let handle = Redlock::new(&["unix:///dev/null/redis.sock"], &Options::default()).expect("a valid URL");
+        let request = LockRequest { resource: b"a".to_vec(), ttl_ms: 1_000, wait_ms: 50, ..LockRequest::default() };
+        let (sender, woken) = mpsc::channel();
+        let waker = Waker::from(Arc::new(Broken(Notify(sender))));
+        for _ in 0..3 {
+            let call = pin!(handle.start_lock(&request).expect("an open handle"));
+            if call.poll(&mut Context::from_waker(&waker)).is_pending() {
+                woken.recv_timeout(Duration::from_secs(30)).expect("the task is woken");
+            }
         }
     }
 
