@@ -82,4 +82,11 @@ impl Lease {
     pub fn report_loss(&self, report_loss: bool) -> Result<(), Error> {
         self.shared.with_reports(|state, _, _| state.report_loss(self.id, report_loss))
     }
+
+    /// Lets the application log the loss of this lease itself, so that [`Redlock::next_report`] does not report it.
+    /// Returns false if the loss has already been reported, in either way.
+    #[must_use]
+    pub fn take_loss_report(&self) -> bool {
+        self.shared.with_reports(|state, _, _| state.take_loss_report(self.id)).unwrap_or(true)
+    }
 }

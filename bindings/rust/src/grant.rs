@@ -71,6 +71,13 @@ impl Grant {
         }
     }
 
+    pub(crate) fn take_loss_report(&self) -> bool {
+        match self {
+            Grant::Real(lease) => lease.take_loss_report(),
+            Grant::Fake(_) => true,
+        }
+    }
+
     pub(crate) fn drop_min_hold(&self) -> Result<(), Error> {
         match self {
             Grant::Real(lease) => lease.drop_min_hold(),

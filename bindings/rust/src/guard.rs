@@ -20,7 +20,7 @@ use crate::time::ms;
 /// the lock was held until the end. The methods of [`Lease`] tell whether it is still held.
 #[must_use = "the lock is released as soon as the guard is dropped"]
 pub struct Guard {
-    held: Arc<Held>,
+    pub(crate) held: Arc<Held>,
     lease: Lease,
     /// Dropping it has nothing left to send.
     has_let_go: bool,
@@ -154,7 +154,7 @@ impl Drop for Guard {
             drop(self.held.lease.start_unlock());
             if let Some(why) = loss {
                 let topic = "guards of lost locks were dropped";
-                self.held.session.warn_of_loss(self.name(), topic, "dropped the guard of a lost lock", &why);
+                self.held.warn_of_loss(topic, format_args!("dropped the guard of a lost lock: {why}"));
             }
         }
         self.held.report_release();

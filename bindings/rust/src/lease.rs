@@ -173,6 +173,14 @@ impl Held {
         Some(self.lose(Error::of_engine(self.lease.check().err()?)))
     }
 
+    /// Logs a loss that has not been logged yet, within the library's limit for similar warnings. `topic` completes the words
+    /// "12 more" in their summary.
+    pub(crate) fn warn_of_loss(&self, topic: &str, message: fmt::Arguments<'_>) {
+        if cfg!(feature = "tracing") && self.lease.take_loss_report() && self.session.handle.admit_report(topic) {
+            log!(warn, lock = self.lease.resource(), "{message}");
+        }
+    }
+
     /// Reports the release, unless a loss was reported.
     pub(crate) fn report_release(&self) {
         if !self.is_reported.swap(true, Ordering::SeqCst) {

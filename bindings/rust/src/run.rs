@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::Poll;
 
 use crate::blocking::block_on;
@@ -147,7 +148,7 @@ impl Lock {
             let Some(why) = guard.check().err().filter(|why| why.kind() == ErrorKind::Lost) else {
                 return finish(guard).await.map(|()| output);
             };
-            self.session.warn_of_loss(guard.name(), "leaders stepped down", "the leader has stepped down", &why);
+            guard.held.warn_of_loss("leaders stepped down", format_args!("the leader has stepped down: {why}"));
         }
     }
 
@@ -197,14 +198,20 @@ impl Drop for Term<'_> {
 /// Releases the lock after its work. It fails only if the work was told to stop, or was not protected until its end.
 async fn finish(guard: Guard) -> Result<(), Error> {
     let verdict = guard.check();
-    match guard.unlock().await {
+    let held = Arc::clone(&guard.held);
+    let verdict = match guard.unlock().await {
         Err(error) if error.kind() == ErrorKind::Lost => verdict.and(Err(error)),
         Err(error) => {
             log!(warn, "the release is not confirmed yet: {error}");
             verdict
         }
         Ok(()) => verdict,
+    };
+    // The error alone is not enough, because programs often spawn the work and never look at its result.
+    if let Some(why) = verdict.as_ref().err().filter(|why| why.kind() == ErrorKind::Lost) {
+        held.warn_of_loss("locks were lost", format_args!("{why}"));
     }
+    verdict
 }
 
 /// The output of `work`, unless the lease ends first. The work is not polled again after that.

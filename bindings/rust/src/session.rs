@@ -9,7 +9,6 @@ use crate::core::report::Status;
 use crate::credentials::ProviderError;
 use crate::engine::{self, LockRequest, Redlock};
 use crate::error::Error;
-use crate::log::log;
 use crate::observer::Observers;
 use crate::testing::FakeServer;
 
@@ -95,14 +94,6 @@ impl Session {
         let (resource, token) = (name.to_vec(), token.map(<[u8]>::to_vec));
         let ttl_ms = ttl_ms.unwrap_or(*engine::TTL_MS_RANGE.start());
         self.handle.check(&LockRequest { resource, token, ttl_ms, ..LockRequest::default() })
-    }
-
-    /// Logs a loss that the application gets no error for, within the library's limit for similar warnings. `topic` completes
-    /// the words "12 more" in their summary.
-    pub(crate) fn warn_of_loss(&self, name: &[u8], topic: &str, what: &str, why: &Error) {
-        if cfg!(feature = "tracing") && self.handle.admit_report(topic) {
-            log!(warn, lock = name, "{what}: {why}");
-        }
     }
 
     /// Converts an error of the library. If the nodes failed while the credential provider did, that is its source.

@@ -91,6 +91,11 @@ impl State {
         self.is_closed || self.report_log.limit.admit(now, Level::Warning, topic)
     }
 
+    /// Marks the loss of a lease as reported, and returns whether it had not been reported before.
+    pub(crate) fn take_loss_report(&mut self, lease: LeaseId) -> bool {
+        self.report_log.troubles.insert(lease, Trouble::LossReported) != Some(Trouble::LossReported)
+    }
+
     pub(crate) fn report_loss(&mut self, lease: LeaseId, is_wanted: bool) {
         self.report_log.choices.insert(lease, is_wanted);
     }

@@ -88,6 +88,34 @@ async fn a_loss_that_no_error_tells_of_is_logged() {
 }
 
 #[tokio::test]
+async fn a_loss_under_run_is_logged() {
+    listen();
+    let cluster = Cluster::start(1);
+    let work = async {
+        cluster[0].cli(&["DEL", "running"]);
+        std::future::pending::<()>().await;
+    };
+    soon(connect(&cluster).lock("running").ttl(LONG).run(work)).await.expect_err("a loss");
+    assert_eq!(count(&["WARN", "lock lost", "lock=\"running\""]), 1);
+}
+
+#[tokio::test]
+async fn a_loss_that_was_logged_during_the_work_is_not_logged_again_at_its_end() {
+    listen();
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let guard = locks.lock("slow/guard").ttl(LONG).await.expect("a lock");
+    let work = async {
+        cluster[0].cli(&["DEL", "slow/guard", "slow/work"]);
+        logged(&["WARN", "slow/guard"]).await;
+        logged(&["WARN", "slow/work"]).await;
+    };
+    locks.lock("slow/work").ttl(LONG).run_with(|_| work).await.expect_err("a loss");
+    drop(guard);
+    assert_eq!(count(&["WARN", "slow/"]), 2);
+}
+
+#[tokio::test]
 async fn many_losses_are_summarised_by_the_time_the_client_is_closed() {
     listen();
     let cluster = Cluster::start(1);
