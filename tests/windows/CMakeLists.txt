@@ -14,6 +14,9 @@ if(MINGW)
     list(APPEND sources "${root}/examples-c/extend.c" "${root}/examples-c/long_job.c" "${root}/examples-c/worker_pool.c")
     add_compile_options(-Wall -Wextra -pedantic)
     add_link_options(-static -pthread)
+elseif(MSVC)
+    # As in a new project of Visual Studio.
+    set_source_files_properties(plugin.cpp PROPERTIES COMPILE_OPTIONS /sdl)
 endif()
 
 # With a generator expression, Visual Studio adds no folder for the configuration.
@@ -25,6 +28,10 @@ foreach(source IN LISTS sources)
 endforeach()
 target_include_directories(platform PRIVATE "${root}/examples-c")
 target_link_libraries(platform PRIVATE ws2_32)
+add_library(plugin SHARED plugin.cpp)
+set_target_properties(plugin PROPERTIES PREFIX "")
+target_link_libraries(plugin PRIVATE redlock::redlock)
+add_executable(plugin_host plugin_host.c)
 add_executable(unloading unloading.c)
 target_include_directories(unloading PRIVATE "$<TARGET_PROPERTY:redlock::redlock,INTERFACE_INCLUDE_DIRECTORIES>")
 

@@ -12,6 +12,17 @@
 
 #include "error.hpp"
 
+#if defined(_WIN32) && !defined(_WINDOWS_)
+// As in <windows.h>, whose macros would break programs that do not expect them.
+#if defined(NO_STRICT)
+typedef void *HMODULE;
+#else
+typedef struct HINSTANCE__ *HMODULE;
+#endif
+extern "C" __declspec(dllimport) int __stdcall GetModuleHandleExW(unsigned long, const wchar_t *, HMODULE *);
+extern "C" __declspec(dllimport) int __stdcall FreeLibrary(HMODULE);
+#endif
+
 namespace redlock {
 namespace detail {
 
@@ -33,12 +44,22 @@ public:
 #else
         thread_ = std::thread(run, argument);
 #endif
+        // A DLL stays loaded while the thread runs its code. Otherwise FreeLibrary() could run a destructor that joins the
+        // thread, under the loader lock that the thread needs in order to exit.
+        static const wchar_t in_this_module = 0;
+        const unsigned long from_address = 4; // GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS
+        (void)GetModuleHandleExW(from_address, &in_this_module, &module_);
         return true;
     }
-    void join() noexcept { thread_.join(); }
+    void join() noexcept
+    {
+        thread_.join();
+        (void)FreeLibrary(module_);
+    }
 
 private:
     std::thread thread_;
+    HMODULE module_ = nullptr;
 #else
     /// Returns false if the process cannot start a thread.
     bool start(function run, void *argument) noexcept
