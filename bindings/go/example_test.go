@@ -130,7 +130,8 @@ func ExampleClient_LockAll() {
 	// Output: moved from 7 to 9
 }
 
-// Any number of readers search the index, but not while it is rebuilt.
+// Any number of readers search the index, but not while it is rebuilt. Do not take a read lock inside another one
+// on the same name, because that deadlocks once a writer waits.
 func ExampleWithShared() {
 	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
 	if err != nil {
@@ -139,12 +140,9 @@ func ExampleWithShared() {
 	defer client.Close()
 	ctx := context.Background()
 
-	err = client.Do(ctx, "example/index", func(ctx context.Context) error {
+	err = client.Do(ctx, "example/index", func(context.Context) error {
 		fmt.Println("searching")
-		return client.Do(ctx, "example/index", func(context.Context) error {
-			fmt.Println("another one searches, too")
-			return nil
-		}, redlock.WithShared())
+		return nil
 	}, redlock.WithShared())
 	if err != nil {
 		log.Fatal(err)
@@ -157,7 +155,6 @@ func ExampleWithShared() {
 	fmt.Println(err)
 	// Output:
 	// searching
-	// another one searches, too
 	// rebuilding alone
 	// <nil>
 }
@@ -181,6 +178,7 @@ func ExampleWithLimit() {
 }
 
 // Several machines start the same job each minute. The first one runs it, and the others skip it, even if it has ended already.
+// The wait lets the job outlast a stall of the server, and must be well below the minimum hold time.
 func ExampleWithMinHold() {
 	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
 	if err != nil {
@@ -192,7 +190,7 @@ func ExampleWithMinHold() {
 		err = client.Do(context.Background(), "example/minutely", func(context.Context) error {
 			fmt.Println("running the job")
 			return nil
-		}, redlock.WithMinHold(50*time.Second), redlock.WithWait(0))
+		}, redlock.WithMinHold(50*time.Second), redlock.WithWait(5*time.Second))
 		if errors.Is(err, redlock.ErrNotAcquired) {
 			fmt.Println("it has run already")
 		}

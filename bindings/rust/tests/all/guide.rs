@@ -136,8 +136,8 @@ async fn lock_types(locks: Client) -> Outcome {
     let _permit = locks.lock("exports").limit(4).await?;
     // A multi-lock, which gets all names or none.
     let _accounts = locks.lock("accounts/1").and("accounts/2").await?;
-    // At most once per hour, even if the job takes only a second.
-    let _hourly = locks.lock("digest").min_hold(Duration::from_secs(3600)).if_free().await?;
+    // An hourly job. Hold it for at most 90 % of the interval, or the next run is skipped.
+    let _hourly = locks.lock("digest").min_hold(Duration::from_secs(50 * 60)).if_free().await?;
     Ok(())
 }
 
