@@ -99,6 +99,24 @@ pub const RETRY_JITTER_MS: u64 = 100;
 /// Default of [`Config::drift_ppm`]: 1 %, as on the Redis "Distributed Locks" page.
 pub const DRIFT_PPM: u64 = 10_000;
 
+/// With the default node timeout, how long calls wait for a reply without which there is no quorum.
+pub const PATIENT_REPLY_MS: u64 = 1_000;
+/// With the default timeouts, how long it may take to make a connection without which there is no quorum.
+pub const PATIENT_CONNECT_MS: u64 = 2_000;
+
+/// Which timeouts may be exceeded when a quorum depends on it, because the program has not chosen them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Patience {
+    /// Both timeouts are exact.
+    #[default]
+    None,
+    /// A reply may take up to [`PATIENT_REPLY_MS`]. The connect timeout is exact.
+    Replies,
+    /// In addition, connecting may take up to [`PATIENT_CONNECT_MS`].
+    Full,
+}
+
 /// The time that is added to the node timeout if replicas must confirm grants. A request may have to sit through two
 /// `WAIT` commands: an earlier request's and its own. Their timeouts add up to the configured node timeout, and each
 /// can end up to 100 ms late, because an idle server checks timeouts only ten times a second (`hz 10`).

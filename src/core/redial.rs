@@ -12,6 +12,10 @@ const REST_MAX_MS: u64 = 1_000;
 /// A connection that has lasted this long resets the reconnection backoff, whatever ended it.
 const STEADY_NS: u64 = 1_000 * NS_PER_MS;
 
+/// While connection attempts keep failing, one in this many may take long even if the last connection was made quickly.
+/// Otherwise a client could never connect again after its network has become slow.
+const PATIENT_ONE_IN: u32 = 4;
+
 /// The history of one node's connections, which determines the pause before the next attempt. All times are on the wait
 /// clock.
 #[derive(Debug, Clone, Copy, Default)]
@@ -21,6 +25,10 @@ pub struct Redial {
     /// When the latest connection became ready for requests. `None` if the latest attempt has not got that far.
     up_mono_ns: Option<u64>,
     was_of_use: bool,
+    /// The current connection attempt, or the one that redirected the client to this server, was given more time.
+    is_prolonged: bool,
+    /// The last connection was made within the usual connect timeout.
+    was_quick: bool,
 }
 
 impl Redial {
@@ -34,6 +42,14 @@ impl Redial {
     /// Records that the connection has been ready for requests since `since_mono_ns`.
     pub fn is_up(&mut self, since_mono_ns: u64) {
         self.up_mono_ns = Some(since_mono_ns);
+        self.was_quick = !std::mem::take(&mut self.is_prolonged);
+    }
+
+    /// Decides whether an overdue connection attempt that a quorum depends on gets more time. If the last connection was
+    /// made quickly, starting again promises to be faster, and held leases may depend on that.
+    pub fn prolongs(&mut self) -> bool {
+        self.is_prolonged |= !self.was_quick || self.failures % PATIENT_ONE_IN == PATIENT_ONE_IN - 1;
+        self.is_prolonged
     }
 
     /// Records that the server has answered a request on this connection, which shows that the server works.
@@ -45,6 +61,7 @@ impl Redial {
     /// the wait clock.
     #[must_use]
     pub fn ended(&mut self, now: Now) -> u64 {
+        self.is_prolonged = false;
         let was_worth_it =
             self.up_mono_ns.is_some_and(|since| self.was_of_use || now.mono_ns.saturating_sub(since) >= STEADY_NS);
         self.failures = if was_worth_it { 0 } else { self.failures.saturating_add(1) };
@@ -105,6 +122,22 @@ mod tests {
         redial.was_of_use();
         assert_eq!(redial.ended(at_ms(now_ms + 500)), (now_ms + 500) * NS_PER_MS);
         assert_eq!(redial.failures(), 0);
+    }
+
+    #[test]
+    fn after_a_quick_connection_only_every_fourth_attempt_gets_more_time() {
+        let mut redial = Redial::default();
+        assert!(redial.prolongs(), "the first connection");
+        redial.is_up(0);
+        let _ = redial.ended(at_ms(5_000));
+        assert!(redial.prolongs(), "the last connection was slow");
+        let _ = redial.ended(at_ms(5_000));
+        redial.is_up(0);
+        for expected in [false, false, false, true, false] {
+            let _ = redial.ended(at_ms(5_000));
+            redial.dialled(at_ms(5_000));
+            assert_eq!(redial.prolongs(), expected);
+        }
     }
 
     #[test]

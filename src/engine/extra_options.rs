@@ -26,6 +26,10 @@ pub struct ExtraOptions {
     /// [`Redlock::credentials_wanted`](super::Redlock::credentials_wanted) asks for them. The handle does not connect
     /// to a node before it has got the first credentials.
     pub provide_credentials: bool,
+    /// Calls never wait longer than [`Options::node_timeout_ms`], even if that has its default value.
+    pub exact_node_timeout: bool,
+    /// Connecting never takes longer than [`Options::connect_timeout_ms`], even if that has its default value.
+    pub exact_connect_timeout: bool,
 }
 
 impl ExtraOptions {

@@ -290,12 +290,14 @@ impl ClientBuilder {
     /// servers.
     pub fn node_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.options.node_timeout_ms = ms(timeout);
+        self.extra.exact_node_timeout = true;
         self
     }
 
     /// Sets how long connecting may take, including name resolution, TLS and login. The default is 500 ms.
     pub fn connect_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.options.connect_timeout_ms = ms(timeout);
+        self.extra.exact_connect_timeout = true;
         self
     }
 

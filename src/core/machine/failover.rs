@@ -42,14 +42,14 @@ impl Machine {
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
         let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
-        let (node_timeout_ns, connect_timeout_ns) = (self.node_timeout_ns(), self.connect_timeout_ns());
+        let (reply_ns, connect_timeout_ns) = (self.longest_reply_ns(), self.connect_timeout_ns());
         let node = &mut self.nodes[from];
         // Reconnections in search of the master are rate-limited unless they are urgent. A READONLY error is urgent if
         // a call waits for the request, or if the request sets or extends a key. A background release is not urgent,
         // because it could be refused on each new connection and so cause endless reconnections.
         let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
         if node.link == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
-            node.leave(cx.now, node_timeout_ns);
+            node.leave(cx.now, reply_ns);
         }
         if !is_replica || node.link != LinkState::Leaving {
             return false;

@@ -102,7 +102,7 @@ impl Machine {
 
 /// Returns the operation that waits for the answer addressed to `reply_to`. Returns `None` if there is no such
 /// operation, and also for the vote on a lock attempt.
-fn call_of(reply_to: &ReplyTo) -> Option<OpId> {
+pub(super) fn call_of(reply_to: &ReplyTo) -> Option<OpId> {
     match *reply_to {
         ReplyTo::Extension { op, .. } | ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) => Some(op),
         ReplyTo::Release { op, .. } => op,

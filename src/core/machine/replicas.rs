@@ -22,6 +22,9 @@ use crate::core::time::Now;
 /// sends more, the grants that await this `WAIT` are treated as unconfirmed.
 const PUSHES_HELD_MAX: usize = 65_536;
 
+/// For how long `WAIT` gets no added time after one has failed in spite of it, unless the replicas confirm again.
+const BRIEF_WAITS_MS: u64 = 10_000;
+
 impl Machine {
     /// Sends `WAIT` to those of `nodes` that have `min_replicas`, to learn whether their replicas have received the
     /// writes sent so far. If a node already has a `WAIT` in flight, the new one is sent when that one is answered.
@@ -31,7 +34,8 @@ impl Machine {
             let confirmations = &mut self.nodes[node].confirmations;
             confirmations.is_needed_again = std::mem::replace(&mut confirmations.is_asked, true);
             if !confirmations.is_needed_again {
-                let (replicas, timeout_ms) = (self.config.min_replicas[node], self.config.replica_timeout_ms);
+                let (replicas, timeout_ms) = (self.config.min_replicas[node], self.replica_timeout_ms(now, node));
+                self.nodes[node].confirmations.timeout_ms = timeout_ms;
                 let request = Request::Confirm { replicas, timeout_ms };
                 sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), request, ReplyTo::Nobody);
             }
@@ -60,6 +64,12 @@ impl Machine {
 
     fn on_confirmation(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply) {
         let shortfall = self.shortfall(from, reply);
+        let node = &mut self.nodes[from];
+        if shortfall.is_none() {
+            node.brief_waits_until_mono_ns = 0;
+        } else if node.confirmations.timeout_ms > self.config.replica_timeout_ms {
+            node.brief_waits_until_mono_ns = cx.now.mono_after_ms(BRIEF_WAITS_MS);
+        }
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
         self.nodes[from].confirmations.hold(Heard::Reply(reply));
         self.process_held(cx, from, shortfall.as_ref());
@@ -78,14 +88,14 @@ impl Machine {
     /// Checks the answer to a `WAIT`. Returns a fault if the command has failed or too few replicas have confirmed the
     /// writes, and `None` if enough have.
     fn shortfall(&self, from: NodeId, reply: Reply) -> Option<Fault> {
-        let (needed, timeout_ms) = (self.config.min_replicas[from], self.config.replica_timeout_ms);
+        let (needed, timeout_ms) = (self.config.min_replicas[from], self.nodes[from].confirmations.timeout_ms);
         let count = match reply {
             Reply::Refused(fault) | Reply::Unclear(fault) => return Some(fault),
             Reply::Count(count) => count,
             _ => 0,
         };
         (count < needed).then(|| {
-            let text = format!("{count} of {needed} replicas confirmed within {timeout_ms} ms");
+            let text = format!("{count} of {needed} replicas confirmed within {timeout_ms} ms (see node_timeout)");
             Fault::new(FaultKind::Refused, text).because(Cause::NoReplicas)
         })
     }

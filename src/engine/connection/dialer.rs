@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::core::config::PATIENT_CONNECT_MS;
 use crate::core::redial::Redial;
 use crate::core::request::{Fault, FaultKind, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
@@ -94,7 +95,12 @@ pub(super) struct Dialer {
     endpoint: Arc<Endpoint>,
     pub(super) login: Login,
     pub(super) renewal: Renewal,
+    /// The configured connect timeout.
+    usual_timeout_ns: u64,
+    /// The timeout of the current connection attempt.
     connect_timeout_ns: u64,
+    /// The connect timeout is the default, and there is no quorum without this node.
+    pub(super) is_needed: bool,
     phase: Phase,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
@@ -114,7 +120,9 @@ impl Dialer {
             route,
             login,
             renewal: Renewal::default(),
+            usual_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
             connect_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
+            is_needed: false,
             phase: Phase::Resting { until_mono_ns: 0 },
             abandoned: None,
             abandoned_importer: None,
@@ -174,6 +182,7 @@ impl Dialer {
             }
             Phase::Resting { .. } => {
                 self.endpoint = self.route.depart();
+                self.connect_timeout_ns = self.usual_timeout_ns;
                 let stream = Stream::dial(&self.endpoint);
                 self.redial.dialled(now);
                 let (since_mono_ns, timeout_ns) = (now.mono_ns, self.connect_timeout_ns);
@@ -217,7 +226,7 @@ impl Dialer {
             // socket.
             Ok(Progress::Pending) if is_overdue && !has_moved => {
                 let fault = too_slow(connect_timeout_ns, &stream.stage().to_string());
-                return self.fail(now, registration, fault);
+                return if self.prolongs() { None } else { self.fail(now, registration, fault) };
             }
             Ok(progress) => progress,
             Err(fault) => return self.fail(now, registration, fault),
@@ -235,6 +244,18 @@ impl Dialer {
             registration.withdraw();
         }
         None
+    }
+
+    /// Gives an overdue connection attempt more time, once, if a quorum depends on it and there is nothing better to
+    /// try. Returns false if the attempt has failed.
+    fn prolongs(&mut self) -> bool {
+        let patient_ns = PATIENT_CONNECT_MS * NS_PER_MS;
+        let may_help = self.is_needed && self.connect_timeout_ns < patient_ns && !self.route.has_another();
+        let prolongs = may_help && self.redial.prolongs();
+        if prolongs {
+            self.connect_timeout_ns = patient_ns;
+        }
+        prolongs
     }
 
     fn greet(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
@@ -285,7 +306,7 @@ impl Dialer {
     pub(super) fn limit_login(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
         let Phase::Greeting { since_mono_ns, .. } = &self.phase else { return None };
         let is_due = now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns);
-        if !is_due || self.asks_another(now, registration) {
+        if !is_due || self.prolongs() || self.asks_another(now, registration) {
             return None;
         }
         Some(self.down(now, registration, too_slow(self.connect_timeout_ns, "logging in")))
@@ -395,7 +416,7 @@ impl Dialer {
     /// redirection points. The new dialer logs in with the same credentials as this one.
     pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
         let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
-        let connect_timeout_ms = self.connect_timeout_ns / NS_PER_MS;
+        let connect_timeout_ms = self.usual_timeout_ns / NS_PER_MS;
         let dialer = Dialer::new(self.route.for_importer(place.clone()), login, connect_timeout_ms);
         Dialer { renewal: self.renewal.for_importer(), abandoned_importer: self.abandoned_importer.clone(), ..dialer }
     }
@@ -449,5 +470,6 @@ fn next_address_mono_ns(now: Now, stream: &Stream, since_mono_ns: u64, connect_t
 
 fn too_slow(connect_timeout_ns: u64, stage: &str) -> Fault {
     let timeout_ms = connect_timeout_ns / NS_PER_MS;
-    Fault::new(FaultKind::Unreachable, format!("no connection within {timeout_ms} ms, still {stage}"))
+    let text = format!("no connection within {timeout_ms} ms, still {stage} (see connect_timeout)");
+    Fault::new(FaultKind::Unreachable, text)
 }

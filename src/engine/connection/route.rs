@@ -237,10 +237,19 @@ impl Route {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
             return false;
         }
-        let count = self.seeds.len().min(own + 1);
+        let count = self.pass_length();
         self.current = (self.current + 1) % count;
         self.failed = (self.failed + 1) % count;
         self.failed != 0
+    }
+
+    /// Whether another Sentinel or cluster member would be tried at once if the current connection attempt failed.
+    pub(super) fn has_another(&self) -> bool {
+        self.place.is_none() && self.failed + 1 < self.pass_length()
+    }
+
+    fn pass_length(&self) -> usize {
+        self.seeds.len().min(self.names.len() + 1)
     }
 
     /// Adds the address of the server that failed to the text of `fault`, unless the route has only one address. If all

@@ -95,7 +95,10 @@ fn a_connected_node_that_does_not_vote_is_reported_as_late() {
     script.pass_ms(30);
     script.pass_ms(1);
     let failure = script.failure(op);
-    assert_eq!(failure.to_string(), "not acquired: held on node 2; node 3: timeout after 50 ms; confirmed by node 1");
+    assert_eq!(
+        failure.to_string(),
+        "not acquired: held on node 2; node 3: timeout after 50 ms (see node_timeout); confirmed by node 1"
+    );
 }
 
 #[test]

@@ -1,0 +1,89 @@
+//! Ends a lock operation's wait for a node before the request itself times out. The time at which that happens is the
+//! node's *cutoff*. It affects only this operation: the node stays usable, and other calls go on waiting for it.
+
+use super::{Context, Machine};
+use crate::core::config::Patience;
+use crate::core::operation::OpId;
+use crate::core::request::NodeId;
+use crate::core::state::node::Node;
+use crate::core::state::ops::{LockOp, Op, Phase};
+use crate::core::state::round::{Answer, Round};
+use crate::core::state::timers::Sleeper;
+
+impl Machine {
+    /// Sets the timer of a lock operation that waits for answers to its earliest cutoff, if it has one.
+    #[cold]
+    pub(super) fn plan_cutoff(&mut self, op: OpId) {
+        let Some((lock, round)) = self.open_round(op) else { return };
+        if let Some(due) = round.awaited.iter().filter_map(|at| self.cutoff(lock, round, at)).min() {
+            self.timers.set(Sleeper::Op(op), Some(due));
+        }
+    }
+
+    /// Counts the nodes whose cutoff has passed as failed, and continues the operation without them.
+    pub(super) fn cut_off(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some((lock, round)) = self.open_round(op) else { return };
+        let has_passed = |due: Option<u64>| due.is_some_and(|due| due <= cx.now.mono_ns);
+        let late = round.awaited.filter(|at| has_passed(self.cutoff(lock, round, at)));
+        let is_last = late.iter().any(|at| has_passed(self.callers_cutoff(lock, round, at)));
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
+        let (round, attempt) = match &mut lock.phase {
+            Phase::Voting(attempt) => (&mut self.leases[*attempt].votes, Some(*attempt)),
+            Phase::Asking(round) => (&mut **round, None),
+            _ => return,
+        };
+        for at in late.iter() {
+            let (node, waited_ns) = (&self.nodes[at], cx.now.mono_ns.saturating_sub(round.asked.mono_ns));
+            let fault = if node.has_connection() { Node::timeout(waited_ns) } else { node.why_down() };
+            round.answer(at, Answer::Failed(fault.into()), cx.now);
+        }
+        if is_last && attempt.is_some() {
+            // This counts as the call's attempt, so that it gets no second one as it would after a lost connection.
+            lock.last_votes = round.clone();
+        }
+        self.plan_cutoff(op);
+        match attempt {
+            Some(attempt) => self.judge_attempt(cx, op, attempt),
+            None => self.judge_explanation(cx, op),
+        }
+    }
+
+    /// Returns the lock operation and the answers that it has so far, if it needs more of them to go on.
+    fn open_round(&self, op: OpId) -> Option<(&LockOp, &Round)> {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return None };
+        match &lock.phase {
+            Phase::Voting(attempt) => Some((lock, &self.leases.get(*attempt)?.votes)),
+            Phase::Asking(round) => Some((lock, round)),
+            _ => None,
+        }
+    }
+
+    fn cutoff(&self, lock: &LockOp, round: &Round, at: NodeId) -> Option<u64> {
+        if matches!(lock.phase, Phase::Voting(_)) && !round.is_open(self.quorum) {
+            // The attempt has its quorum, and only waits for the application's event loop.
+            return None;
+        }
+        self.rivals_cutoff(round, at).into_iter().chain(self.callers_cutoff(lock, round, at)).min()
+    }
+
+    /// If a node has refused the attempt and a quorum is connected, the other nodes get only the node timeout to
+    /// connect. The votes may be split between several clients, which may all be waiting for this attempt's keys.
+    fn rivals_cutoff(&self, round: &Round, at: NodeId) -> Option<u64> {
+        let has_quorum = || self.nodes.iter().filter(|node| node.is_up()).count() >= self.quorum;
+        (!round.not.is_empty() && !self.is_connected(at) && has_quorum())
+            .then(|| round.asked.mono_after_ms(self.config.node_timeout_ms))
+    }
+
+    /// Once the caller's waiting time is over, a node gets only the usual timeouts, and not the patient ones. A distant
+    /// node still gets two of its round trips, or the last attempt could never tell a busy lock from an outage.
+    fn callers_cutoff(&self, lock: &LockOp, round: &Round, at: NodeId) -> Option<u64> {
+        let (node, limit) = (&self.nodes[at], lock.limit_mono_ns().filter(|_| self.patience != Patience::None)?);
+        let due = if node.parked.is_empty() {
+            let since = node.silent_since().filter(|_| node.is_slow)?.max(round.asked.mono_ns);
+            since.saturating_add(self.node_timeout_ns().max(node.usual_reply_ns().unwrap_or(0) / 2))
+        } else {
+            node.search.waits_from_ns(round.asked).saturating_add(self.connect_timeout_ns())
+        };
+        Some(due.max(limit))
+    }
+}
