@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import inspect
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
-from typing import Any, Callable, TypeVar
+from typing import Any, Callable, Iterator, TypeVar
 
 Result = TypeVar("Result")
 
@@ -14,10 +15,46 @@ _LATER = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isas
 _DECORATORS: tuple[Any, ...] = contextlib.contextmanager, contextlib.asynccontextmanager
 #: What such functions return. Other context managers, such as files, and tasks are results like any other.
 _UNFINISHED = {CoroutineType, GeneratorType, AsyncGeneratorType, *(type(decorate(iter)(())) for decorate in _DECORATORS)}
+#: How many wrappers and wrapped functions are examined. They may refer to each other.
+_WRAPPERS_MAX = 100
 
 
 def _runs_later(function: Callable[..., Any]) -> bool:
     return any(is_kind(function) for is_kind in _LATER)
+
+
+def _wrapped_by(wrapper: Any) -> Iterator[Any]:
+    """Yields the values among which a wrapper keeps its function, also if its decorator does not use functools.wraps."""
+    if hasattr(wrapper, "__wrapped__"):
+        yield wrapper.__wrapped__
+    elif isinstance(wrapper, functools.partial):
+        yield wrapper.func
+    elif inspect.ismethod(wrapper):
+        yield wrapper.__func__
+    elif not inspect.isfunction(wrapper):
+        yield type(wrapper).__call__
+        if _forwards_arguments(type(wrapper).__call__):
+            yield from getattr(wrapper, "__dict__", {}).values()
+    elif _forwards_arguments(wrapper):
+        for cell in wrapper.__closure__ or ():
+            # A variable may have no value yet.
+            with contextlib.suppress(ValueError):
+                yield cell.cell_contents
+
+
+def _forwards_arguments(function: Any) -> bool:
+    return inspect.isfunction(function) and bool(function.__code__.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS))
+
+
+def _wraps_generator(function: Callable[..., Any]) -> bool:
+    """Returns whether the function behind all wrappers is a generator function."""
+    found = [function]
+    for one in found:
+        if inspect.isgeneratorfunction(one) or inspect.isasyncgenfunction(one):
+            return True
+        if len(found) < _WRAPPERS_MAX:
+            found.extend(inner for inner in _wrapped_by(one) if callable(inner) and not inspect.ismethoddescriptor(inner))
+    return False
 
 
 def _refusal(function: Callable[..., Any]) -> TypeError:
@@ -46,9 +83,9 @@ def finished(function: Callable[..., Any], result: Result) -> Result:
     """
     if type(result) not in _UNFINISHED:
         return result
-    if isinstance(result, GeneratorType) and result.__name__ == "<genexpr>" and not _runs_later(inspect.unwrap(function)):
-        # The body has run, and has returned a view of its results.
-        return result
     if isinstance(result, CoroutineType):
         result.close()
+    elif not _wraps_generator(function):
+        # The body has run, and has returned another function's generator, such as that of os.walk().
+        return result
     raise _refusal(function)

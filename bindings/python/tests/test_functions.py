@@ -34,7 +34,22 @@ async def async_generator(*_: object) -> AsyncIterator[int]:
     yield 1
 
 
+def disguised(function: Callable[..., Any]) -> Callable[..., Any]:
+    return lambda *arguments: function(*arguments)
+
+
+class Decorator:
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self.function = function
+
+    def __call__(self, *arguments: Any) -> Any:
+        return self.function(*arguments)
+
+
 LATER = {
+    "generator behind a decorator without wraps": wrapped(disguised(generator)),
+    "generator behind an object": Decorator(generator),
+    "generator behind partial": functools.partial(wrapped(generator), 1),
     "coroutine": wrapped(coroutine),
     "generator": wrapped(generator),
     "async generator": wrapped(async_generator),
@@ -58,6 +73,19 @@ def test_a_body_that_has_run_may_return_anything_else(client: Client, name: str)
     locked, file = client.locked(name), io.StringIO()
     assert locked(wrapped(coroutine, asyncio.run))() == 1 and locked(wrapped(generator, list))() == [1]
     assert locked(lambda: file)() is file and list(locked(lambda: (one for one in [1]))()) == [1]
+
+
+@pytest.mark.parametrize("make", [generator, async_generator, contextlib.contextmanager(generator)])
+def test_a_body_may_return_the_generator_of_another_function(client: Client, name: str, make: Callable[[], Any]) -> None:
+    made = []
+
+    def work(term: object = None) -> Any:
+        made.append(make())
+        return made[-1]
+
+    for function in (work, wrapped(work), disguised(work), Decorator(work)):
+        assert client.locked(name)(function)() is made[-1]
+        assert client.lead(name, function) is made[-1]
 
 
 def test_an_async_client_awaits_a_coroutine_behind_a_wrapper(urls: list[str], name: str) -> None:
