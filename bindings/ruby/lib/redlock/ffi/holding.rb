@@ -85,6 +85,7 @@ module Redlock
       def acquire(wait_ms, observer, must)
         @start_ms = Seconds.now
         observer ? request_observed(wait_ms, observer) : request_lock(wait_ms)
+        QueryCache.clear
         true
       rescue NotAcquiredError => e
         raise if must || e.late?
@@ -112,9 +113,9 @@ module Redlock
         was_stopped = @stopped && ours? && !released?
         begin
           release_after_block if ours?
-        rescue NoQuorumError, UnknownError
+        rescue NoQuorumError, UnknownError => e
           # Nothing shows that the lease was lost. The remaining keys are deleted when their nodes answer again.
-          nil
+          @handle.warn("releases were not confirmed", "the release is not confirmed yet: #{e.message}")
         ensure
           @handle.leave(self)
         end
