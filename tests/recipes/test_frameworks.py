@@ -68,14 +68,22 @@ app.conf.broker_transport_options = {"ack_emulation": False}
 def test_active_job_retries_a_job_until_it_has_the_lock(site: Site) -> None:
     work = """
 $stdout.sync = true
-def ship_order(number)
-  print "begin #{number}\\n"
+GlobalID.app = "shop"
+class Order
+  include GlobalID::Identification
+  attr_reader :id
+
+  def self.find(id) = new(id)
+  def initialize(id) = @id = id
+end
+def ship_order(order)
+  print "begin #{order.id}\\n"
   sleep 1
-  print "end #{number}\\n"
+  print "end #{order.id}\\n"
 end
 ActiveJob::Base.logger = Logger.new($stderr)
 ActiveJob::Base.queue_adapter = ActiveJob::QueueAdapters::AsyncAdapter.new(min_threads: 2, max_threads: 2)
-2.times { ShipJob.perform_later(42) }
+2.times { ShipJob.perform_later(Order.find(42)) }
 sleep
 """
     site.write("shop.rb", faster("ActiveJob", "wait: 5", "wait: 1") + work)
