@@ -16,6 +16,9 @@ const STEADY_NS: u64 = 1_000 * NS_PER_MS;
 /// Otherwise a client could never connect again after its network has become slow.
 const PATIENT_ONE_IN: u32 = 4;
 
+/// A thread that watches a connection attempt notices its timeout within this time.
+const WATCHED_NS: u64 = 50 * NS_PER_MS;
+
 /// The history of one node's connections, which determines the pause before the next attempt. All times are on the wait
 /// clock.
 #[derive(Debug, Clone, Copy, Default)]
@@ -50,6 +53,15 @@ impl Redial {
     pub fn prolongs(&mut self) -> bool {
         self.is_prolonged |= !self.was_quick || self.failures % PATIENT_ONE_IN == PATIENT_ONE_IN - 1;
         self.is_prolonged
+    }
+
+    /// The earliest time at which a connection attempt may have failed, if its failure is noticed now and its timeout
+    /// ends at `due_mono_ns`. Only a timeout that is noticed promptly is certainly new. An error may have waited in the
+    /// socket, and a timeout may have run out while the process was frozen.
+    #[must_use]
+    pub fn failed_since(&self, now: Now, due_mono_ns: u64) -> u64 {
+        let is_new = now.mono_ns.checked_sub(due_mono_ns).is_some_and(|late_ns| late_ns < WATCHED_NS);
+        if is_new { now.mono_ns } else { self.dialled_mono_ns }
     }
 
     /// Records that the server has answered a request on this connection, which shows that the server works.

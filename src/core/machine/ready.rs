@@ -22,6 +22,12 @@ impl Machine {
         self.nodes[node].forget_failure();
     }
 
+    /// Records that the failed connection attempt that the host reports next may have been over since `mono_ns`, because
+    /// nobody may have been reading the socket. Calls that began much later are not failed by it.
+    pub fn backdate_failure(&mut self, node: usize, mono_ns: u64) {
+        self.nodes[node].backdated_mono_ns = Some(mono_ns);
+    }
+
     /// Wakes the operations that wait for a quorum of connections. Called when a node has connected or disconnected.
     pub(super) fn check_ready(&mut self) {
         self.runnable.extend(self.ops_that(|op| matches!(op, Op::Ready { .. })));

@@ -101,6 +101,8 @@ pub(super) struct Dialer {
     connect_timeout_ns: u64,
     /// The connect timeout is the default, and there is no quorum without this node.
     pub(super) is_needed: bool,
+    /// Since when the connection attempt whose failure was just reported may have been over, on the wait clock.
+    pub(super) failed_mono_ns: Option<u64>,
     phase: Phase,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
@@ -123,6 +125,7 @@ impl Dialer {
             usual_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
             connect_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
             is_needed: false,
+            failed_mono_ns: None,
             phase: Phase::Resting { until_mono_ns: 0 },
             abandoned: None,
             abandoned_importer: None,
