@@ -15,6 +15,8 @@ pub enum Question {
     Renew(LeaseId),
     /// Read the lease's key with client tracking, so that the node sends an invalidation message when the key changes.
     Check(LeaseId),
+    /// Read the key to learn whether it has survived a flush.
+    Verify(LeaseId),
 }
 
 /// The leases for which a request is yet to be sent on one connection. The request is either a renewal, which extends
@@ -26,6 +28,8 @@ pub struct Renewals {
     /// The leases whose keys must be read with client tracking on this node, because their owners want to be notified
     /// of a loss at once.
     pub to_check: BTreeSet<LeaseId>,
+    /// The leases whose keys must be read because the node has announced a flush, which may have hit another database.
+    pub to_verify: BTreeSet<LeaseId>,
     /// The leases whose renewals have failed. These renewals are repeated last, so that they cannot starve the renewals
     /// of other leases.
     failed: BTreeSet<LeaseId>,
@@ -41,7 +45,7 @@ impl Renewals {
     /// Whether no lease is waiting for a renewal or a check to be sent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.to_renew.is_empty() && self.to_check.is_empty() && self.failed.is_empty()
+        self.to_renew.is_empty() && self.to_check.is_empty() && self.to_verify.is_empty() && self.failed.is_empty()
     }
 
     /// Takes the next request to send to the node off the queues. Renewals come before checks, except during the pause
@@ -55,7 +59,10 @@ impl Renewals {
             std::mem::swap(&mut self.to_renew, &mut self.failed);
         }
         let renewal = if self.pause == Due::default() { self.to_renew.pop_first() } else { None };
-        renewal.map(Question::Renew).or_else(|| self.to_check.pop_first().map(Question::Check))
+        renewal
+            .map(Question::Renew)
+            .or_else(|| self.to_verify.pop_first().map(Question::Verify))
+            .or_else(|| self.to_check.pop_first().map(Question::Check))
     }
 
     /// Removes this lease from the leases that wait for a renewal, so that the caller can renew it at once. Returns
