@@ -74,6 +74,44 @@ TEST_CASE("a held lease says why it is not extended")
     CHECK(std::string(why.message()).find("node 1") != std::string::npos);
 }
 
+template <class Work>
+static void check_turn_is_kept(const std::string &name, Work lock_and_call)
+{
+    static std::atomic<int> signals{ 0 };
+    signal(SIGUSR1, [](int) { ++signals; });
+    const redlock::client c = patient(), later = patient(), holding = patient();
+    const redlock::lease holder = holding.lock(name, seconds(60));
+    std::atomic<bool> has_had_turn{ false };
+    std::thread first([&] { lock_and_call(c, [&] { has_had_turn = true; }); });
+    await([&] { return static_cast<bool>(c.next_wait_report(milliseconds(500))); });
+    std::thread second([&] {
+        const redlock::lease lease = later.lock(name, seconds(60), seconds(30));
+        CHECK(has_had_turn.load());
+    });
+    await([&] { return static_cast<bool>(later.next_wait_report(milliseconds(500))); });
+    for (signals = 0; signals < 5; std::this_thread::sleep_for(milliseconds(20)))
+        pthread_kill(first.native_handle(), SIGUSR1);
+    holder.unlock();
+    first.join();
+    second.join();
+}
+
+TEST_CASE("a signal does not cost a guard its turn")
+{
+    const std::string name = fresh("signalled");
+    check_turn_is_kept(name, [&](const redlock::client &c, const std::function<void()> &work) {
+        redlock::mutex mutex(c, name);
+        const std::lock_guard<redlock::mutex> guard(mutex);
+        work();
+    });
+    check_turn_is_kept(name, [&](const redlock::client &c, const std::function<void()> &work) {
+        redlock::shared_mutex mutex(c, name);
+        mutex.lock_shared();
+        work();
+        mutex.unlock_shared();
+    });
+}
+
 TEST_CASE("objects that were passed to C stay in use")
 {
     redlock::client c = patient();
