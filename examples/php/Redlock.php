@@ -7,33 +7,34 @@ final class Redlock
 {
     private const TTL_MS = 10_000;
     private const NO_LIMIT = -1;
+    private const E_INTERRUPTED = -5;
 
-    /** The parts of redlock.h that this class uses. */
+    /** The parts of redlock.h that this class uses. Handles and leases are numbers, because close() may outlive FFI's pointer types. */
     private const DECLARATIONS = <<<'C'
-        typedef struct redlock_t redlock_t;
         typedef struct redlock_request_t redlock_request_t;
-        typedef struct redlock_lease_t redlock_lease_t;
         typedef struct redlock_error_t redlock_error_t;
-        int32_t redlock_new(char **urls, size_t count, void *options, redlock_t **out, redlock_error_t **error);
-        int32_t redlock_close(redlock_t *, int32_t release_leases, int64_t timeout_ms, redlock_error_t **error);
-        void redlock_free(redlock_t *);
+        int32_t redlock_new(char **urls, size_t count, void *options, uintptr_t *out, redlock_error_t **error);
+        int32_t redlock_close(uintptr_t handle, int32_t release_leases, int64_t timeout_ms, redlock_error_t **error);
+        void redlock_free(uintptr_t handle);
         redlock_request_t *redlock_request_new(void);
         int32_t redlock_request_set_resource_bytes(redlock_request_t *, const char *resource, size_t length);
         int32_t redlock_request_set_ttl_ms(redlock_request_t *, uint64_t ttl_ms);
         int32_t redlock_request_set_wait_ms(redlock_request_t *, int64_t wait_ms);
         int32_t redlock_request_set_auto_extend(redlock_request_t *, int32_t auto_extend);
         void redlock_request_free(redlock_request_t *);
-        int32_t redlock_lock_request(redlock_t *, redlock_request_t *, redlock_lease_t **out, redlock_error_t **error);
-        int64_t redlock_lease_remaining_ms(redlock_lease_t *);
-        int32_t redlock_unlock(redlock_lease_t *, redlock_error_t **error);
-        void redlock_lease_free(redlock_lease_t *);
+        int32_t redlock_lock_request(uintptr_t handle, redlock_request_t *, uintptr_t *out, redlock_error_t **error);
+        int64_t redlock_lease_remaining_ms(uintptr_t lease);
+        int32_t redlock_unlock(uintptr_t lease, redlock_error_t **error);
+        void redlock_lease_free(uintptr_t lease);
         const char *redlock_error_message(redlock_error_t *);
         void redlock_error_free(redlock_error_t *);
         C;
 
     private FFI $c;
-    private ?FFI\CData $handle;
-    /** @var list<FFI\CData> the leases of the blocks that are running, the innermost last */
+    private int $handle;
+    /** @var resource */
+    private $requestEnd;
+    /** @var list<int> the leases of the blocks that are running, the innermost last */
     private array $leases = [];
 
     /** Creates a client with one URL for each independent server. */
@@ -47,10 +48,15 @@ final class Redlock
             FFI::memcpy($strings[$i], $url, strlen($url));
             $list[$i] = FFI::addr($strings[$i][0]);
         }
-        $this->handle = $this->c->new('redlock_t *');
-        $this->call('redlock_new', $list, count($urls), null, FFI::addr($this->handle));
+        $handle = $this->c->new('uintptr_t');
+        $this->call('redlock_new', $list, count($urls), null, FFI::addr($handle));
+        $this->handle = $handle->cdata;
         // exit() and fatal errors skip `finally`, and a web server's process would then extend the lock forever.
         register_shutdown_function($this->close(...));
+        // PHP skips that function too if an earlier one calls exit(), as error pages do. But it always closes its streams.
+        $this->requestEnd = fopen('php://memory', 'r');
+        stream_filter_register(RedlockCleanup::class, RedlockCleanup::class);
+        stream_filter_append($this->requestEnd, RedlockCleanup::class, STREAM_FILTER_READ, $this->close(...));
     }
 
     /**
@@ -71,11 +77,11 @@ final class Redlock
             throw $failure;
         } finally {
             $this->c->redlock_lease_free(array_pop($this->leases));
-            $lease = null;
+            $lease = 0;
         }
     }
 
-    private function lock(string $name): FFI\CData
+    private function lock(string $name): int
     {
         $request = $this->c->redlock_request_new();
         try {
@@ -83,9 +89,9 @@ final class Redlock
             $this->c->redlock_request_set_ttl_ms($request, self::TTL_MS);
             $this->c->redlock_request_set_wait_ms($request, self::NO_LIMIT);
             $this->c->redlock_request_set_auto_extend($request, 1);
-            $lease = $this->c->new('redlock_lease_t *');
+            $lease = $this->c->new('uintptr_t');
             $this->call('redlock_lock_request', $this->handle, $request, FFI::addr($lease));
-            return $lease;
+            return $lease->cdata;
         } finally {
             $this->c->redlock_request_free($request);
         }
@@ -99,18 +105,29 @@ final class Redlock
             $this->c->redlock_lease_free($lease);
         }
         $this->c->redlock_free($this->handle);
-        $this->handle = null;
+        [$this->handle, $this->leases] = [0, []];
     }
 
-    /** Calls a function whose last parameter receives the error, and turns a failure into an exception. */
+    /** Calls a function whose last parameter receives the error, and turns a failure into an exception. A signal is no failure. */
     private function call(string $function, mixed ...$arguments): void
     {
         $error = $this->c->new('redlock_error_t *');
-        $status = $this->c->$function(...$arguments, ...[FFI::addr($error)]);
+        while (($status = $this->c->$function(...$arguments, ...[FFI::addr($error)])) === self::E_INTERRUPTED) {
+            $this->c->redlock_error_free($error);
+        }
         if ($status !== 0) {
             $message = $this->c->redlock_error_message($error);
             $this->c->redlock_error_free($error);
             throw new RuntimeException($message, $status);
         }
+    }
+}
+
+/** A stream filter that calls its parameter when the stream is closed. */
+final class RedlockCleanup extends php_user_filter
+{
+    public function onClose(): void
+    {
+        ($this->params)();
     }
 }

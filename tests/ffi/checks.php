@@ -45,6 +45,20 @@ $lose = function (callable $isHeld): void {
 };
 expect(str_contains(failure(fn () => $redlock->synchronize('php/lost', $lose)), 'lost'), true);
 
+$errorPage = <<<'PHP'
+    require 'Redlock.php';
+    register_shutdown_function(fn () => exit('error page'));
+    (new Redlock(getenv('REDIS_URL')))->synchronize('php/fatal', fn () => print('locked, ') and range(1, 9_000_000));
+    PHP;
+expect(exec('php -d memory_limit=16M -d error_reporting=0 -r ' . escapeshellarg($errorPage)), 'locked, error page');
+expect(redis('EXISTS php/fatal'), '0');
+
+pcntl_signal(SIGALRM, fn () => redis('DEL php/signal'));
+pcntl_async_signals(true);
+redis('SET php/signal another');
+pcntl_alarm(1);
+expect($redlock->synchronize('php/signal', fn () => 'locked'), 'locked');
+
 // This runs after the shutdown function of the class.
 register_shutdown_function(fn () => expect(redis('EXISTS php/exit'), '0'));
 $redlock->synchronize('php/exit', fn () => exit(0));
