@@ -37,9 +37,9 @@ static void begin(redlock_t *rl)
         char resource[64];
 
         snprintf(resource, sizeof resource, "examples/thousand/%" PRIu64, i);
-        redlock_request_set_resource(request, resource);
         redlock_request_set_tag(request, i + 1);
-        if (redlock_submit_lock(rl, request, NULL) != REDLOCK_OK)
+        /* If the name is refused, the request still has the previous one. */
+        if (redlock_request_set_resource(request, resource) != REDLOCK_OK || redlock_submit_lock(rl, request, NULL) != REDLOCK_OK)
             failed++;
     }
     redlock_request_free(request);

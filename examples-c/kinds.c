@@ -33,9 +33,12 @@ int main(int argc, char **argv)
         return 1;
     }
 
-    /* All of them or none. */
-    redlock_request_add_resource(both, "examples/stock/7");
-    redlock_request_add_resource(both, "examples/stock/9");
+    /* All of them or none. A name that is refused is not part of the request, and would stay unlocked. */
+    if (redlock_request_add_resource(both, "examples/stock/7") != REDLOCK_OK ||
+        redlock_request_add_resource(both, "examples/stock/9") != REDLOCK_OK) {
+        fputs("invalid lock name\n", stderr);
+        return 1;
+    }
     with_lock(rl, both, "moved from 7 to 9");
 
     /* Readers beside each other; the writer leaves out set_shared. */
