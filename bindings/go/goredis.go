@@ -12,11 +12,14 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+
+	"github.com/libredlock/libredlock/bindings/go/internal/settings"
 )
 
 // NewLike creates a client for the server that a program already uses with go-redis. Pass the *redis.Client or
 // *redis.ClusterClient, or a redis.Options, ClusterOptions, FailoverOptions or UniversalOptions. For Sentinel, pass the options,
-// because a failover client does not reveal its Sentinels. The new client has its own connections.
+// because a failover client does not reveal its Sentinels. The new client has its own connections. A type that embeds a client stands
+// for that client, but its own methods are not used for locking.
 //
 // It takes over the addresses, the database, the login or credential provider, and the TLS configuration. Options that you pass
 // take precedence over the provider and the certificates. A setting that it cannot honour, such as a custom Dialer, is named in an
@@ -73,6 +76,17 @@ func readAll(given any, shared *config) (servers []string, _ error) {
 		shared.numbers, shared.strings = secured.numbers, secured.strings
 	}
 	return servers, nil
+}
+
+func init() {
+	settings.Of = func(redisClient any) (options any, key string) {
+		c := newConfig(nil)
+		server, err := readGoRedis(redisClient, c)
+		if err != nil || c.credentials != nil {
+			return nil, ""
+		}
+		return optionsOf(redisClient).Interface(), fmt.Sprintf("%q %v %q %q", server, c.numbers, c.strings, c.warnings)
+	}
 }
 
 // goRedis reads the options of go-redis by the names of their fields, so that this module does not depend on it.
@@ -148,7 +162,9 @@ func readGoRedis(given any, config *config) (string, error) {
 
 // optionsOf returns the struct with the options of one kind of client, or the zero Value.
 func optionsOf(given any) reflect.Value {
-	value := reflect.ValueOf(given)
+	// The method Options panics if the client is a zero value, or embeds a nil one.
+	defer func() { _ = recover() }()
+	value := unwrap(reflect.ValueOf(given))
 	if reflect.Indirect(value).Kind() != reflect.Struct {
 		return reflect.Value{}
 	}
@@ -156,8 +172,7 @@ func optionsOf(given any) reflect.Value {
 		return reflect.Indirect(method.Call(nil)[0])
 	}
 	// The methods of UniversalOptions fill in defaults, so they get a copy.
-	copied := reflect.New(reflect.Indirect(value).Type())
-	copied.Elem().Set(reflect.Indirect(value))
+	copied := pointerToCopy(reflect.Indirect(value))
 	universal, method := &goRedis{options: copied.Elem()}, copied.MethodByName("Simple")
 	if universal.isSet("MasterName") {
 		method = copied.MethodByName("Failover")
@@ -168,6 +183,50 @@ func optionsOf(given any) reflect.Value {
 		return reflect.Indirect(method.Call(nil)[0])
 	}
 	return copied.Elem()
+}
+
+// wrappersMax limits the types around a client, because they could form a cycle.
+const wrappersMax = 16
+
+// unwrap returns the client inside an application's own types. An embedded redis.UniversalClient does not pass on the method Options.
+func unwrap(value reflect.Value) reflect.Value {
+	for range wrappersMax {
+		if reflect.Indirect(value).Kind() != reflect.Struct || isGetter(value.MethodByName("Options")) {
+			break
+		}
+		inner, found := embeddedClient(reflect.Indirect(value))
+		if !found {
+			break
+		}
+		value = inner
+	}
+	return value
+}
+
+// embeddedClient returns the embedded field from which a struct has its Redis commands.
+func embeddedClient(wrapper reflect.Value) (_ reflect.Value, found bool) {
+	if !wrapper.CanAddr() {
+		wrapper = pointerToCopy(wrapper).Elem()
+	}
+	for i := range wrapper.NumField() {
+		field := wrapper.Type().Field(i)
+		if _, isClient := field.Type.MethodByName("SetNX"); !isClient || !field.Anonymous {
+			continue
+		}
+		// By its address, because the field's type need not be exported.
+		inner := reflect.NewAt(field.Type, wrapper.Field(i).Addr().UnsafePointer()).Elem()
+		if inner.Kind() == reflect.Interface {
+			inner = inner.Elem()
+		}
+		return inner, true
+	}
+	return reflect.Value{}, false
+}
+
+func pointerToCopy(value reflect.Value) reflect.Value {
+	copied := reflect.New(value.Type())
+	copied.Elem().Set(value)
+	return copied
 }
 
 func isGetter(method reflect.Value) bool {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	redlock "github.com/libredlock/libredlock/bindings/go"
+	"github.com/libredlock/libredlock/bindings/go/internal/settings"
 )
 
 // Pool identifies one server.
@@ -18,25 +19,37 @@ type server struct {
 	// given is a URL, or what redlock.NewLike accepts.
 	given   any
 	options []redlock.Option
+	// key describes all settings of the server, unless it is empty.
+	key string
 }
 
 // NewPool identifies a server by its URL: redis://[user:password@]host[:port][/db], rediss://..., or unix:///path.
-func NewPool(url string) Pool { return Pool{&server{given: url}} }
+func NewPool(url string) Pool { return Pool{&server{given: url, key: strconv.Quote(url)}} }
 
 // NewPoolLike identifies the server of a go-redis client, with the settings that [redlock.NewLike] takes from it. Locks use
 // connections of their own. For Sentinel, pass the redis.FailoverOptions, and do not change them afterwards.
 //
 // The options apply to all servers of a [Redsync]. A streaming credential provider needs one: [redlock.WithStreamingCredentials].
+//
+// Pools with equal settings share their connections. Options and credential providers cannot be compared, so create a pool that has
+// them only once, or call [Redsync.Close].
 func NewPoolLike(redisClient any, options ...redlock.Option) Pool {
-	return Pool{&server{redisClient, options}}
+	if len(options) == 0 {
+		if url, isURL := redisClient.(string); isURL {
+			return NewPool(url)
+		}
+		if copied, key := settings.Of(redisClient); key != "" {
+			return Pool{&server{given: copied, key: key}}
+		}
+	}
+	return Pool{&server{given: redisClient, options: options}}
 }
 
 // identity is equal for servers that can share connections. An address stays unique, because inUse keeps what it points to.
 func (s *server) identity() string {
-	url, isURL := s.given.(string)
 	switch {
-	case len(s.options) == 0 && isURL:
-		return strconv.Quote(url)
+	case s.key != "":
+		return s.key
 	case len(s.options) == 0 && reflect.ValueOf(s.given).Kind() == reflect.Pointer:
 		return fmt.Sprintf("%p,", s.given)
 	}

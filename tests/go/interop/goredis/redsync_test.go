@@ -50,3 +50,43 @@ func TestSeveralClientsMustAgreeOnWhatALockClientHasOnce(t *testing.T) {
 	check(t, []*redis.Options{insecure, provided}, expectation{Result: "refused", Mentions: "WithCredentials"})
 	check(t, []*redis.Options{provided}, expectation{Result: "locks", Server: "secured"})
 }
+
+func TestPoolsShareConnectionsOnlyIfTheirSettingsAreEqual(t *testing.T) {
+	options := redis.Options{Addr: "127.0.0.1:" + value("open.port")}
+	var all []*redsync.Redsync
+	for i := range 20 {
+		options.DB = 8 + i%2
+		copied := options
+		client := redis.NewClient(&copied)
+		all = append(all, redsync.New(goredis.NewPool(&options)), redsync.New(goredis.NewPool(client)))
+		client.Close()
+	}
+	for _, mutexes := range all {
+		defer mutexes.Close()
+		mutex := mutexes.NewMutex(t.Name(), redsync.WithExpiry(time.Hour))
+		must(0, mutex.Lock())
+		must(mutex.Unlock())
+	}
+	list := must(closed(t, redis.NewClient(&redis.Options{Addr: options.Addr})).ClientList(t.Context()).Result())
+	if strings.Count(list, " db=8 ") != 1 || strings.Count(list, " db=9 ") != 1 {
+		t.Error(list)
+	}
+}
+
+func TestATypeThatEmbedsAClientStandsForIt(t *testing.T) {
+	type cache struct {
+		Addr string
+		redis.UniversalClient
+	}
+	type commands interface{ redis.Cmdable }
+	client := closed(t, redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + value("open.port")}))
+	wrapped := cache{"127.0.0.1:" + value("closed_port"), client}
+	for _, given := range []any{wrapped, &wrapped, &struct{ cache }{wrapped}, struct{ commands }{&wrapped}} {
+		check(t, given, expectation{Result: "locks", Server: "open"})
+	}
+	circle := &struct{ commands }{}
+	circle.commands = circle
+	for _, given := range []any{&cache{}, &struct{ *redis.Client }{}, &redis.Client{}, circle} {
+		check(t, given, expectation{Result: "refused", Mentions: "not a client"})
+	}
+}

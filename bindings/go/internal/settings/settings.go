@@ -1,0 +1,8 @@
+// Package settings lets the package redsync compare clients of go-redis, without adding to the public API of the package redlock.
+package settings
+
+// Of returns a copy of a go-redis client's options, and a key that is equal for clients from which redlock.NewLike takes the same
+// settings. The key contains passwords. It is empty if the client is refused, or has a credential provider, which cannot be compared.
+//
+// The package redlock sets this function when it is initialised.
+var Of func(redisClient any) (options any, key string)
