@@ -6,9 +6,9 @@
 //	if err := mutex.Lock(); err != nil { ... }
 //	defer mutex.Unlock()
 //
-// Keys and values are those of redsync, so that clients of both libraries exclude each other on the same servers. There are
-// three differences: a waiter is woken when the lock becomes free instead of sleeping for its delay, calls do not wait for a
-// node that hangs, and [Mutex.Until] uses a clock that never goes backwards.
+// Keys and values are those of redsync, so that clients of both libraries exclude each other on the same servers. A waiter is
+// woken when the lock becomes free instead of sleeping for its delay, calls do not wait for a node that hangs, and [Mutex.Until]
+// uses a clock that never goes backwards. The manual's page on migrating lists the errors that differ.
 package redsync
 
 import (
@@ -37,8 +37,13 @@ const (
 	defaultTimeoutFactor = 0.05
 )
 
+// defaultMinTimeout keeps a slow server from looking like one that is down. In redsync, the timeout factor applies only to locking,
+// and by default go-redis waits seconds for a reply regardless.
+const defaultMinTimeout = time.Second
+
 var (
-	// ErrFailed is returned by [Mutex.Lock] if the lock was not acquired.
+	// ErrFailed is returned by [Mutex.Lock] if the lock was busy or the context has ended. If the servers have failed, the
+	// error is a [RedisError] instead.
 	ErrFailed = errors.New("redsync: failed to acquire lock")
 	// ErrExtendFailed is returned by [Mutex.Extend].
 	ErrExtendFailed = errors.New("redsync: failed to extend lock")
@@ -101,7 +106,7 @@ func (r *Redsync) Close() error { return r.close() }
 func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 	m := &Mutex{
 		rs: r, name: name, expiry: defaultExpiry, tries: defaultTries,
-		driftFactor: defaultDriftFactor, timeoutFactor: defaultTimeoutFactor,
+		driftFactor: defaultDriftFactor, timeoutFactor: defaultTimeoutFactor, minTimeout: defaultMinTimeout,
 		delay: func(int) time.Duration {
 			return minRetryDelay + mathrand.N(maxRetryDelay-minRetryDelay)
 		},
@@ -133,7 +138,8 @@ func (f OptionFunc) Apply(m *Mutex) { f(m) }
 // WithExpiry sets how long the lock lasts. Default 8 s.
 func WithExpiry(expiry time.Duration) Option { return OptionFunc(func(m *Mutex) { m.expiry = expiry }) }
 
-// WithTries sets the number of attempts. Default 32. The lock is also acquired if it becomes free between two attempts.
+// WithTries sets the number of attempts. Default 32. The mutex keeps trying for the sum of the delays between them, and
+// gets the lock as soon as it is free.
 func WithTries(tries int) Option { return OptionFunc(func(m *Mutex) { m.tries = tries }) }
 
 // WithRetryDelay sets the delay between two attempts.
@@ -158,10 +164,10 @@ func WithDriftFactor(factor float64) Option {
 	return OptionFunc(func(m *Mutex) { m.driftFactor = factor })
 }
 
-// WithTimeoutFactor sets how long calls wait for a node, as a share of the expiry. Default 0.05. The result is rounded up to a
-// power of two in milliseconds, and is at most 2 s.
+// WithTimeoutFactor sets how long calls wait for a node, as a share of the expiry. The result is rounded up to a power of
+// two in milliseconds, and is at most 2 s. The default is 0.05, but at least a second.
 func WithTimeoutFactor(factor float64) Option {
-	return OptionFunc(func(m *Mutex) { m.timeoutFactor = factor })
+	return OptionFunc(func(m *Mutex) { m.timeoutFactor, m.minTimeout = factor, 0 })
 }
 
 // WithGenValueFunc sets the function that generates the value of the lock.
@@ -182,7 +188,7 @@ func WithShufflePools(bool) Option { return OptionFunc(func(*Mutex) {}) }
 type Mutex struct {
 	rs                         *Redsync
 	name, value                string
-	expiry                     time.Duration
+	expiry, minTimeout         time.Duration
 	tries                      int
 	delay                      DelayFunc
 	driftFactor, timeoutFactor float64
@@ -213,7 +219,7 @@ func (m *Mutex) TryLock() error { return m.TryLockContext(context.Background()) 
 func (m *Mutex) TryLockContext(ctx context.Context) error { return m.lock(ctx, 1) }
 
 func (m *Mutex) client() (*redlock.Client, error) {
-	return m.rs.clients.withTimeout(time.Duration(float64(m.expiry) * m.timeoutFactor))
+	return m.rs.clients.withTimeout(max(time.Duration(float64(m.expiry)*m.timeoutFactor), m.minTimeout))
 }
 
 func (m *Mutex) lock(ctx context.Context, tries int) error {
@@ -231,9 +237,9 @@ func (m *Mutex) lock(ctx context.Context, tries int) error {
 	// Rounded up, because the client warns of a wait below a millisecond.
 	wait := (m.wait(tries) + time.Millisecond - 1).Truncate(time.Millisecond)
 	lease, err := client.Lock(ctx, m.name, redlock.WithTTL(m.expiry), redlock.WithToken(value), redlock.WithWait(wait),
-		redlock.WithRetries(max(tries-1, 0)), redlock.WithoutWatch(), redlock.WithoutReportRemaining())
+		redlock.WithoutWatch(), redlock.WithoutReportRemaining())
 	if err != nil {
-		return failure(err, ErrFailed)
+		return lockFailure(err)
 	}
 	// As in redsync, the lock now belongs to its value: this mutex or another one can release it.
 	m.value, m.until = lease.Token(), m.reckon(lease.Remaining())
@@ -282,7 +288,7 @@ func (m *Mutex) UnlockContext(ctx context.Context) (bool, error) {
 	if errors.Is(err, redlock.ErrLost) || m.value == "" {
 		return false, ErrLockAlreadyExpired
 	}
-	return err == nil, err
+	return err == nil, failure(err, nil)
 }
 
 // Extend calls [Mutex.ExtendContext] with a background context.
@@ -330,7 +336,7 @@ func (m *Mutex) ValidContext(ctx context.Context) (bool, error) {
 	}
 	found, err := client.Inspect(orBackground(ctx), m.name)
 	if err != nil {
-		return false, err
+		return false, failure(err, nil)
 	}
 	return found.Held && found.Token == m.value, nil
 }
@@ -342,8 +348,19 @@ func orBackground(ctx context.Context) context.Context {
 	return ctx
 }
 
-// failure returns the error that redsync would return: the sentinel, joined with the outcome on each node.
+// lockFailure returns the error of a lock call. Programs take ErrFailed for a busy lock and skip their job, so a fault must not match it.
+func lockFailure(err error) error {
+	if errors.Is(err, redlock.ErrNotAcquired) || errors.Is(err, redlock.ErrCanceled) {
+		return failure(err, ErrFailed)
+	}
+	return failure(err, nil)
+}
+
+// failure returns the error that redsync would return: the sentinel, if there is one, joined with the outcome on each node.
 func failure(err error, sentinel error) error {
+	if err == nil {
+		return nil
+	}
 	all := []error{sentinel, err}
 	var detail *redlock.Error
 	var taken []int
@@ -353,7 +370,8 @@ func failure(err error, sentinel error) error {
 			case redlock.OutcomeHeld, redlock.OutcomeNotMine:
 				taken = append(taken, node)
 				all = append(all, &ErrNodeTaken{node})
-			case redlock.OutcomeRefused, redlock.OutcomePermanent, redlock.OutcomeTimeout, redlock.OutcomeUnreachable, redlock.OutcomeProtocol:
+			case redlock.OutcomeRefused, redlock.OutcomePermanent, redlock.OutcomeTimeout, redlock.OutcomeUnreachable, redlock.OutcomeProtocol,
+				redlock.OutcomeGuarded:
 				all = append(all, &RedisError{node, errors.New(one.Text)})
 			}
 		}

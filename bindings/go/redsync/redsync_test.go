@@ -300,7 +300,7 @@ func TestDeadServersAreNamed(t *testing.T) {
 	defer majority.Close()
 	err := majority.NewMutex(name(t)).TryLock()
 	var node *RedisError
-	if !errors.Is(err, ErrFailed) || !errors.As(err, &node) {
+	if errors.Is(err, ErrFailed) || !errors.As(err, &node) {
 		t.Errorf("%v", err)
 	}
 	if err := New().NewMutex("nowhere").Lock(); err == nil {
