@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -121,7 +122,7 @@ func (e *Error) Error() string {
 	}
 	text := "redlock: " + e.Op
 	if e.Resource != "" {
-		text += " " + e.Resource
+		text += " " + printable(e.Resource)
 	}
 	if len(e.causes) == 0 {
 		return text + ": " + e.Message
@@ -133,6 +134,28 @@ func (e *Error) Error() string {
 		text += "; " + e.Message
 	}
 	return text
+}
+
+// shownMax is how many characters of a lock's name an error shows, as in the library's messages.
+const shownMax = 80
+
+// printable returns a lock's name for the text of an error. It is quoted if it needs escapes.
+func printable(name string) string {
+	if fmt.Sprintf("%.*s", shownMax, name) != name {
+		name = fmt.Sprintf("%.*s…", shownMax-1, name)
+	}
+	if quoted := strconv.Quote(name); quoted != `"`+name+`"` {
+		return quoted
+	}
+	return name
+}
+
+// hasStatus is like [errors.Is] for an error of this package, but ignores the cause of a context, which may concern another lock.
+func hasStatus(err error, statuses ...error) bool {
+	if failed, ok := err.(*Error); ok {
+		err = failed.status
+	}
+	return slices.Contains(statuses, err)
 }
 
 // Unwrap returns the sentinel error. If a context ended the call, it also returns the error and the cause of that context, and if

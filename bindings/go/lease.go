@@ -85,7 +85,10 @@ func (l *Lease) Until() time.Time {
 func (l *Lease) Unlock() error { return l.UnlockContext(context.Background()) }
 
 // UnlockContext is like [Lease.Unlock], but waits until ctx ends. The release is sent even if ctx has already ended.
-func (l *Lease) UnlockContext(ctx context.Context) error {
+func (l *Lease) UnlockContext(ctx context.Context) error { return l.release(ctx, 0) }
+
+// release waits for the nodes until ctx has ended and the grace period has passed.
+func (l *Lease) release(ctx context.Context, grace time.Duration) error {
 	s := l.state
 	l.cleanup.Stop()
 	s.end(ErrReleased, nil)
@@ -93,7 +96,7 @@ func (l *Lease) UnlockContext(ctx context.Context) error {
 	if bubble.Inside() {
 		err = s.unlockOutside()
 	} else {
-		err = s.unlock(ctx)
+		err = s.unlock(ctx, grace)
 	}
 	s.report.released(err)
 	runtime.KeepAlive(l)
@@ -101,7 +104,7 @@ func (l *Lease) UnlockContext(ctx context.Context) error {
 }
 
 // unlock releases the lock of a lease that has ended.
-func (s *leaseState) unlock(ctx context.Context) error {
+func (s *leaseState) unlock(ctx context.Context, grace time.Duration) error {
 	handle, isFirst := s.take()
 	if isFirst {
 		// Shutdown closes the handle after the last lease, so the release must have been submitted by then.
@@ -126,7 +129,7 @@ func (s *leaseState) unlock(ctx context.Context) error {
 		}
 		return err
 	}
-	return s.engine.awaitRelease(ctx, o, s.resource)
+	return s.engine.awaitRelease(ctx, o, s.resource, grace)
 }
 
 // DropMinHold gives up the minimum hold time ([WithMinHold]), so that others can get the lock as soon as it is released. Call it

@@ -126,6 +126,17 @@ func (s *leaseState) end(why error, loss *capi.Failure) {
 	}
 }
 
+// lose ends a lease that the library has reported as lost. Every lease is meant to be unlocked or detached, so even the expiry of one
+// without auto-extension belongs in the log.
+func (s *leaseState) lose(why *capi.Failure) {
+	s.mu.Lock()
+	if s.ended == nil {
+		s.handle.ReportLoss()
+	}
+	s.mu.Unlock()
+	s.end(ErrLost, why)
+}
+
 // isReachable reports whether the calling goroutine may cancel the lease's context and call its observer.
 func (s *leaseState) isReachable() bool { return !s.isInBubble || bubble.Inside() }
 

@@ -175,3 +175,16 @@ func TestAClientFindsItsServersInTheEnvironment(t *testing.T) {
 		c.Close()
 	}
 }
+
+func TestTheLogWarnsOfALeaseThatExpiresBeforeItsUnlock(t *testing.T) {
+	t.Parallel()
+	var log lockedBuffer
+	c := client(t, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	lock(t, c, t.Name()+"/detached", redlock.WithTTL(time.Second)).Detach()
+	lease := lock(t, c, t.Name()+"/kept", redlock.WithTTL(2*time.Second))
+	eventually(t, "the warning", func() bool { return strings.Contains(log.String(), "lock lost") })
+	is(t, lease.Unlock(), redlock.ErrLost)
+	if text := log.String(); strings.Count(text, "lock lost") != 1 || !strings.Contains(text, "/kept") {
+		t.Error(text)
+	}
+}

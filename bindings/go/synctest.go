@@ -25,7 +25,7 @@ func (e *engine) performOutside(op, resource string, lease *leaseState, begin be
 }
 
 func (s *leaseState) unlockOutside() (err error) {
-	bubble.Outside(func() { err = s.unlock(context.Background()) })
+	bubble.Outside(func() { err = s.unlock(context.Background(), 0) })
 	return err
 }
 

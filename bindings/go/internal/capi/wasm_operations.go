@@ -138,6 +138,9 @@ func (l Lease) DropMinHold() { l.call("redlock_lease_drop_min_hold") }
 // StopExtending lets the lease end with its TTL.
 func (l Lease) StopExtending() { l.call("redlock_lease_stop_extending") }
 
+// ReportLoss makes the library report the loss of the lease even if it does not extend itself.
+func (l Lease) ReportLoss() { l.call("redlock_lease_report_loss", 1) }
+
 // UnlockNowait releases the lock without waiting.
 func (l Lease) UnlockNowait() { l.call("redlock_unlock_nowait") }
 
@@ -147,11 +150,11 @@ func (l Lease) Free() { l.call("redlock_lease_free") }
 // RemainingMs returns the remaining time of the lease.
 func (l Lease) RemainingMs() int64 { return int64(l.call("redlock_lease_remaining_ms")) }
 
-func (l Lease) call(name string) uint64 {
+func (l Lease) call(name string, arguments ...uint64) uint64 {
 	if !l.Valid() {
 		return 0
 	}
 	l.Enter()
 	defer l.leave()
-	return l.Call(name, l.p)
+	return l.Call(name, append([]uint64{l.p}, arguments...)...)
 }

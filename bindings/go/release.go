@@ -1,0 +1,70 @@
+package redlock
+
+import (
+	"context"
+	"log/slog"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/libredlock/libredlock/bindings/go/internal/capi"
+)
+
+// The default node timeouts, without the time that the library adds when the quorum depends on a slow node.
+const (
+	shortTimeout             = 100 * time.Millisecond
+	shortTimeoutWithReplicas = 300 * time.Millisecond
+)
+
+// The parameters of a URL that change the node timeout.
+var (
+	timeoutParameter  = regexp.MustCompile(`[?&]((socket_|read_)?timeout|(command|socket)Timeout)=[^&]`)
+	replicasParameter = regexp.MustCompile(`[?&]min_replicas=[1-9]`)
+)
+
+// releaseGrace returns how long a release may take although its caller's context has ended. A timeout that the program has chosen
+// needs no such limit, because the library adds nothing to it.
+func releaseGrace(urls []string, c *config) time.Duration {
+	switch {
+	case c.numbers["node_timeout_ms"] > 0 || slices.ContainsFunc(urls, timeoutParameter.MatchString):
+		return noLimit
+	case c.numbers["min_replicas"] > 0 || slices.ContainsFunc(urls, replicasParameter.MatchString):
+		return shortTimeoutWithReplicas
+	}
+	return shortTimeout
+}
+
+// finish releases a lock on behalf of a call with this context. A release that is not confirmed in time is only logged: the lock has
+// protected the work, and the library goes on releasing it.
+func (l *Lease) finish(ctx context.Context) error {
+	s := l.state
+	err := l.release(ctx, s.engine.releaseGrace)
+	if !hasStatus(err, ErrNoQuorum, ErrUnknown, ErrCanceled) {
+		return err
+	}
+	if why := s.why(); why != ErrReleased {
+		return why
+	}
+	s.engine.logLimited("releases were not confirmed", slog.LevelWarn, "redlock: the release is not confirmed yet",
+		"resource", s.resource, "reason", err)
+	return nil
+}
+
+// awaitRelease waits for the answer to a release. It gives up once the context has ended and the grace period has passed, but the
+// release goes on.
+func (e *engine) awaitRelease(ctx context.Context, o *operation, resource string, grace time.Duration) error {
+	if grace == noLimit {
+		ctx = context.Background()
+	}
+	begun := time.Now()
+	r, ok := e.waitWhile(ctx, o)
+	if !ok {
+		select {
+		case r = <-o.done:
+		case <-time.After(grace - time.Since(begun)):
+			e.forget(o)
+			return contextError(ctx, "unlock", resource, capi.Cancelled, nil)
+		}
+	}
+	return r.err("unlock", resource)
+}
