@@ -53,7 +53,7 @@ tsan-library:
 
 # Threads on one handle, and the C API called at random by three of them.
 tsan-rust:
-	$(TSAN_CARGO) test $(TSAN_FLAGS) --test locks threads
+	$(TSAN_CARGO) test $(TSAN_FLAGS) --test locks threads -- --include-ignored
 	$(TSAN_CARGO) test $(TSAN_FLAGS) --test fuzz calls_of_the_c_api
 
 $(TARGET)/tests-tsan/%: tests/c/%.c tests/c/tsan/memory.c $(C_SUPPORT) $(wildcard tests/c/support/*.h) tsan-library

@@ -2,8 +2,6 @@
 //!
 //! The names `redlock` and `support` and the attribute `#[test]` lead to the model here.
 
-#[macro_use]
-extern crate attribute;
 extern crate modelled as redlock;
 extern crate self as support;
 
@@ -12,4 +10,5 @@ mod behaviour;
 #[path = "../locks/locking.rs"]
 mod locking;
 
+use attribute::in_virtual_time as test;
 pub use modelled::fixture::*;

@@ -48,8 +48,7 @@ fn connections_killed_at_the_moment_of_a_lock_are_not_noticed() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
     let mut administrators: Vec<support::Conn> = cluster.iter().map(support::Node::connect).collect();
-    let is_thorough = std::env::var("THOROUGH").is_ok_and(|value| !value.is_empty());
-    for round in 0..if is_thorough { 300 } else { 60 } {
+    for round in 0..if support::is_thorough() { 300 } else { 60 } {
         lock(&handle, "moment").unlock().expect("released");
         for administrator in &mut administrators {
             administrator.send(&[b"CLIENT", b"KILL", b"TYPE", b"normal", b"SKIPME", b"yes"]).expect("sent");

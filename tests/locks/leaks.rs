@@ -7,9 +7,6 @@ use redlock::core::report::Status;
 use redlock::engine::{LockRequest, Redlock};
 use support::{Cluster, SOON, ran_in_own_process, wait_for};
 
-/// `REDLOCK_TEST_CYCLES` increases this; the default is suitable for a debug build.
-const CYCLES: usize = 20_000;
-
 fn threads() -> usize {
     std::fs::read_dir("/proc/self/task").expect("procfs").count()
 }
@@ -40,7 +37,8 @@ fn many_cycles_leave_nothing_behind() {
     if ran_in_own_process() {
         return;
     }
-    let cycles = std::env::var("REDLOCK_TEST_CYCLES").map_or(CYCLES, |cycles| cycles.parse().expect("a number"));
+    let default = if support::is_thorough() { 20_000 } else { 4_000 };
+    let cycles = std::env::var("REDLOCK_TEST_CYCLES").map_or(default, |cycles| cycles.parse().expect("a number"));
     let cluster = Cluster::start(3);
     let own_threads = threads();
     // The library ends its threads when it has finished its releases.

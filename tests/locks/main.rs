@@ -1,6 +1,4 @@
 //! Locks on real servers, with and without faults, from the perspective of a caller of the Rust API.
-//!
-//! `make test` skips `behaviour` here, because it runs those tests in virtual time.
 
 mod adversary;
 mod behaviour;
@@ -32,3 +30,6 @@ mod transport;
 mod wiped;
 mod wire;
 mod wrong_ports;
+
+// For `behaviour`.
+use attribute::in_real_time as test;

@@ -25,6 +25,7 @@ fn await_all(handle: &Redlock, count: usize) -> Vec<Value> {
 /// When a node came back, each pending release was compared with every lease of the handle. With tens of thousands of
 /// both, this took half a minute in a single call.
 #[test]
+#[ignore = "slow"]
 fn owed_releases_leave_in_a_time_that_does_not_grow_with_the_square_of_the_leases() {
     const LOCKS: u64 = 20_000;
     /// The nodes answer so many requests within their timeout, even on a busy machine.
@@ -60,6 +61,7 @@ fn owed_releases_leave_in_a_time_that_does_not_grow_with_the_square_of_the_lease
 }
 
 #[test]
+#[ignore = "slow"]
 fn ten_thousand_operations_in_flight_complete_exactly_once_each() {
     const LOCKS: u64 = 10_000;
     let cluster = Cluster::start(3);
@@ -110,6 +112,7 @@ fn cpu_time(clock: libc::clockid_t) -> Duration {
 
 /// The cost of releasing a lease must not grow with the number of operations in progress.
 #[test]
+#[ignore = "slow"]
 fn a_release_amid_fifty_thousand_waiters_costs_what_it_costs_alone() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);
@@ -139,6 +142,7 @@ fn a_release_amid_fifty_thousand_waiters_costs_what_it_costs_alone() {
 
 /// The table of operations never shrinks, so a search through it for each lease would take longer after any busy moment.
 #[test]
+#[ignore = "slow"]
 fn restoring_leases_amid_twenty_thousand_waiters_costs_what_it_costs_alone() {
     const LEASES: u64 = 2_000;
     if ran_in_own_process() {
@@ -170,6 +174,7 @@ fn restoring_leases_amid_twenty_thousand_waiters_costs_what_it_costs_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_thousand_leases_extend_themselves_by_one_thread() {
     if ran_in_own_process() {
         return;

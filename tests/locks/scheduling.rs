@@ -49,9 +49,12 @@ fn cancellations_never_leave_the_others_without_a_reader() {
 }
 
 /// The thread that extends leases inherits the priority of the one that starts it.
-#[cfg_attr(posix_only, ignore = "POSIX knows no priority of a thread")]
 #[test]
 fn a_caller_with_a_low_priority_slows_nobody_down() {
+    if cfg!(posix_only) {
+        // POSIX knows no priority of a thread.
+        return;
+    }
     if redlock::net::sys::niceness() >= 19 {
         return;
     }

@@ -14,6 +14,7 @@ fn is_alive(pid: libc::pid_t) -> bool {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn five_servers_start_answer_and_know_nothing_of_each_other() {
     let cluster = Cluster::start(5);
     assert_eq!(cluster.urls().len(), 5);
@@ -26,6 +27,7 @@ fn five_servers_start_answer_and_know_nothing_of_each_other() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn servers_end_with_their_cluster_also_when_the_test_panics() {
     let cluster = Cluster::start(2);
     let pids = [cluster[0].pid(), cluster[1].pid()];
@@ -41,6 +43,7 @@ fn servers_end_with_their_cluster_also_when_the_test_panics() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_shared_server_outlives_the_thread_that_started_it() {
     let cluster = std::thread::spawn(|| Cluster::start(1)).join().expect("a cluster");
     std::thread::sleep(Duration::from_millis(50));
@@ -48,6 +51,7 @@ fn a_shared_server_outlives_the_thread_that_started_it() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_stopped_server_accepts_but_answers_only_after_cont() {
     let cluster = Cluster::start(1);
     let mut conn = cluster[0].connect();
@@ -62,6 +66,7 @@ fn a_stopped_server_accepts_but_answers_only_after_cont() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_killed_server_refuses_and_comes_back_empty_on_the_same_port() {
     let cluster = Cluster::start(1);
     let (port, run_id) = (cluster[0].port(), cluster[0].run_id());
@@ -76,6 +81,7 @@ fn a_killed_server_refuses_and_comes_back_empty_on_the_same_port() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_stopped_server_can_be_killed() {
     let cluster = Cluster::start(1);
     let pid = cluster[0].pid();
@@ -85,6 +91,7 @@ fn a_stopped_server_can_be_killed() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn arguments_reach_the_server_and_a_password_is_used_and_shown_in_the_url() {
     let cluster = Cluster::start_with(1, &["--requirepass", "x", "--databases", "3"]);
     assert_eq!(cluster[0].cli(&["CONFIG", "GET", "databases"]), "databases\n3");
@@ -94,6 +101,7 @@ fn arguments_reach_the_server_and_a_password_is_used_and_shown_in_the_url() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn replies_are_typed_in_both_protocols() {
     let cluster = Cluster::start(1);
     let node = &cluster[0];
@@ -112,6 +120,7 @@ fn replies_are_typed_in_both_protocols() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn the_version_is_that_of_the_running_server() {
     let cluster = Cluster::start(1);
     let version = server_version();
@@ -121,6 +130,7 @@ fn the_version_is_that_of_the_running_server() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_refusing_peer_refuses() {
     let peer = Peer::refusing();
     let error = TcpStream::connect(("127.0.0.1", peer.port())).expect_err("nobody listens");
@@ -128,6 +138,7 @@ fn a_refusing_peer_refuses() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_silent_peer_accepts_and_says_nothing() {
     let peer = Peer::silent();
     let mut stream = TcpStream::connect(("127.0.0.1", peer.port())).expect("a connection");
@@ -138,6 +149,7 @@ fn a_silent_peer_accepts_and_says_nothing() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn an_endless_peer_sends_until_it_is_dropped() {
     let peer = Peer::endless();
     let mut stream = TcpStream::connect(("127.0.0.1", peer.port())).expect("a connection");
@@ -151,6 +163,7 @@ fn an_endless_peer_sends_until_it_is_dropped() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_malformed_peer_answers_with_its_bytes_and_a_closing_one_with_none() {
     let peer = Peer::malformed(b"!?\r\n".to_vec());
     let mut stream = TcpStream::connect(("127.0.0.1", peer.port())).expect("a connection");
@@ -166,6 +179,7 @@ fn a_malformed_peer_answers_with_its_bytes_and_a_closing_one_with_none() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_proxy_passes_everything_and_delays_each_direction() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
@@ -188,6 +202,7 @@ fn a_proxy_passes_everything_and_delays_each_direction() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_held_request_reaches_the_server_after_release_also_when_its_client_has_gone() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
@@ -204,6 +219,7 @@ fn a_held_request_reaches_the_server_after_release_also_when_its_client_has_gone
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_held_reply_comes_after_release_and_a_dropped_one_never() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
@@ -224,6 +240,7 @@ fn a_held_reply_comes_after_release_and_a_dropped_one_never() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn a_reset_ends_every_connection_and_new_ones_work() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
@@ -241,6 +258,7 @@ fn a_reset_ends_every_connection_and_new_ones_work() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn injected_bytes_come_as_if_the_server_had_sent_them() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
@@ -251,6 +269,7 @@ fn injected_bytes_come_as_if_the_server_had_sent_them() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn certificates_serve_a_tls_port() {
     if !support::tls::server_has_tls() {
         eprintln!("skipped: this server was built without TLS");
@@ -283,11 +302,13 @@ fn certificates_serve_a_tls_port() {
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn resource_names_never_repeat() {
     assert_ne!(resource("a"), resource("a"));
 }
 
 #[test]
+#[ignore = "tests the fixture"]
 fn given_nodes_are_taken_from_their_urls() {
     let node = support::Node::given("redis://:pw@127.0.0.1:7001/0");
     assert_eq!(node.url(), "redis://:pw@127.0.0.1:7001");

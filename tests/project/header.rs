@@ -1,6 +1,6 @@
 //! Tests the C header and the shared library with compilers and a linker, and checks the exported names.
 //!
-//! Requires gcc or clang; tests for a missing one are skipped.
+//! A compiler that is not installed is reported and left out.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -35,10 +35,7 @@ fn shared_library() -> PathBuf {
 }
 
 fn available(compilers: &[&'static str]) -> Vec<&'static str> {
-    let found = compilers.iter().copied().filter(|name| Command::new(name).arg("--version").output().is_ok());
-    let found: Vec<_> = found.collect();
-    assert!(!found.is_empty(), "one of {compilers:?} is needed");
-    found
+    compilers.iter().copied().filter(|name| !support::lacks(name)).collect()
 }
 
 fn run(command: &mut Command) -> Output {
@@ -90,11 +87,13 @@ fn compiles_everywhere(compilers: &[&'static str], standards: &[&str], language:
 }
 
 #[test]
+#[ignore = "needs several compilers: `make test-header` runs it"]
 fn the_header_compiles_without_a_warning_as_c99_to_c23() {
     compiles_everywhere(&C_COMPILERS, &C_STANDARDS, "c");
 }
 
 #[test]
+#[ignore = "needs several compilers: `make test-header` runs it"]
 fn the_header_compiles_without_a_warning_as_cpp11_to_cpp23() {
     compiles_everywhere(&CPP_COMPILERS, &CPP_STANDARDS, "c++");
 }
@@ -121,6 +120,7 @@ fn the_description_names_every_function_and_constant_of_the_header() {
 
 /// Warnings that strict C++ programs enable.
 #[test]
+#[ignore = "needs several compilers: `make test-header` runs it"]
 fn the_header_is_silent_under_the_strictest_warnings_of_cpp() {
     for compiler in available(&CPP_COMPILERS) {
         let mut command = Command::new(compiler);
@@ -145,6 +145,7 @@ pub fn output_of(compiler_name: &str, standard: &str, source: &Path, redis_url: 
 }
 
 #[test]
+#[ignore = "needs several compilers: `make test-header` runs it"]
 fn header_and_library_are_of_one_version() {
     for compiler_name in available(&C_COMPILERS) {
         output_of(compiler_name, "c99", &root().join("tests/project/header/version.c"), "");
@@ -153,12 +154,13 @@ fn header_and_library_are_of_one_version() {
 
 /// The headers of the event loops are system headers. They require POSIX, which a strict standard hides.
 #[test]
+#[ignore = "needs several compilers: `make test-header` runs it"]
 fn the_adapters_of_event_loops_compile_without_a_warning() {
     let adapters = [("uv", "libuv"), ("event", "libevent_core"), ("glib", "glib-2.0"), ("sd_event", "libsystemd")];
     for (name, package) in adapters {
         let found = Command::new("pkg-config").args(["--cflags", package]).output();
         let Some(flags) = found.ok().filter(|found| found.status.success()) else {
-            println!("missing: {package}");
+            support::missing(package);
             continue;
         };
         let flags = String::from_utf8(flags.stdout).expect("ASCII").replace("-I", "-isystem ");
@@ -236,6 +238,7 @@ fn the_library_carries_its_soname_and_cannot_be_unloaded() {
 }
 
 #[test]
+#[ignore = "needs several compilers: `make test-header` runs it"]
 fn the_examples_compile_without_a_warning() {
     let folder = fs::read_dir(root().join("examples-c")).expect("examples-c is there");
     let files = folder.map(|entry| entry.expect("readable").path());

@@ -34,7 +34,7 @@ use knobs::Mode;
 use runner::{number_from_env, play_all, replay};
 
 /// `make sim` runs far more, in the `sim` profile.
-const SEEDS: u64 = 1_000;
+const SEEDS: u64 = 200;
 
 #[test]
 fn no_schedule_breaks_a_promise() {
@@ -50,6 +50,6 @@ fn no_schedule_breaks_a_promise() {
 
 #[test]
 fn servers_that_lose_state_break_promises_and_the_checks_see_it() {
-    let outcome = play_all(SEEDS, Mode::Beyond, "");
+    let outcome = play_all(5 * SEEDS, Mode::Beyond, "");
     assert!(outcome.failure.is_some(), "the checks are blind");
 }

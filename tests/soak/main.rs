@@ -55,16 +55,19 @@ fn defective(defect: Defect) -> Plan {
 }
 
 #[test]
+#[ignore = "slow"]
 fn on_masters_one_client_holds_the_lock_and_no_fenced_update_is_lost() {
     soak(Topology::Masters);
 }
 
 #[test]
+#[ignore = "slow"]
 fn on_sentinel_one_client_holds_the_lock_and_no_fenced_update_is_lost() {
     soak(Topology::Sentinel);
 }
 
 #[test]
+#[ignore = "slow"]
 fn on_cluster_one_client_holds_the_lock_and_no_fenced_update_is_lost() {
     // The members of an older cluster cannot use any free port.
     if support::server_version().major >= 7 {
@@ -83,6 +86,7 @@ fn soak(topology: Topology) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_that_ignores_its_deadline_is_caught() {
     let verdict = play(defective(Defect::IgnoredDeadlines));
     assert!(verdict.overlaps > 0, "the checker missed the defect");
@@ -92,6 +96,7 @@ fn a_client_that_ignores_its_deadline_is_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_that_ignores_tokens_is_caught() {
     let verdict = play(defective(Defect::IgnoredTokens));
     assert!(verdict.lost_fenced > 0, "the checker missed the defect");

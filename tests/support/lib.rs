@@ -25,6 +25,7 @@ pub mod proxy;
 pub mod resp;
 pub mod rng;
 pub mod scratch;
+pub mod selection;
 pub mod sentinel;
 pub mod spawn;
 pub mod tls;
@@ -38,6 +39,7 @@ pub use process::{is_readable, is_stopped, library_threads, open_descriptors, ra
 pub use proxy::Proxy;
 pub use resp::{Conn, Reply};
 pub use scratch::{SOON, TempDir, resource, wait_for};
+pub use selection::{is_thorough, lacks, missing, skipped};
 pub use sentinel::Sentinel;
 pub use tls::Certificates;
 pub use toxiproxy::{ToxicProxy, Toxiproxy};

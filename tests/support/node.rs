@@ -44,15 +44,24 @@ pub fn server_binary() -> String {
     std::env::var("REDIS_SERVER").unwrap_or_else(|_| "redis-server".into())
 }
 
+/// What that program prints with arguments that make it exit.
+pub fn server_output(arguments: &[&str]) -> String {
+    let binary = server_binary();
+    let output = Command::new(&binary).args(arguments).output().unwrap_or_else(|error| {
+        panic!(
+            "cannot run {binary}: {error}. Install Redis, for example with `apt install redis-server`, \
+             or name another program, as in REDIS_SERVER=valkey-server."
+        )
+    });
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
 /// The version of that program, according to `redis-server --version`.
 pub fn server_version() -> ServerVersion {
     static VERSION: OnceLock<ServerVersion> = OnceLock::new();
     *VERSION.get_or_init(|| {
         let binary = server_binary();
-        let output = Command::new(&binary).arg("--version").output();
-        let output =
-            output.unwrap_or_else(|error| panic!("cannot run {binary}: {error} (`tools/setup` installs redis-server)"));
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let text = server_output(&["--version"]);
         let numbers = text.split_once("v=").map_or("", |(_, rest)| rest);
         let mut numbers = numbers.split(|c: char| !c.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));
         let (major, minor) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));

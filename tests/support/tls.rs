@@ -128,11 +128,12 @@ impl Certificates {
     }
 }
 
-/// Whether the server program was built with TLS.
+/// Whether the server program was built with TLS, and `openssl` can create its certificates. If not, it says so.
 pub fn server_has_tls() -> bool {
     // The server reports the first directive that it does not know, and exits.
-    let arguments = ["--tls-port", "0", "--no-such-directive", "x"];
-    let output = Command::new(super::node::server_binary()).args(arguments).output().expect("a server that starts");
-    let text = [output.stdout, output.stderr].concat();
-    !String::from_utf8_lossy(&text).contains("tls-port")
+    if super::node::server_output(&["--tls-port", "0", "--no-such-directive", "x"]).contains("tls-port") {
+        super::skipped("the tests of TLS, because the server was built without it");
+        return false;
+    }
+    !super::lacks("openssl")
 }

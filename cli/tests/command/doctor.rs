@@ -162,9 +162,8 @@ fn a_sentinel_is_recognised_without_further_advice() {
     assert!(has(&found, "error", "sentinel", &[1]) && found.len() == 2, "and a single node: {output:?}");
     // With the master's name, it leads there.
     let master = Node::start(&DURABLE);
-    let monitor =
-        ["-p", &port.to_string(), "SENTINEL", "MONITOR", "shop", "127.0.0.1", &master.port().to_string(), "1"];
-    assert!(std::process::Command::new("redis-cli").args(monitor).output().unwrap().status.success());
+    let monitor = ["SENTINEL", "MONITOR", "shop", "127.0.0.1", &master.port().to_string(), "1"];
+    assert_eq!(Node::given(&format!("redis://127.0.0.1:{port}")).cli(&monitor), "OK");
     let url = format!("redis+sentinel://127.0.0.1:{port}/shop");
     for command in [&["doctor"][..], &["top", "-c", "1"], &["lock", "x"]] {
         let output = bare(&[&["--json", "-S", &url], command].concat()).output().unwrap();

@@ -183,7 +183,7 @@ fn a_lost_lock_is_only_told_where_the_job_is_to_go_on() {
 #[test]
 fn a_job_that_cannot_be_ended_is_told_at_the_start_and_at_the_loss() {
     if !nix::unistd::geteuid().is_root() {
-        return;
+        return support::skipped("a job of another user, which only root can start");
     }
     let (cluster, directory) = (Cluster::start(1), TempDir::new());
     let name = resource("job");

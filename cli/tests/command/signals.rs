@@ -70,9 +70,22 @@ fn a_job_stops_with_its_guardian_from_its_first_moment_on() {
     }
 }
 
+/// Ubuntu 24.04 refuses them to ordinary users, unless kernel.apparmor_restrict_unprivileged_userns is 0.
+fn lacks_containers() -> bool {
+    let arguments = ["--user", "--map-root-user", "--pid", "--fork", "true"];
+    let works = std::process::Command::new("unshare").args(arguments).output().is_ok_and(|done| done.status.success());
+    if !works {
+        support::missing("user namespaces");
+    }
+    !works
+}
+
 /// As a container's first process it gets orphans to bury, and signals have no default action.
 #[test]
 fn it_can_be_the_first_process_of_a_container() {
+    if lacks_containers() {
+        return;
+    }
     let cluster = Cluster::start(1);
     let inner = redlock(&cluster, &["run", &resource("job"), "sh", "-c", "(sleep 0.1 &); sleep 0.3; exit 3"]);
     let mut outer = std::process::Command::new("unshare");
@@ -85,6 +98,9 @@ fn it_can_be_the_first_process_of_a_container() {
 /// The SIGTERM of a container's runtime reaches the job, although the kernel gives a first process no default action.
 #[test]
 fn a_container_that_is_stopped_stops_its_job() {
+    if lacks_containers() {
+        return;
+    }
     let (cluster, directory) = (Cluster::start(1), TempDir::new());
     let name = resource("job");
     let path = directory.path().join("beats");
@@ -160,6 +176,9 @@ fn ctrl_c_ends_every_phase() {
 /// A shell continues with the next command of a script unless the interrupted one dies of the signal.
 #[test]
 fn ctrl_c_on_a_terminal_ends_the_script_around_the_job() {
+    if support::lacks("script") {
+        return;
+    }
     let cluster = Cluster::start(1);
     let held = resource("held");
     assert_eq!(code(&redlock(&cluster, &["lock", &held]).output().unwrap()), 0);
@@ -191,6 +210,9 @@ fn ctrl_c_on_a_terminal_ends_the_script_around_the_job() {
 /// A job that took the terminal from the background would end the interactive shell.
 #[test]
 fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
+    if support::lacks("script") {
+        return;
+    }
     let (cluster, directory) = (Cluster::start(1), TempDir::new());
     let typed = directory.path().join("typed");
     let mut terminal = std::process::Command::new("script");
@@ -221,6 +243,9 @@ fn a_job_in_the_background_leaves_the_terminal_to_the_shell() {
 /// As ssh and sudo do to ask for a password.
 #[test]
 fn a_job_in_a_pipeline_may_ask_the_user() {
+    if support::lacks("script") {
+        return;
+    }
     let cluster = Cluster::start(1);
     let itself = env!("CARGO_BIN_EXE_redlock");
     let ask = "cat; read answer </dev/tty; echo got \\$answer";

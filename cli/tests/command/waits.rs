@@ -86,8 +86,14 @@ fn a_wait_goes_on_at_signals_that_the_caller_ignores() {
 
 /// This is how nginx is asked to end.
 #[test]
-#[cfg_attr(posix_only, ignore = "only signalfd receives a signal that stays ignored")]
 fn a_job_with_its_own_handler_gets_signals_that_the_caller_ignores() {
+    if cfg!(posix_only) {
+        // Only signalfd receives a signal that stays ignored.
+        return;
+    }
+    if support::lacks("perl") {
+        return;
+    }
     let cluster = Cluster::start(1);
     let handler = "$SIG{QUIT} = sub { exit 4 }; $| = 1; print 1; sleep 30";
     let inner = redlock(&cluster, &["run", &resource("job"), "perl", "-e", handler]);

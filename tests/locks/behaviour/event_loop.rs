@@ -5,6 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::locking::*;
+use crate::test;
 use redlock::core::report::Status;
 use redlock::engine::{Error, Event, Lease, LeaseState, LockRequest, Options, Redlock, RestartGuard, Value, Work};
 use support::{Cluster, Proxy, is_readable, wait_for};

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::locking::*;
+use crate::test;
 use redlock::core::report::{Outcome, Status};
 use redlock::engine::{Lease, LeaseState, LockRequest, Redlock};
 use support::{Cluster, Proxy, resource, wait_for};

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::locking::{calls, up_count};
+use crate::test;
 use redlock::core::report::{Outcome, Status};
 use redlock::engine::{Error, Lease, LockRequest, Options, Redlock, RestartGuard};
 use support::{Cluster, Node, resource, wait_for};

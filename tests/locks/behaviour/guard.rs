@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::locking::{has_lost, up_count};
+use crate::test;
 use redlock::core::report::{Outcome, Status};
 use redlock::engine::{Error, Lease, LeaseState, LockRequest, Options, Redlock, RestartGuard};
 use support::{Cluster, Node, resource, wait_for};

@@ -1,6 +1,7 @@
 //! A lock tells whoever is refused it who has it.
 
 use crate::locking::{connect, request};
+use crate::test;
 use redlock::core::claim::RESTING;
 use redlock::core::label::label_of;
 use redlock::core::report::Status;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::event_loop::{next_lease, turn};
 use crate::locking::*;
+use crate::test;
 use redlock::core::report::Status;
 use redlock::engine::{Event, Lease, LeaseState, LockRequest, Redlock};
 use support::{Cluster, Node, wait_for};

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::locking::*;
+use crate::test;
 use redlock::core::report::Status;
 use redlock::engine::{Lease, LeaseState, LockRequest};
 use support::{Cluster, library_threads, ran_in_own_process, wait_for};

@@ -1,8 +1,8 @@
 //! Tests of behaviour that need nothing but ordinary servers, proxies, threads and a clock.
 //!
-//! These files are compiled twice. `make test` runs them in virtual time, as the program `behaviour` of `tests/engine`,
-//! where their limits on time are exact. `make test-all` also runs them here, on real servers, which shows that the model
-//! behaves like Redis. A test that needs more than the model offers belongs in the directory above.
+//! These files are compiled twice, and each imports `crate::test` for that. The program `behaviour` of `tests/engine` runs them in
+//! virtual time, where their limits on time are exact. With `--ignored` they also run here, on real servers, which shows that the
+//! model behaves like Redis. A test that needs more than the model offers belongs in the directory above.
 
 pub mod event_loop;
 mod extension;

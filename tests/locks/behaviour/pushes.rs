@@ -4,6 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::locking::*;
+use crate::test;
 use redlock::engine::{Options, Protocol, Redlock};
 use support::{Cluster, Node, Proxy, wait_for};
 

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::locking::*;
+use crate::test;
 use redlock::engine::{Options, Redlock};
 use support::{Cluster, Node, Proxy, wait_for};
 

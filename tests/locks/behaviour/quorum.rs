@@ -4,6 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::locking::*;
+use crate::test;
 use redlock::core::report::{HeldBy, Outcome, Status};
 use redlock::engine::{LockRequest, Options};
 use support::{Cluster, Proxy, resource, wait_for};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::loss::auto;
 use crate::locking::*;
+use crate::test;
 use redlock::engine::{Level, LockRequest, Options, Redlock, Report, Subject};
 use support::{Cluster, Proxy};
 

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::locking::*;
+use crate::test;
 use redlock::core::operation::LeaseState;
 use redlock::core::report::Status;
 use redlock::engine::{LockRequest, Options, Redlock};

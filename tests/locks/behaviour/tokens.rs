@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::locking::*;
+use crate::test;
 use redlock::core::report::Status;
 use redlock::engine::{LeaseState, LockRequest, Options, Redlock};
 use support::{Cluster, resource, wait_for};

@@ -5,6 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::locking::*;
+use crate::test;
 use redlock::core::report::Status;
 use redlock::engine::{LockRequest, Options, Redlock};
 use support::{Cluster, Node, Proxy, resource, wait_for};

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::locking::*;
+use crate::test;
 use redlock::engine::{LockRequest, Options, Redlock, WaitReason, WaitReport};
 use support::{Cluster, Node, Proxy, wait_for};
 

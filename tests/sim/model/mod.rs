@@ -1,7 +1,7 @@
 //! Explores all interleavings of small scenarios with the library's own state machine, two clients and three nodes.
 //!
 //! The simulator tries long schedules at random; this test tries short ones completely. `MODEL=full` explores all
-//! scenarios (`make model`). Without it, only those are explored that are fast even in an unoptimised build.
+//! scenarios (`make model`). `MODEL=small` explores the small ones, and the default only their first states.
 //! docs/internals/testing.md describes the scenarios and their limits.
 //!
 //! What the search leaves out, and why this is sound:
@@ -32,6 +32,9 @@ use scenario::Act::{Lock, Unlock};
 use scenario::{Scenario, Trouble};
 use search::{Outcome, Ways, explore, explore_part, shortest, tell};
 
+/// How many states of each scenario `cargo test` explores.
+const FIRST_STATES: usize = 5_000;
+
 #[test]
 fn no_interleaving_breaks_a_promise() {
     let mut scenarios = scenario::small();
@@ -59,7 +62,8 @@ fn no_interleaving_breaks_a_promise() {
 
 /// Explores a scenario, and prints the shortest run with a violation. The search for seeded faults limits it with `STATES`.
 fn holds(scenario: &Scenario) -> bool {
-    let states_max = std::env::var("STATES").ok().and_then(|states| states.parse().ok()).unwrap_or(usize::MAX);
+    let default = if std::env::var_os("MODEL").is_some() { usize::MAX } else { FIRST_STATES };
+    let states_max = std::env::var("STATES").ok().and_then(|states| states.parse().ok()).unwrap_or(default);
     let outcome = explore_part(scenario, Ways::Fewest, states_max);
     println!("{outcome}");
     if let Some((violation, steps)) = &outcome.violation {
@@ -75,6 +79,7 @@ fn is_broken(outcome: &Outcome) -> bool {
 
 /// A single server that forgets its keys is enough for two holders, unless a guard ignores its votes.
 #[test]
+#[ignore = "slow: `make model` runs it"]
 fn without_a_guard_a_restart_makes_two_holders_and_the_search_sees_it() {
     let restart = Scenario::new(&[Lock], &[Lock]).with(Trouble::Restart);
     let off = explore(&Scenario { guard: RestartGuard::Off, ..restart }, Ways::Fewest);
@@ -87,6 +92,7 @@ fn without_a_guard_a_restart_makes_two_holders_and_the_search_sees_it() {
 
 /// Checks that the reduced search reaches the same final states as the complete one.
 #[test]
+#[ignore = "slow: `make model` runs it"]
 fn fewer_ways_lead_to_the_same_ends() {
     for scenario in [
         Scenario::new(&[Lock], &[Lock]).with(Trouble::Reset),

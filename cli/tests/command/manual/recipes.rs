@@ -135,7 +135,11 @@ fn the_daemon_runs_under_its_lock() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "needs systemd"]
 fn systemd_accepts_every_unit() {
+    if support::lacks("systemd-analyze") {
+        return;
+    }
     let site = Site::new();
     let units = [blocks("With a systemd timer", "ini"), blocks("A daemon with a standby", "ini")].concat();
     let names = ["report.service", "report.timer", "scheduler.service"];
