@@ -10,6 +10,7 @@ import { backend, newName, run, temporary, withClient } from "./support.mjs";
 
 /** These tests choose for themselves: one run of them is enough. */
 const once = { skip: backend === "wasm" };
+const withModule = { skip: once.skip || (process.env["REDLOCK_TEST_BACKENDS"] === "addon" && "the module is stale: run `make wasm`") };
 
 /**
  * Returns the backend that has locked, or the error.
@@ -28,7 +29,7 @@ const pretend = (/** @type {string} */ name, /** @type {unknown} */ value) =>
 const OLD_GLIBC = `process.dlopen = () => { throw new Error("libc.so.6: version \`GLIBC_9.34' not found") };`;
 const NO_FILES = `require("node:fs").existsSync = () => false;`;
 
-test("the_module_is_used_where_no_addon_fits", once, async () => {
+test("the_module_is_used_where_no_addon_fits", withModule, async () => {
   assert.equal(await load(""), "addon");
   assert.equal(await load("", "wasm"), "wasm");
   assert.equal(await load(pretend("arch", "riscv64")), "wasm");
@@ -63,7 +64,7 @@ test("after_a_pause_within_a_turn_timeouts_wait_for_the_sockets_but_not_for_ever
   assert.ok(refusals > 5 && refusals < 20, String(refusals));
 });
 
-test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", { skip: once.skip || process.platform !== "linux" }, async () => {
+test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", { skip: withModule.skip || process.platform !== "linux" }, async () => {
   // As after a sleep of an hour, in which the wall clock was set back by as much: only the uptime has grown.
   const inWorker = `const [os, { workerData }] = [require("node:os"), require("node:worker_threads")];
     const { uptime } = os;
@@ -90,7 +91,7 @@ for (const [what, fault] of [
 ]) {
   test(
     `${what}_stops_the_holders_and_frees_no_lock`,
-    once,
+    withModule,
     withClient(async (client, name) => {
       const inWorker = `require("node:worker_threads").parentPort.on("message", () => { ${fault} }); require("./lib/wasm/worker.js")`;
       const program = `
@@ -116,7 +117,7 @@ for (const [what, fault] of [
   );
 }
 
-test("a_host_name_is_resolved_while_the_thread_pool_is_busy", once, async () => {
+test("a_host_name_is_resolved_while_the_thread_pool_is_busy", withModule, async () => {
   const program = `
     const [fs, pipe] = [require("node:fs"), ${JSON.stringify(temporary()("pipe"))}];
     require("node:child_process").execFileSync("mkfifo", [pipe]);
