@@ -7,6 +7,8 @@
 //!   be repeated.
 //! - An old release is not sent to a node on which a newer lease or attempt has asked for a key with the token.
 //!
+//! A token that the library generated becomes such a token when a caller passes it for another lock.
+//!
 //! The price is that a key stays until its TTL expires if the reply to its SET is lost, or if its release was dropped.
 
 use std::sync::Arc;
@@ -86,6 +88,9 @@ impl Machine {
     /// confirmed all earlier releases with that token. If such a release is in flight to a node, the request is queued
     /// (parked) until the node answers. Returns the nodes for which the request can be neither sent nor queued.
     pub(super) fn ask_in_turn(&mut self, now: Now, to: NodeSet, request: &Request, reply_to: &ReplyTo) -> Refusals {
+        if let Request::Grant { claim, token, .. } = request {
+            self.cede_token(claim, token);
+        }
         let (mut ready, mut refusals) = (NodeSet::EMPTY, Refusals::new());
         for at in to.iter() {
             match self.is_its_turn(now, at, request) {
@@ -99,6 +104,30 @@ impl Machine {
         }
         self.send(now, ready, request.clone(), reply_to.clone());
         refusals
+    }
+
+    /// Applies the rules for chosen tokens to the earlier lease and the releases with this token, in case the library has
+    /// generated it. Above all, a new master must not get those releases again, because they would delete the new key.
+    fn cede_token(&mut self, claim: &Claim, token: &Bytes) {
+        if let Some(holder) = self.holder_with(claim, token)
+            && !std::mem::replace(&mut self.leases[holder].is_callers_token, true)
+        {
+            self.callers_tokens.insert(&self.leases[holder].claim, token, holder);
+        }
+        for node in &mut self.nodes {
+            node.answered_releases.forget_token(token);
+            let sent = node.in_flight.iter_mut().map(|sent| &mut sent.reply_to);
+            let asked = sent.chain(node.parked.iter_mut().map(|parked| &mut parked.reply_to));
+            let releases = asked.filter_map(|reply_to| match reply_to {
+                ReplyTo::Release { release, .. } => Some(release),
+                _ => None,
+            });
+            for release in releases.chain(node.releases.pending_mut()) {
+                if !release.is_callers_token && release.token == *token {
+                    Arc::make_mut(release).is_callers_token = true;
+                }
+            }
+        }
     }
 
     /// Decides when to send a request that sets a key with a token that the caller chose. Returns `Ok(true)` to send it

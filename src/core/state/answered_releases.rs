@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::releases::PendingRelease;
+use crate::core::request::Bytes;
 use crate::core::time::{Due, NS_PER_MS, Now};
 
 /// Maximum number of releases that are remembered after the replicas have confirmed them. They are all sent again after
@@ -88,10 +89,19 @@ impl AnsweredReleases {
     /// Forgets the releases whose keys have expired by now. This applies to the releases that the replicas have not
     /// confirmed, and to those that have yet to be repeated on a new master.
     pub fn forget_expired(&mut self, now: Now) {
-        let coverable = self.uncovered.range(..self.coverable).filter(|release| may_have_key(release, now));
-        self.coverable = coverable.count();
-        self.uncovered.retain(|release| may_have_key(release, now));
-        self.to_repeat.retain(|release| may_have_key(release, now));
+        self.retain_unfinished(|release| may_have_key(release, now));
+    }
+
+    /// Forgets all releases with this token.
+    pub fn forget_token(&mut self, token: &Bytes) {
+        self.covered.retain(|release| release.token != *token);
+        self.retain_unfinished(|release| release.token != *token);
+    }
+
+    fn retain_unfinished(&mut self, is_kept: impl Fn(&PendingRelease) -> bool) {
+        self.coverable = self.uncovered.range(..self.coverable).filter(|release| is_kept(release)).count();
+        self.uncovered.retain(|release| is_kept(release));
+        self.to_repeat.retain(|release| is_kept(release));
     }
 
     /// Returns the newest release that `WAIT` cannot confirm until the client writes something, or `None` if there is

@@ -40,6 +40,13 @@ impl Scripted {
         self.forget(lease);
     }
 
+    /// The master answers every `WAIT` with `confirmation`, and all other requests with `reply`.
+    fn answer_all(&mut self, reply: &Reply, confirmation: &Reply) {
+        while let Some(kind) = self.kinds().first() {
+            self.reply(0, if *kind == RequestKind::Confirm { confirmation } else { reply }.clone());
+        }
+    }
+
     fn address_leads_to_replica(&mut self) {
         self.handle(Input::Dialing { node: 0 });
         self.handle(Input::Down { node: 0, fault: Fault::new(FaultKind::Refused, "is a replica") });
@@ -257,5 +264,26 @@ fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
         }
         assert!(script.closes(&mut closing) && script.asked[0].is_empty());
         assert_eq!(script.machine.locks_left(script.now), 0);
+    }
+}
+
+#[test]
+fn a_release_is_not_repeated_once_its_generated_token_is_used_again() {
+    // The release is in flight, answered, or confirmed by the replica.
+    for answers in 0..=2 {
+        let mut script = replicated();
+        let lease = script.confirmed_lock(one_attempt(TTL_MS));
+        script.submit(Operation::Unlock { lease });
+        let Some(Request::Release { token, .. }) = script.asked[0].front().cloned() else { panic!("no release") };
+        for reply in [Reply::Done, CONFIRMED].into_iter().take(answers) {
+            script.pass_ms(20);
+            script.reply(0, reply);
+        }
+        let again = script.submit(Operation::Lock(LockParams { token: Some(token), ..one_attempt(TTL_MS) }));
+        script.answer_all(&Reply::Done, &CONFIRMED);
+        script.lease(again);
+        script.down(0);
+        script.up(0, "promoted", 86_400, 0);
+        assert!(!script.kinds().contains(&RequestKind::Release), "after {answers} answers");
     }
 }
