@@ -287,3 +287,16 @@ fn a_release_is_not_repeated_once_its_generated_token_is_used_again() {
         assert!(!script.kinds().contains(&RequestKind::Release), "after {answers} answers");
     }
 }
+
+#[test]
+fn a_failed_extension_is_repeated_within_a_second() {
+    let mut script = replicated();
+    script.confirmed_lock(LockParams { auto_extend: true, ..one_attempt(TTL_MS) });
+    script.pass_ms(TTL_MS / 3);
+    script.answer_all(&Reply::Done, &UNCONFIRMED);
+    script.up(0, "process 0", 86_400, 0);
+    script.pass_ms(1_000);
+    script.answer_all(&Reply::Done, &CONFIRMED);
+    assert!(matches!(script.extensions[..], [Err(_), Ok(())]));
+    script.attend_for_ms(TTL_MS / 4, |script| assert!(script.asked[0].is_empty()));
+}
