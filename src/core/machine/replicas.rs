@@ -9,6 +9,9 @@
 //! then processed in their original order. Otherwise a grant could be counted after a later message has reported that
 //! its key is gone. A grant that too few replicas have confirmed is treated like one whose answer was lost: it does not
 //! count, but its key may exist.
+//!
+//! An answer that would end a lease needs the same confirmation. A replaced master may lack the lease's key, or still have
+//! that of an earlier holder.
 
 use super::{Context, Machine};
 use crate::core::quorum::NodeSet;
@@ -42,19 +45,24 @@ impl Machine {
         }
     }
 
-    /// Handles a reply or push from a node with `min_replicas`. A reply that grants or extends a lock is held back
+    /// Handles a reply or push from a node with `min_replicas`. A reply that grants, extends or ends a lease is held back
     /// until the `WAIT` that follows it is answered, and so are all replies and pushes after that reply.
     #[inline(never)]
     pub(super) fn hear_replicated(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         let awaited = self.awaited(from);
+        let is_held = self.nodes[from].confirmations.answers() > 0 || self.needs_confirmation(from, &heard);
         let confirmations = &mut self.nodes[from].confirmations;
         match heard {
             Heard::Reply(reply) if awaited == Some(RequestKind::Confirm) => self.on_confirmation(cx, from, reply),
-            heard if confirmations.answers() > 0 || is_grant(awaited, &heard) => {
+            heard if is_held => {
                 confirmations.hold(heard);
                 if confirmations.pushes() > PUSHES_HELD_MAX {
                     let fault = Fault::new(FaultKind::Refused, "too many pushes before the replicas confirmed");
                     self.process_held(cx, from, Some(&fault));
+                } else if !confirmations.is_asked {
+                    // The check of a key is sent without a `WAIT`.
+                    self.ask_replicas(cx.now, NodeSet::of(from));
+                    self.nodes[from].restart_timeouts(cx.now);
                 }
             }
             heard => self.process(cx, from, heard),
@@ -100,14 +108,11 @@ impl Machine {
         })
     }
 
-    /// Processes the replies and pushes that were held back for a `WAIT`. If `shortfall` is set, the grants among them
-    /// do not count, and fail with that fault.
+    /// Processes the replies and pushes that were held back for a `WAIT`. If `shortfall` is set, those that needed the
+    /// confirmation do not count, and fail with that fault.
     fn process_held(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
         while let Some(heard) = self.nodes[from].confirmations.take() {
-            let unconfirmed = shortfall.filter(|_| {
-                let oldest = self.nodes[from].in_flight.front();
-                is_grant(oldest.map(|pending| pending.kind), &heard)
-            });
+            let unconfirmed = shortfall.filter(|_| self.needs_confirmation(from, &heard));
             self.process(cx, from, unconfirmed.map_or(heard, |fault| Heard::Reply(Reply::Unclear(fault.clone()))));
         }
     }
@@ -122,9 +127,21 @@ impl Machine {
             Heard::Push(push) => self.on_push(cx, node, push),
         }
     }
-}
 
-/// Whether the node says that it has set or extended a key, in answer to a request of this kind.
-fn is_grant(kind: Option<RequestKind>, heard: &Heard) -> bool {
-    kind.is_some_and(RequestKind::gives_life) && matches!(heard, Heard::Reply(Reply::Done | Reply::Fenced { .. }))
+    /// Whether the answer to the node's oldest request says that a key was set or extended, or that a holder has lost it.
+    fn needs_confirmation(&self, from: NodeId, heard: &Heard) -> bool {
+        let (Some(oldest), Heard::Reply(reply)) = (self.nodes[from].in_flight.front(), heard) else { return false };
+        let is_grant = oldest.kind.gives_life() && matches!(reply, Reply::Done | Reply::Fenced { .. });
+        is_grant || self.is_denial(&oldest.reply_to, reply)
+    }
+
+    fn is_denial(&self, reply_to: &ReplyTo, reply: &Reply) -> bool {
+        match *reply_to {
+            ReplyTo::Renewal { .. } | ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. } => {
+                reply.brief() == Reply::Not
+            }
+            ReplyTo::Check(lease) => self.leases.get(lease).and_then(|lease| lease.is_found_by(reply)) == Some(false),
+            _ => false,
+        }
+    }
 }

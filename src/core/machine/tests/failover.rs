@@ -3,9 +3,9 @@
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
 use crate::core::machine::closing::Closing;
-use crate::core::operation::{Input, LeaseId, LockParams, Operation};
+use crate::core::operation::{Input, LeaseId, LockParams, Notice, Operation};
 use crate::core::report::Status;
-use crate::core::request::{Cause, Fault, FaultKind, How, Reply, Request, RequestKind};
+use crate::core::request::{Cause, Fault, FaultKind, How, Reply, Request, RequestKind, ServerInfo};
 
 const TTL_MS: u64 = 60_000;
 const CONFIRMED: Reply = Reply::Count(1);
@@ -45,6 +45,14 @@ impl Scripted {
         while let Some(kind) = self.kinds().first() {
             self.reply(0, if *kind == RequestKind::Confirm { confirmation } else { reply }.clone());
         }
+    }
+
+    fn holds_a_lease(&self) -> bool {
+        self.machine.held_leases(self.now).next().is_some()
+    }
+
+    fn up_with_tracking(&mut self) {
+        self.up_with(0, ServerInfo { run_id: "process 0".to_owned(), can_track: true, ..ServerInfo::default() });
     }
 
     fn address_leads_to_replica(&mut self) {
@@ -299,4 +307,37 @@ fn a_failed_extension_is_repeated_within_a_second() {
     script.answer_all(&Reply::Done, &CONFIRMED);
     assert!(matches!(script.extensions[..], [Err(_), Ok(())]));
     script.attend_for_ms(TTL_MS / 4, |script| assert!(script.asked[0].is_empty()));
+}
+
+#[test]
+fn only_a_master_with_replicas_ends_a_lease_by_refusing_to_restore_or_extend_it() {
+    for confirmation in [CONFIRMED, UNCONFIRMED] {
+        for is_other_server in [true, false] {
+            let mut script = replicated();
+            let lease = script.confirmed_lock(one_attempt(TTL_MS));
+            if is_other_server {
+                script.down(0);
+                script.up(0, "stale", 86_400, 0);
+            } else {
+                script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
+            }
+            script.answer_all(&Reply::Not, &confirmation);
+            assert_eq!(script.holds_a_lease(), confirmation == UNCONFIRMED);
+        }
+    }
+}
+
+#[test]
+fn a_missing_key_is_checked_again_until_the_master_has_its_replicas() {
+    let mut script = replicated();
+    script.down(0);
+    script.up_with_tracking();
+    script.confirmed_lock(LockParams { notice: Notice::AtOnce, ..one_attempt(TTL_MS) });
+    script.pass_ms(75);
+    script.answer_all(&Reply::Not, &UNCONFIRMED);
+    script.up_with_tracking();
+    assert!(script.holds_a_lease());
+    script.pass_ms(1_000);
+    script.answer_all(&Reply::Not, &CONFIRMED);
+    assert!(!script.holds_a_lease());
 }
