@@ -14,10 +14,14 @@
 //! that of an earlier holder.
 
 use super::{Context, Machine};
+use crate::core::operation::OpId;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply, Request, RequestKind};
+use crate::core::state::lease::Stage;
 use crate::core::state::node::ReplyTo;
+use crate::core::state::ops::Op;
 use crate::core::state::replicas::Heard;
+use crate::core::state::search::PROBE_INTERVAL_NS;
 use crate::core::state::sending;
 use crate::core::time::Now;
 
@@ -121,10 +125,44 @@ impl Machine {
         match heard {
             Heard::Reply(reply) => {
                 self.track_releases(cx.now, node, &reply);
+                let waiter = self.asker(node);
                 self.answered(cx, node, |machine, cx| machine.node_replied(cx, node, &reply));
+                if let Some(waiter) = waiter {
+                    self.probe_for_waiter(cx, node, waiter);
+                }
             }
             Heard::Retry(fault) => self.answered(cx, node, |machine, cx| machine.send_again(cx, node, fault)),
             Heard::Push(push) => self.on_push(cx, node, push),
+        }
+    }
+
+    /// The operation that has sent the node's oldest request, if that is a request which waiters send.
+    fn asker(&self, node: NodeId) -> Option<OpId> {
+        match self.nodes[node].in_flight.front()?.reply_to {
+            ReplyTo::Question(op) | ReplyTo::Ticket { op, .. } => Some(op),
+            ReplyTo::Vote { lease, .. } => match self.leases.get(lease)?.stage {
+                Stage::Attempt(op) => Some(op),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// Checks from time to time that the master which keeps `op` waiting still has its replicas. A replaced master never
+    /// hears of the holder's release, and only a failed `WAIT` makes the client look for the new one.
+    fn probe_for_waiter(&mut self, cx: &mut Context<'_>, at: NodeId, op: OpId) {
+        let (Some(Op::Lock(lock)), node) = (self.ops.get(op), &mut self.nodes[at]) else { return };
+        let due_mono_ns = lock.submitted.mono_ns.max(node.search.probed_mono_ns).saturating_add(PROBE_INTERVAL_NS);
+        if cx.now.mono_ns < due_mono_ns || !node.is_up() || node.is_full() {
+            return;
+        }
+        node.search.probed_mono_ns = cx.now.mono_ns;
+        // The dummy key needs the same permission as a writer flag.
+        if node.can_block_readers(cx.now) {
+            let key = lock.params.claim.key().clone();
+            self.probe_replicas(cx.now, at, &key, cx.entropy.token());
+        } else {
+            self.ask_replicas(cx.now, NodeSet::of(at));
         }
     }
 

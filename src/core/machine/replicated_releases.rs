@@ -82,13 +82,17 @@ impl Machine {
         }
         match node.answered_releases.needs_write() {
             Some(release) => {
-                let key = Bytes::from([release.claim.key(), PROBE_SUFFIX].concat());
-                let probe = Request::grant(How::Lock, key.into(), release.token.clone(), 1);
-                // `probe` sets a dummy key for `WAIT` to confirm. `send` appends the `WAIT`, as after any lock request.
-                self.send(now, NodeSet::of(at), probe, ReplyTo::Nobody);
+                let (key, token) = (release.claim.key().clone(), release.token.clone());
+                self.probe_replicas(now, at, &key, token);
             }
             None => self.ask_replicas(now, NodeSet::of(at)),
         }
+    }
+
+    /// Sets a dummy key beside the lock `key`. A `WAIT` follows, as after any lock request.
+    pub(super) fn probe_replicas(&mut self, now: Now, at: NodeId, key: &[u8], token: Bytes) {
+        let key = Bytes::from([key, PROBE_SUFFIX].concat());
+        self.send(now, NodeSet::of(at), Request::grant(How::Lock, key.into(), token, 1), ReplyTo::Nobody);
     }
 
     /// If the server that has just connected may be a new master, schedules the releases that the previous master

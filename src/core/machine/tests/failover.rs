@@ -5,7 +5,7 @@ use crate::core::config::Config;
 use crate::core::machine::closing::Closing;
 use crate::core::operation::{Input, LeaseId, LockParams, Notice, Operation};
 use crate::core::report::Status;
-use crate::core::request::{Cause, Fault, FaultKind, How, Reply, Request, RequestKind, ServerInfo};
+use crate::core::request::{Cause, Fault, FaultKind, How, Remaining, Reply, Request, RequestKind, ServerInfo};
 
 const TTL_MS: u64 = 60_000;
 const CONFIRMED: Reply = Reply::Count(1);
@@ -340,4 +340,30 @@ fn a_missing_key_is_checked_again_until_the_master_has_its_replicas() {
     script.pass_ms(1_000);
     script.answer_all(&Reply::Not, &CONFIRMED);
     assert!(!script.holds_a_lease());
+}
+
+#[test]
+fn a_waiter_leaves_a_master_whose_writes_no_replica_confirms() {
+    for wake in [true, false] {
+        let mut script = Scripted::new(Config { wake, queue: false, ..Config::new(1) }.with_min_replicas(&[1]));
+        script.up_with_tracking();
+        script.submit(Operation::Lock(LockParams { wait_ms: None, ..one_attempt(TTL_MS) }));
+        let mut writes = 0;
+        script.attend_for_ms(7_000, |script| {
+            while let Some(request) = script.asked[0].front() {
+                let reply = match request {
+                    Request::Grant { ttl_ms: 1, .. } => {
+                        writes += 1;
+                        Reply::Done
+                    }
+                    Request::Grant { .. } => Reply::Not,
+                    Request::Remaining { .. } => Reply::Remaining(Remaining::Ms(TTL_MS)),
+                    Request::Confirm { .. } => Reply::Count(u64::from(writes < 3)),
+                    _ => Reply::Done,
+                };
+                script.reply(0, reply);
+            }
+        });
+        assert_eq!((writes, script.machine.is_connected(0)), (3, false));
+    }
 }
