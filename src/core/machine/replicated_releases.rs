@@ -102,7 +102,11 @@ impl Machine {
         let node = &mut self.nodes[at];
         // A server that hides its `run_id` may be a new master on every connection.
         if info.run_id.is_empty() || !node.is_same_process(info) {
-            node.answered_releases.repeat_all();
+            if node.is_same_process(info) {
+                node.answered_releases.repeat_sparingly();
+            } else {
+                node.answered_releases.repeat_all();
+            }
             if node.answered_releases.has_more_to_repeat() {
                 // Start the timer that discards releases whose keys have expired. Without it, the releases for the new
                 // master would be kept forever if the node became unreachable.

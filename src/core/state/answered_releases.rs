@@ -33,6 +33,17 @@ pub struct AnsweredReleases {
     /// When to send a `WAIT` just for the releases that the replicas have not confirmed, unless the `WAIT` of another
     /// request confirms them first.
     pub wait: Due,
+    repetition: Repetition,
+}
+
+/// Whether the releases have been repeated since a `WAIT` last succeeded.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Repetition {
+    #[default]
+    NotYet,
+    Begun,
+    /// They have, and must be repeated once more when a `WAIT` succeeds.
+    Postponed,
 }
 
 impl AnsweredReleases {
@@ -55,6 +66,9 @@ impl AnsweredReleases {
     /// Records that `WAIT` has succeeded: enough replicas have all writes of the current connection, and so also the
     /// releases that came before those writes.
     pub fn confirmed(&mut self) {
+        if std::mem::take(&mut self.repetition) == Repetition::Postponed {
+            return self.repeat_all();
+        }
         self.covered.extend(self.uncovered.drain(..std::mem::take(&mut self.coverable)));
         let newest_ns = self.covered.back().map_or(0, |newest| newest.since_mono_ns);
         let is_old = |release: &Arc<PendingRelease>| release.since_mono_ns.saturating_add(COVERED_NS) < newest_ns;
@@ -76,8 +90,20 @@ impl AnsweredReleases {
     /// replicas have not confirmed come first, because the new master is most likely to lack them.
     pub fn repeat_all(&mut self) {
         let earlier = std::mem::take(&mut self.to_repeat);
-        let AnsweredReleases { covered, uncovered, .. } = std::mem::take(self);
+        let AnsweredReleases { covered, uncovered, wait, .. } = std::mem::take(self);
+        (self.wait, self.repetition) = (wait, Repetition::Begun);
         self.to_repeat = uncovered.into_iter().chain(earlier).chain(covered.into_iter().rev()).collect();
+    }
+
+    /// Handles a connection to a server that may or may not be a new master. The releases are repeated at once only on the
+    /// first such connection. The client may go on reaching the same demoted master, so a later server must first show by
+    /// a successful `WAIT` that it can grant locks.
+    pub fn repeat_sparingly(&mut self) {
+        if self.repetition == Repetition::NotYet || self.unfinished() + self.covered.len() == 0 {
+            self.repeat_all();
+        } else {
+            self.repetition = Repetition::Postponed;
+        }
     }
 
     /// Removes and returns the next release to repeat on the new master. Releases whose keys have expired by now are

@@ -367,3 +367,22 @@ fn a_waiter_leaves_a_master_whose_writes_no_replica_confirms() {
         assert_eq!((writes, script.machine.is_connected(0)), (3, false));
     }
 }
+
+#[test]
+fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas() {
+    let mut script = replicated();
+    script.lock_and_release();
+    script.down(0);
+    script.up(0, "", 0, 0);
+    assert_eq!(script.reply(0, Reply::Not).kind(), RequestKind::Release);
+    for _ in 0..3 {
+        script.pass_ms(1_000);
+        script.answer_all(&read_only(), &read_only());
+        script.up(0, "", 0, 0);
+        assert!(script.asked[0].is_empty());
+    }
+    script.pass_ms(1_000);
+    script.reply(0, Reply::Done);
+    script.reply(0, CONFIRMED);
+    assert_eq!(script.kinds(), [RequestKind::Release]);
+}
