@@ -43,7 +43,14 @@ impl Machine {
             }
             keeping += usize::from(work.keeps_released_keys);
         }
-        self.rules_out_quorum(keeping)
+        // A node that is down cannot grant the lock either, even if it has never had the key.
+        let is_only_down = |node: &&Node| !node.is_up() && !self.unfinished_at(node).keeps_released_keys;
+        keeping > 0 && self.rules_out_quorum(keeping + self.nodes.iter().filter(is_only_down).count())
+    }
+
+    /// Whether any node may still have a released key, even if the other nodes can grant its lock.
+    pub(crate) fn has_released_keys(&self) -> bool {
+        self.nodes.iter().any(|node| !node.is_idle() && self.unfinished_at(node).keeps_released_keys)
     }
 
     /// The former name of [`Machine::has_unfinished_work`].

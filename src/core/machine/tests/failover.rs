@@ -386,3 +386,21 @@ fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas()
     script.reply(0, CONFIRMED);
     assert_eq!(script.kinds(), [RequestKind::Release]);
 }
+
+#[test]
+fn a_release_stays_unfinished_while_its_key_and_a_node_that_is_down_prevent_a_quorum() {
+    let mut script = Scripted::connected(Config::new(3));
+    let fail = |script: &mut Scripted, node| (0..2).for_each(|_| script.down(node));
+    fail(&mut script, 2);
+    let op = script.lock(TTL_MS);
+    (0..2).for_each(|node| _ = script.reply(node, Reply::Done));
+    let lease = script.lease(op);
+    fail(&mut script, 1);
+    script.submit(Operation::Unlock { lease });
+    script.reply(0, Reply::Done);
+    let left = |script: &Scripted| (script.machine.has_unfinished_work(), script.machine.locks_left(script.now));
+    assert_eq!(left(&script), (true, 1));
+    script.up(1, "process 1", 86_400, 0);
+    script.reply(1, Reply::Done);
+    assert_eq!(left(&script), (false, 0));
+}
