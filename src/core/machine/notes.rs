@@ -2,6 +2,7 @@
 
 use super::Machine;
 use crate::core::config::RestartGuard;
+use crate::core::report::Milliseconds;
 use crate::core::request::NodeId;
 use crate::core::time::Now;
 
@@ -23,7 +24,7 @@ impl Machine {
         let process = &self.nodes[node].process;
         if !self.is_connected(node) {
             None
-        } else if self.guarded_until(now, node, 0).is_some() {
+        } else if self.guarded_until(now, node, self.ttls.longest_ms()).is_some() {
             Some(Flaw::Guarded)
         } else if !process.eviction.is_empty() {
             Some(Flaw::Evicting)
@@ -44,8 +45,15 @@ impl Machine {
         if let Some(fault) = state.refusal(now) {
             return Some(fault.text);
         }
+        if let Some(shortfall) = &state.process.shortfall {
+            return Some(format!("its last write did not count: {shortfall}").into());
+        }
         match self.flaw(now, node)? {
-            Flaw::Guarded => self.doubt(now, node, 0),
+            Flaw::Guarded => self.doubt(now, node, 0).or_else(|| {
+                let ttl_ms = self.ttls.longest_ms();
+                let why = self.doubt(now, node, ttl_ms)?;
+                Some(format!("{why}, for locks with a TTL of {}", Milliseconds(ttl_ms)).into())
+            }),
             Flaw::Evicting => {
                 let eviction = &state.process.eviction;
                 Some(format!("may evict locks when its memory is full (maxmemory-policy {eviction})").into())

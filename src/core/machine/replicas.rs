@@ -77,6 +77,7 @@ impl Machine {
     fn on_confirmation(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply) {
         let shortfall = self.shortfall(from, reply);
         let node = &mut self.nodes[from];
+        node.process.shortfall = shortfall.as_ref().map(|fault| fault.text.clone());
         if shortfall.is_none() {
             node.brief_waits_until_mono_ns = 0;
         } else if node.confirmations.timeout_ms > self.config.replica_timeout_ms {

@@ -57,6 +57,8 @@ pub struct Process {
     pub nameless: Option<&'static str>,
     /// The server's `maxmemory-policy`; empty if that policy evicts no keys, or if it is unknown.
     pub eviction: String,
+    /// Why the last `WAIT` on this server failed; `None` if it succeeded.
+    pub shortfall: Option<Box<str>>,
 }
 
 impl Process {
@@ -84,6 +86,7 @@ impl Process {
             lag_ns: if has_taken_over && info.needs_replicas { LAG_NS } else { 0 },
             may_have_rival: false,
             has_handed_over: false,
+            shortfall: None,
             member_id: info.member_id.clone(),
             nameless: why_nameless(info),
             eviction: if is_evicting(&info.maxmemory_policy) { info.maxmemory_policy.clone() } else { String::new() },

@@ -95,6 +95,12 @@ impl Ttls {
         !self.of_names.is_empty()
     }
 
+    /// The longest TTL that the restart guard applies only to some names, or 0 if there is none.
+    #[must_use]
+    pub fn longest_ms(&self) -> u64 {
+        self.of_names.values().map(|long| long.ttl_ms).max().unwrap_or(0)
+    }
+
     /// The longest TTL that has been used for any name of `claim`, including the current request's `ttl_ms`, or 0 if
     /// none exceeds `ordinary_max_ms`. The restart guard applies such a long TTL only to these names, not to all locks.
     #[must_use]

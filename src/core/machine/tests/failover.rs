@@ -404,3 +404,14 @@ fn a_release_stays_unfinished_while_its_key_and_a_node_that_is_down_prevent_a_qu
     script.reply(1, Reply::Done);
     assert_eq!(left(&script), (false, 0));
 }
+
+#[test]
+fn the_note_of_a_node_says_that_it_lacks_its_replicas() {
+    let mut script = replicated();
+    script.lock(TTL_MS);
+    script.answer_all(&Reply::Done, &UNCONFIRMED);
+    script.up(0, "process 0", 86_400, 0);
+    assert!(script.machine.node_note(script.now, 0).is_some_and(|note| note.contains("0 of 1 replicas")));
+    script.confirmed_lock(one_attempt(TTL_MS));
+    assert_eq!(script.machine.node_note(script.now, 0), None);
+}

@@ -470,3 +470,17 @@ fn who_sets_the_guard_gets_it_for_the_only_server_too() {
     script.reply(0, Reply::Done);
     assert!(reason(&script.failure(op)).starts_with("restarted 0 ms ago; not counted"));
 }
+
+#[test]
+fn the_note_of_a_node_names_its_restart_for_as_long_as_a_long_ttl_guards_it() {
+    let mut script = Scripted::connected(Config::new(3));
+    script.lock(120_000);
+    (0..3).for_each(|node| _ = script.reply(node, Reply::Not));
+    script.down(0);
+    script.up(0, "restarted", 0, 0);
+    script.pass_ms(120_000);
+    let note = script.machine.node_note(script.now, 0).expect("it is guarded");
+    assert!(note.starts_with("restarted") && note.contains("for locks with a TTL of"), "{note}");
+    script.pass_ms(2_000);
+    assert_eq!(script.machine.node_note(script.now, 0), None);
+}
