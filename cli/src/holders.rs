@@ -45,9 +45,7 @@ pub fn state(seen: &Inspection) -> State {
 
 /// Whether nobody holds the lock, and yet too few nodes are without a key for anyone to acquire it.
 pub fn is_blocked(seen: &Inspection) -> bool {
-    // The nodes may have given a semaphore's permits to its holders in different orders.
-    let has_holder = seen.holders.iter().any(|holder| holder.is_quorum);
-    state(seen) == State::Free && !has_holder && keyed(seen).count() > spare(seen)
+    state(seen) == State::Free && keyed(seen).count() > spare(seen)
 }
 
 /// How many nodes a quorum can do without.
@@ -90,6 +88,12 @@ pub fn describe_holder(seen: &Inspection) -> String {
     }
     let nodes = seen.nodes.iter().enumerate().filter(|(_, node)| node.token.as_ref() == Some(&holder.token));
     let nodes: Vec<String> = nodes.map(|(number, _)| (number + 1).to_string()).collect();
+    // A node names only the first taken permit of a semaphore.
+    let nodes = if nodes.len() == holder.node_count {
+        format!("nodes {}", nodes.join(","))
+    } else {
+        format!("{} nodes", holder.node_count)
+    };
     let taken = taken(&holder.token, who(seen));
     let state = match state(seen) {
         State::Held => taken,
@@ -98,7 +102,7 @@ pub fn describe_holder(seen: &Inspection) -> String {
     };
     let token = if several(seen).is_empty() { shown_token(holder) } else { String::new() };
     // The time comes first: while waiting, the line is cut at the width of the terminal.
-    format!("{state}, {}: {token}nodes {}", left(holder.remaining_ms), nodes.join(","))
+    format!("{state}, {}: {token}{nodes}", left(holder.remaining_ms))
 }
 
 /// Everybody who holds the lock, if this cannot be a single client.
