@@ -185,7 +185,8 @@ pub struct Run {
     /// 127.0.0.1:9187
     #[arg(long, value_name = "FILE|ADDRESS")]
     pub metrics: Option<String>,
-    /// Run this command line with $SHELL or /bin/sh as the job, as flock does
+    /// Run this command line with $SHELL or /bin/sh as the job. Unlike with flock, processes that it leaves in the
+    /// background do not keep the lock
     #[arg(short = 'c', long = "command", value_name = "LINE", conflicts_with = "job")]
     #[arg(value_hint = ValueHint::CommandString)]
     pub line: Option<OsString>,
@@ -247,9 +248,9 @@ pub enum OnLost {
 /// See `--kill-mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum KillMode {
-    /// All at the same time, which suits shell scripts
+    /// The job's process group, and the groups that its shells have started, which suits scripts
     Group,
-    /// The first process, and the others only after it has ended, which suits daemons that stop their own workers
+    /// The first process, and the orphans after it has ended, which suits daemons that stop their own workers
     Mixed,
 }
 

@@ -3,12 +3,16 @@
 //! The job starts in a process group of its own, but programs such as `timeout` create further groups. So the job
 //! consists of the groups of all its descendants, except those that have left the session with `setsid`. This process
 //! adopts the job's orphans, so they remain its descendants.
+//!
+//! When a signal is forwarded, a process is left to its parent if that parent can be expected to stop it. A shell cannot,
+//! because it passes nothing on, and an orphan has no such parent. When `redlock` itself stops the job, SIGKILL is near,
+//! so it relies on nobody except the first process in the mode `mixed`.
 
 mod table;
 
 use nix::errno::Errno;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
-use nix::unistd::{Pid, getpgrp};
+use nix::unistd::{Pid, getpgrp, getpid};
 
 use crate::args::KillMode;
 use table::Process;
@@ -32,6 +36,19 @@ impl Bystanders {
     }
 }
 
+/// The recipient of a signal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Process(Pid),
+    Group(Pid),
+}
+
+impl Target {
+    fn includes(self, process: &Process) -> bool {
+        self == Target::Process(process.id) || self == Target::Group(process.group)
+    }
+}
+
 /// The processes of a running job.
 pub struct Processes {
     /// The first process, and the ID of its group.
@@ -45,12 +62,29 @@ pub struct Processes {
     sent_to_all: SigSet,
     /// The last signal that asked the job to end.
     terminating: Option<Signal>,
+    /// The same, if it came after the end of the first process.
+    late: Option<Signal>,
+    /// Who has got which terminating signal. An orphan must not get it again.
+    reached: Vec<(Target, Signal)>,
+    /// `redlock` itself is stopping the job.
+    is_stopping: bool,
 }
 
 impl Processes {
     pub fn new(first: Pid, mode: KillMode, bystanders: Bystanders) -> Processes {
         let (sent, sent_to_all) = (SigSet::empty(), SigSet::empty());
-        Processes { first, has_first_ended: false, mode, bystanders, sent, sent_to_all, terminating: None }
+        Processes {
+            first,
+            has_first_ended: false,
+            mode,
+            bystanders,
+            sent,
+            sent_to_all,
+            terminating: None,
+            late: None,
+            reached: Vec::new(),
+            is_stopping: false,
+        }
     }
 
     /// Passes on a signal that announces something, such as SIGUSR1 or SIGWINCH.
@@ -60,7 +94,24 @@ impl Processes {
     }
 
     /// Passes on a signal that asks the job to end.
+    pub fn forward(&mut self, signal: Signal) {
+        if self.is_stopping {
+            return self.terminate(signal);
+        }
+        self.terminating = Some(signal);
+        if self.is_first_in_charge() {
+            self.notify(signal);
+        } else {
+            self.sent.add(signal);
+            self.late = self.has_first_ended.then_some(signal);
+            self.reached.retain(|&(_, earlier)| earlier != signal);
+            self.send_to_unsupervised(signal, false);
+        }
+    }
+
+    /// Asks the job to end, because it must not hold the lock any longer.
     pub fn terminate(&mut self, signal: Signal) {
+        self.is_stopping = true;
         self.terminating = Some(signal);
         if self.is_first_in_charge() {
             self.notify(signal);
@@ -83,8 +134,15 @@ impl Processes {
     /// After the end of the first process, signals the processes that have not been asked to end yet. `killed_by` is the
     /// terminating signal that killed it, and `is_from_terminal` says that its whole group has received that signal.
     pub fn terminate_rest(&mut self, killed_by: Option<Signal>, is_from_terminal: bool) {
-        if let Some(signal) = killed_by.or(self.terminating).filter(|&signal| !self.sent_to_all.contains(signal)) {
-            let group_has_it = self.mode == KillMode::Group || is_from_terminal;
+        let Some(signal) = killed_by.or(self.terminating) else { return };
+        let group_has_it = self.mode == KillMode::Group || is_from_terminal;
+        if !self.is_stopping {
+            self.send_to_unsupervised(signal, group_has_it);
+            // New orphans may ignore the signal that killed the first process, and obey a later one.
+            if let Some(late) = self.late.filter(|&late| late != signal) {
+                self.send_to_unsupervised(late, false);
+            }
+        } else if !self.sent_to_all.contains(signal) {
             self.send_to_all(signal, group_has_it.then_some(self.first));
         }
     }
@@ -131,6 +189,36 @@ impl Processes {
         self.mode == KillMode::Mixed && !self.has_first_ended
     }
 
+    /// Signals those that lack the signal and have no parent to stop them. `group_has_it`: the first group has got it in
+    /// another way.
+    fn send_to_unsupervised(&mut self, signal: Signal, group_has_it: bool) {
+        let (members, first_group) = (self.members(|_| true), Target::Group(self.first));
+        self.reached.retain(|&(target, _)| target == first_group || members.iter().any(|one| target.includes(one)));
+        // Without a process table, the first group is all that can be reached.
+        let by_group = self.mode == KillMode::Group || group_has_it || members.is_empty();
+        let is_new = |target| !self.reached.contains(&(target, signal));
+        let mut targets = Vec::from_iter((by_group && is_new(first_group)).then_some(first_group));
+        for process in &members {
+            let target = if by_group { Target::Group(process.group) } else { Target::Process(process.id) };
+            // A shell that got the signal earlier does not count, because its new children are its clean-up.
+            let is_signalled_shell = |parent: &Process| {
+                parent.id == process.parent && targets.iter().any(|target| target.includes(parent)) && parent.is_shell()
+            };
+            let is_orphan = self.has_first_ended && process.parent == getpid();
+            if is_new(target) && !targets.contains(&target) && (is_orphan || members.iter().any(is_signalled_shell)) {
+                targets.push(target);
+            }
+        }
+        for target in targets {
+            self.reached.push((target, signal));
+            let _ = match target {
+                _ if target == first_group && group_has_it => continue,
+                Target::Group(group) => killpg(group, signal),
+                Target::Process(id) => kill(id, signal),
+            };
+        }
+    }
+
     fn send_to_all(&mut self, signal: Signal, except: Option<Pid>) {
         self.sent_to_all.add(signal);
         // The search comes before the first signal, so that it does not find the steps of the job's own clean-up. A
@@ -144,13 +232,20 @@ impl Processes {
 
     /// Returns the first group, whether or not it still exists, and then the others, parents before their children.
     fn groups(&self, descends: impl Fn(&Process) -> bool) -> Vec<Pid> {
-        let is_of_job = |process: &Process| !self.bystanders.0.contains(&process.group);
         let mut groups = vec![self.first];
-        for process in table::descendants(|process| is_of_job(process) && descends(process)) {
-            if is_of_job(&process) && !groups.contains(&process.group) {
+        for process in self.members(descends) {
+            if !groups.contains(&process.group) {
                 groups.push(process.group);
             }
         }
         groups
+    }
+
+    /// Returns the job's processes, parents before their children.
+    fn members(&self, descends: impl Fn(&Process) -> bool) -> Vec<Process> {
+        let is_of_job = |process: &Process| !self.bystanders.0.contains(&process.group);
+        let mut members = table::descendants(|process| is_of_job(process) && descends(process));
+        members.retain(is_of_job);
+        members
     }
 }

@@ -4,14 +4,32 @@ use std::fs;
 
 use nix::unistd::{Pid, getpid, getsid};
 
+/// The programs that count as shells, without any version number.
+const SHELLS: [&str; 14] =
+    ["ash", "bash", "csh", "dash", "fish", "hush", "ksh", "mksh", "oksh", "rbash", "sh", "tcsh", "yash", "zsh"];
+
 /// One entry of the process table.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Process {
-    id: Pid,
-    parent: Pid,
+    pub id: Pid,
+    pub parent: Pid,
     pub group: Pid,
     /// The name of its program, as `ps` shows it.
     pub name: Vec<u8>,
+}
+
+impl Process {
+    /// Whether it is a shell. Its name does not tell, because a script runs under the name of its file.
+    pub fn is_shell(&self) -> bool {
+        fs::read(format!("/proc/{}/cmdline", self.id)).is_ok_and(|line| starts_shell(&String::from_utf8_lossy(&line)))
+    }
+}
+
+/// Whether these arguments, which NUL separates, are those of a shell. The name of a login shell begins with a dash.
+fn starts_shell(arguments: &str) -> bool {
+    let mut names = arguments.split('\0').filter_map(|path| path.rsplit('/').next());
+    let program = names.find(|name| *name != "busybox").unwrap_or_default();
+    SHELLS.contains(&program.trim_matches(|c: char| !c.is_alphabetic()))
 }
 
 /// Returns the descendants that are still in this session, parents before their children. `descends` says whether to
@@ -56,6 +74,16 @@ fn parse(id: Pid, stat: &[u8]) -> Option<Process> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shell_is_recognised_however_it_was_started() {
+        for line in ["/bin/sh\0./job\0", "-bash\0", "/bin/busybox\0ash\0", "ksh93\0", "/usr/bin/zsh-5.9\0-c\0"] {
+            assert!(starts_shell(line), "{line:?}");
+        }
+        for line in ["", "ssh\0host\0", "timeout\0sh\0", "busybox\0runsv\0", "/opt/sh/python3\0"] {
+            assert!(!starts_shell(line), "{line:?}");
+        }
+    }
 
     #[test]
     fn the_name_of_a_process_may_look_like_its_other_fields() {

@@ -5,7 +5,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::{Running, SOON, await_extension, beats, code, redlock, signal};
+use crate::{Running, SOON, await_extension, beats, code, redlock, signal, stderr};
 use support::{Cluster, TempDir, is_stopped, wait_for};
 
 /// Writes its ID to the file `$0`, then a line for each signal. It ends only when the file `end` exists, or its
@@ -165,4 +165,80 @@ fn a_forwarded_signal_that_kills_the_first_process_is_a_terminating_one() {
         assert_eq!(code(&job.finish()), 128 + libc::SIGUSR1);
         assert_eq!(site.signals("worker"), ["USR1"], "{mode}");
     }
+}
+
+/// Starts a worker in a group of its own and becomes a daemon. It is a shell under another name, so it counts as none.
+const SUPERVISOR: &str = r#"ln -s /bin/sh supervisor; timeout 1h sh -c "$WORKER" worker &
+    exec ./supervisor -c "$WORKER" daemon"#;
+
+#[test]
+fn a_worker_is_left_to_its_supervisor_until_it_is_an_orphan() {
+    let behind_shell = format!("({SUPERVISOR}); echo done");
+    for (mode, script) in [("group", SUPERVISOR), ("group", &behind_shell), ("mixed", &behind_shell)] {
+        let site = Site::new();
+        let job = site.run(&[&SHORT_TTL[..], &["--kill-mode", mode]].concat(), script);
+        let daemon = site.pid("daemon");
+        job.signal(libc::SIGTERM);
+        site.await_signal("daemon", "TERM");
+        await_extension(&site.cluster[0], "job");
+        assert_eq!((site.signals("daemon").len(), site.signals("worker").len()), (1, 0), "{mode}: {script}");
+        signal(daemon, libc::SIGKILL);
+        site.await_signal("worker", "TERM");
+        site.end_workers();
+        job.finish();
+    }
+}
+
+#[test]
+fn a_lost_lock_leaves_no_worker_to_its_supervisor() {
+    for mode in ["group", "mixed"] {
+        let site = Site::new();
+        let job = site.run(&["--kill-mode", mode], &format!("({SUPERVISOR}); echo done"));
+        site.pid("daemon");
+        job.lose_key(&site.cluster, "job");
+        site.await_signal("worker", "TERM");
+        site.end_workers();
+        assert_eq!(code(&job.finish()), 76);
+    }
+}
+
+#[test]
+fn the_step_of_a_shell_with_a_trap_is_signalled_but_its_clean_up_is_not() {
+    let script = format!(r#"trap 'timeout 1h sh -c "$WORKER" cleaner' TERM; {STEP}"#);
+    let behind_shell = format!("({script}); echo done");
+    for (mode, script) in [("group", &script), ("group", &behind_shell), ("mixed", &behind_shell)] {
+        let site = Site::new();
+        let job = site.run(&[&SHORT_TTL[..], &["--kill-mode", mode]].concat(), script);
+        job.signal(libc::SIGTERM);
+        site.await_signal("worker", "TERM");
+        signal(site.pid("worker"), libc::SIGKILL);
+        site.pid("cleaner");
+        await_extension(&site.cluster[0], "job");
+        site.end_workers();
+        job.finish();
+        assert!(site.signals("cleaner").is_empty(), "{mode}: {script}");
+    }
+}
+
+#[test]
+fn a_command_line_that_leaves_processes_behind_gets_a_warning() {
+    let site = Site::new();
+    let run = |line| site.start(redlock(&site.cluster, &["run", "job", "-c", line])).finish();
+    let output = run(r#"sh -c "$WORKER" worker >/dev/null 2>&1 &"#);
+    assert_eq!((code(&output), site.cluster.holding("job")), (0, 0));
+    assert!(stderr(&output).contains("Unlike flock") && site.is_running("worker"), "{output:?}");
+    assert_eq!(stderr(&run("true & wait")), "");
+}
+
+#[test]
+fn a_job_that_exits_normally_after_max_hold_is_not_recorded_as_a_success() {
+    let site = Site::new();
+    let job = site.run(&["--max-hold", "2s", "--metrics", "job.prom"], r#"exec sh -c "$WORKER; exit 0" worker"#);
+    site.await_signal("worker", "TERM");
+    site.end_workers();
+    assert_eq!(code(&job.finish()), 0);
+    let is_success = |line: &str| line.starts_with("redlock_last_success") && !line.ends_with(" 0");
+    assert!(!site.log("job.prom").lines().any(is_success), "{}", site.log("job.prom"));
+    site.run(&["--max-hold", "1h", "--metrics", "job.prom"], "true").finish();
+    assert!(site.log("job.prom").lines().any(is_success));
 }
