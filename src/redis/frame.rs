@@ -47,6 +47,8 @@ pub struct Cutter {
     open: [usize; DEPTH_MAX],
     /// Number of open aggregates.
     depth: usize,
+    /// By how many bytes a frame may exceed [`FRAME_BYTES_MAX`].
+    extra_bytes: usize,
 }
 
 impl Cutter {
@@ -54,6 +56,16 @@ impl Cutter {
     #[must_use]
     pub fn new() -> Cutter {
         Cutter::default()
+    }
+
+    /// Creates a cutter for frames of up to `mebibytes` MiB, such as lists of other programs' keys.
+    #[must_use]
+    pub fn for_long_frames(mebibytes: u8) -> Cutter {
+        Cutter { extra_bytes: (usize::from(mebibytes) << 20).saturating_sub(FRAME_BYTES_MAX), ..Cutter::default() }
+    }
+
+    fn bytes_max(&self) -> usize {
+        FRAME_BYTES_MAX + self.extra_bytes
     }
 
     /// Whether it has examined a part of a frame.
@@ -86,7 +98,7 @@ impl Cutter {
             };
             if is_complete {
                 let end = self.at;
-                *self = Cutter::new();
+                *self = Cutter { extra_bytes: self.extra_bytes, ..Cutter::new() };
                 return Ok(Some(end));
             }
         }
@@ -145,10 +157,10 @@ impl Cutter {
     }
 
     fn string(&mut self, line: &[u8], next: usize) -> Result<(), Fault> {
-        let end = next + length(line)? + 2;
+        let end = next + length(line, self.bytes_max())? + 2;
         self.move_to(next)?;
-        if end > FRAME_BYTES_MAX {
-            return Err(too_long());
+        if end > self.bytes_max() {
+            return Err(too_long(self.bytes_max()));
         }
         self.body_end = Some(end);
         Ok(())
@@ -156,7 +168,7 @@ impl Cutter {
 
     /// Opens an aggregate with `per_entry` elements for each announced entry, plus `extra` elements.
     fn aggregate(&mut self, line: &[u8], per_entry: usize, extra: usize, next: usize) -> Result<bool, Fault> {
-        let count = length(line)? * per_entry + extra;
+        let count = length(line, self.bytes_max())? * per_entry + extra;
         self.elements += count;
         if self.elements > ELEMENTS_MAX {
             return Err(protocol(format!("a frame has more than {ELEMENTS_MAX} elements")));
@@ -174,8 +186,8 @@ impl Cutter {
     }
 
     fn move_to(&mut self, next: usize) -> Result<(), Fault> {
-        if next > FRAME_BYTES_MAX {
-            return Err(too_long());
+        if next > self.bytes_max() {
+            return Err(too_long(self.bytes_max()));
         }
         self.at = next;
         Ok(())
@@ -195,11 +207,11 @@ impl Cutter {
 }
 
 /// Parses a length: only digits, and no more than the sum of two limits could need.
-fn length(line: &[u8]) -> Result<usize, Fault> {
+fn length(line: &[u8], bytes_max: usize) -> Result<usize, Fault> {
     let value = if is_digits(line) { integer(line) } else { None };
     match value.and_then(|value| usize::try_from(value).ok()) {
-        Some(value) if value <= FRAME_BYTES_MAX => Ok(value),
-        Some(_) => Err(too_long()),
+        Some(value) if value <= bytes_max => Ok(value),
+        Some(_) => Err(too_long(bytes_max)),
         None => Err(protocol(format!("not RESP: '{}' is not a length", escape(line, 32)))),
     }
 }
@@ -216,8 +228,8 @@ fn is_digits(line: &[u8]) -> bool {
     !line.is_empty() && line.iter().all(u8::is_ascii_digit)
 }
 
-fn too_long() -> Fault {
-    protocol(format!("a frame is longer than {FRAME_BYTES_MAX} bytes"))
+fn too_long(bytes_max: usize) -> Fault {
+    protocol(format!("a frame is longer than {bytes_max} bytes"))
 }
 
 /// The fault of a peer that violates the protocol.

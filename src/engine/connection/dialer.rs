@@ -16,6 +16,7 @@ use crate::redis::handshake::{Handshake, Identity, Login, Steps};
 
 use super::capabilities::Capabilities;
 use super::channel::Channel;
+use super::contacts::{Answered, Contacts};
 use super::credentials::Credentials;
 use super::probe::Probe;
 use super::registration::Registration;
@@ -93,6 +94,7 @@ pub(super) struct Dialer {
     route: Route,
     /// The server that the current connection attempt connects to.
     endpoint: Arc<Endpoint>,
+    answered: Answered,
     pub(super) login: Login,
     pub(super) renewal: Renewal,
     /// The configured connect timeout.
@@ -120,6 +122,7 @@ impl Dialer {
         Dialer {
             endpoint: route.depart(),
             route,
+            answered: Answered::default(),
             login,
             renewal: Renewal::default(),
             usual_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
@@ -132,6 +135,10 @@ impl Dialer {
             redial: Redial::default(),
             capabilities: Capabilities::default(),
         }
+    }
+
+    pub(super) fn contacts(&self) -> Contacts {
+        self.answered.contacts(&self.login, self.route.sentinels.as_ref())
     }
 
     /// Cuts short the back-off before the next connection attempt.
@@ -333,9 +340,11 @@ impl Dialer {
                 *since_mono_ns = now.mono_ns;
                 handshake.frame_has_waited();
             }
+            self.answered.note(&self.endpoint, self.route.sentinel_login().is_some());
             let greeting = channel.answer(length, |frame, outgoing| handshake.on_frame(frame, outgoing));
             if let Some(mut greeting) = greeting? {
                 if let Some(place) = greeting.elsewhere {
+                    self.answered.server = None;
                     self.route.send_on(place, greeting.info.master_for_s)?;
                     self.dial_again(now, registration);
                     return Ok(None);

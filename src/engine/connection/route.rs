@@ -54,7 +54,7 @@ pub(super) struct Route {
     /// The TLS settings for servers to which the client is redirected. `None`: those connections do not use TLS.
     tls: Option<Arc<TlsContext>>,
     /// The login for the Sentinels, if the hosts in the URL are Sentinels.
-    sentinels: Option<Login>,
+    pub(super) sentinels: Option<Login>,
     /// The index in `seeds` of the address that the current connection attempt dialled first, before any redirection.
     last: usize,
     /// The index in `seeds` of the address that is dialled next. Sentinels are asked in turn, because a Sentinel that

@@ -1,0 +1,51 @@
+//! The servers to which a node's connections have led, so that the CLI can open its own connections to them.
+
+use std::sync::Arc;
+
+use crate::net::stream::Endpoint;
+use crate::redis::handshake::Login;
+
+/// The last servers that have answered for a node.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Contacts {
+    /// The server that has not sent the client on to another one. It may be unfit for locks.
+    pub server: Option<Contact>,
+    /// The Sentinel that was asked for it.
+    pub sentinel: Option<Contact>,
+}
+
+/// How to connect to a server as the library does.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Contact {
+    /// Its address, with the TLS settings and the names that its certificate may have.
+    pub endpoint: Arc<Endpoint>,
+    /// The current credentials, and the database.
+    pub login: Login,
+}
+
+/// The endpoints of the [`Contacts`]. They are kept without credentials, which may be replaced.
+#[derive(Default)]
+pub(super) struct Answered {
+    pub(super) server: Option<Arc<Endpoint>>,
+    pub(super) sentinel: Option<Arc<Endpoint>>,
+}
+
+impl Answered {
+    /// Records that this endpoint has answered a command of the handshake.
+    pub(super) fn note(&mut self, endpoint: &Arc<Endpoint>, is_sentinel: bool) {
+        let last = if is_sentinel { &mut self.sentinel } else { &mut self.server };
+        *last = Some(Arc::clone(endpoint));
+    }
+
+    pub(super) fn contacts(&self, login: &Login, sentinel_login: Option<&Login>) -> Contacts {
+        let contact = |endpoint: &Option<Arc<Endpoint>>, login: &Login| {
+            endpoint.clone().map(|endpoint| Contact { endpoint, login: login.clone() })
+        };
+        Contacts {
+            server: contact(&self.server, login),
+            sentinel: sentinel_login.and_then(|login| contact(&self.sentinel, login)),
+        }
+    }
+}
