@@ -56,11 +56,12 @@ pub struct Connection {
     /// Do not verify the nodes' certificates. Anyone on the network can then impersonate a node
     #[arg(long, global = true)]
     pub tls_insecure: bool,
-    /// How long to wait for a node's reply. Use at least four times the round-trip time [default: 100ms]
+    /// How long to wait for a node's reply. Use at least four times the round-trip time [default: 100ms, or 1s if the
+    /// quorum needs the node]
     #[arg(long, value_name = "TIME", global = true)]
     pub node_timeout: Option<Milliseconds>,
-    /// How long connecting to a node may take, including name resolution, TLS and login [default: 500ms, or three times
-    /// --node-timeout if that is longer]
+    /// How long connecting to a node may take, including name resolution, TLS and login [default: 500ms, or 2s if the
+    /// quorum needs the node. With --node-timeout, three times that time, but at least 500ms]
     #[arg(long, value_name = "TIME", global = true)]
     pub connect_timeout: Option<Milliseconds>,
     /// The longest TTL or minimum hold time that any client of these nodes uses. The restart guard waits this long
@@ -110,8 +111,9 @@ pub enum Command {
     /// With a name, the exit status is 1 if the lock is free.
     ///
     /// Without a name, the nodes are searched with SCAN for keys that expire and contain an owner token of this library,
-    /// which is a version 4 UUID without dashes. Plain locks whose caller chose the token are not listed. If your
-    /// application stores such UUIDs too, give the locks a --prefix of their own.
+    /// which is a version 4 UUID without dashes, or 16 bytes in Base64 for redsync. Plain locks whose caller chose the
+    /// token are listed only while somebody waits for them. If your application stores such values too, give the locks a
+    /// --prefix of their own.
     Status(Status),
     /// Wait until nobody holds a lock, without acquiring it
     Wait(Wait),
@@ -301,7 +303,7 @@ pub struct Extend {
 #[derive(Debug, Args)]
 pub struct Status {
     /// Stop the search for locks after about this many keys on each node
-    #[arg(long, value_name = "NUMBER", default_value_t = 100_000, conflicts_with = "name")]
+    #[arg(long, value_name = "NUMBER", default_value_t = crate::search::KEYS_MAX, conflicts_with = "name")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub max_keys: u64,
     /// Name of the lock [default: list all locks]

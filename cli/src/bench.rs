@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::args::{Bench, Connection};
 use crate::exit::{Failure, Outcome};
+use crate::nodes;
 use crate::probe::Probe;
 use crate::settings::Settings;
 
@@ -37,7 +38,7 @@ impl Samples {
 pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     let settings = Settings::gather(connection)?;
     let redlock = settings.connect()?;
-    redlock.wait_ready(i64::try_from(settings.options.connect_timeout_ms).unwrap_or(i64::MAX), None)?;
+    let servers = nodes::await_quorum(&redlock)?;
     let begun = Instant::now();
     let until = begun + options.duration.duration();
     let workers: Vec<Result<Vec<Duration>, Failure>> = thread::scope(|scope| {
@@ -54,12 +55,9 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     let took = begun.elapsed();
     let samples = Samples::new(workers.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
     let _ = redlock.close();
-    let nodes: Vec<(String, Result<Samples, String>)> = settings
-        .servers
-        .iter()
-        .enumerate()
-        .map(|(number, url)| (redlock.node_url(number).unwrap_or_default().to_owned(), pings(url, &settings)))
-        .collect();
+    let pings =
+        servers.into_iter().map(|server| Probe::open(&server?.contact, redlock.timeouts)?.pings(PINGS).map(Samples));
+    let nodes: Vec<_> = redlock.urls().into_iter().zip(pings).collect();
     print(connection.json, options, took, &samples, &nodes).map_err(Failure::from)?;
     Ok(ExitCode::SUCCESS)
 }
@@ -74,11 +72,6 @@ fn pairs(redlock: &Redlock, worker: u16, until: Instant) -> Result<Vec<Duration>
         samples.push(begun.elapsed());
     }
     Ok(samples)
-}
-
-fn pings(url: &str, settings: &Settings) -> Result<Samples, String> {
-    let mut probe = Probe::open(url, &settings.options)?;
-    Ok(Samples::new((0..PINGS).map(|_| probe.ping()).collect::<Result<_, _>>()?))
 }
 
 fn print(
@@ -119,7 +112,7 @@ fn print(
     let answered = nodes.iter().filter_map(|(_, result)| result.as_ref().ok());
     let slowest =
         answered.map(|samples| samples.percentile(99.0)).max().unwrap_or_default().max(Duration::from_nanos(1));
-    writeln!(out, "round trip of each node, {PINGS} PINGs: p50, p99")?;
+    writeln!(out, "round trip of each node, up to {PINGS} PINGs: p50, p99")?;
     for (number, (url, result)) in nodes.iter().enumerate() {
         match result {
             Ok(samples) => writeln!(

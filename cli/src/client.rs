@@ -3,9 +3,11 @@
 use std::ops::Deref;
 
 use redlock::core::report::Status;
-use redlock::engine::{Error, Options, Redlock};
+use redlock::engine::{Error, ExtraOptions, Options, Redlock};
+use redlock::redis::url;
 
 use crate::exit;
+use crate::timeouts::Timeouts;
 
 /// The shortest time that the nodes get to confirm the last releases.
 const CLOSE_MS_MIN: u64 = 1_000;
@@ -14,20 +16,30 @@ const CLOSE_MS_MIN: u64 = 1_000;
 /// key of a failed attempt could outlive the process.
 pub struct Client {
     redlock: Redlock,
-    close_ms: i64,
+    pub timeouts: Timeouts,
+    /// Some node has `min_replicas`.
+    pub needs_replicas: bool,
     is_quiet: bool,
 }
 
 impl Client {
-    pub fn new(redlock: Redlock, options: &Options, is_quiet: bool) -> Client {
-        // A release may have to wait for the reply before it, for a new connection, and for its own reply.
-        let needed_ms = options.connect_timeout_ms.saturating_add(options.node_timeout_ms.saturating_mul(2));
-        Client { redlock, close_ms: i64::try_from(needed_ms.max(CLOSE_MS_MIN)).unwrap_or(i64::MAX), is_quiet }
+    pub fn new(urls: &[String], options: &Options, extra: &ExtraOptions, is_quiet: bool) -> Result<Client, Error> {
+        let redlock = Redlock::with_extra(urls, options, extra)?;
+        let urls: Vec<_> = urls.iter().flat_map(|url| url::parse(url)).collect();
+        let needs_replicas = urls.iter().any(|url| url.min_replicas.unwrap_or(extra.min_replicas) > 0);
+        Ok(Client { redlock, timeouts: Timeouts::new(&urls, options, extra), needs_replicas, is_quiet })
+    }
+
+    /// The URLs of the nodes, without credentials.
+    pub fn urls(&self) -> Vec<String> {
+        (0..self.node_count()).filter_map(|node| self.node_url(node)).map(str::to_owned).collect()
     }
 
     /// Waits until the nodes have confirmed all releases, and closes the connections. Held locks stay held.
     pub fn close(&self) -> Result<(), Error> {
-        self.redlock.close(false, self.close_ms)
+        // A release may have to wait for the reply before it, for a new connection, and for its own reply.
+        let needed_ms = self.timeouts.needed_connect_ms.saturating_add(self.timeouts.node_ms.saturating_mul(2));
+        self.redlock.close(false, i64::try_from(needed_ms.max(CLOSE_MS_MIN)).unwrap_or(i64::MAX))
     }
 }
 

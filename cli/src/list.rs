@@ -1,23 +1,21 @@
 //! `redlock status` without a name: lists the locks that are held.
 
-mod search;
-
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use redlock::core::report::{Outcome as NodeOutcome, Status};
-use redlock::core::request::FaultKind;
-use redlock::engine::{Event, Inspection, Redlock, Value};
+use redlock::core::report::Status;
+use redlock::engine::{Event, Inspection, Value};
 use serde_json::json;
 
 use crate::args::Connection;
 use crate::exit::{self, Failure, Outcome};
 use crate::holders::{State, is_blocked, rows, state, to_json};
-use crate::probe::{Probe, is_refusal};
+use crate::nodes;
+use crate::probe::is_refusal;
+use crate::search::{Budget, PERMISSIONS, Search, without_braces};
 use crate::session::{Session, Wake};
 use crate::settings::Settings;
-use search::{Candidates, without_braces};
 
 /// How many locks are inspected at the same time. All of their replies must arrive within the node timeout.
 const BATCH: usize = 64;
@@ -30,22 +28,21 @@ type Errors = BTreeMap<usize, String>;
 pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
     let settings = Settings::gather(connection)?;
     let redlock = settings.connect()?;
-    // The library explains best why a node cannot be used.
-    redlock.wait_ready(i64::try_from(2 * settings.options.connect_timeout_ms).unwrap_or(i64::MAX), None)?;
-    let (candidates, errors) = search(&settings, &redlock, keys_max)?;
-    let urls: Vec<String> =
-        (0..redlock.node_count()).filter_map(|node| redlock.node_url(node)).map(str::to_owned).collect();
-    let locks = held(&mut Session::new(redlock)?, &candidates)?;
+    let urls = redlock.urls();
+    let mut search = Search::new(urls.len(), &settings.options.key_prefix);
+    search.advance(&redlock, nodes::await_quorum(&redlock)?, Budget { keys: keys_max, until: None });
+    let errors = errors(&search)?;
+    let locks = held(&mut Session::new(redlock)?, &search)?;
     let mut out = io::stdout().lock();
     if connection.json {
         let locks: Vec<_> = locks.iter().map(|(name, seen)| to_json(&String::from_utf8_lossy(name), seen)).collect();
         let node =
             |(node, url)| json!({ "url": url, "answered": !errors.contains_key(&node), "error": errors.get(&node) });
         let nodes: Vec<_> = urls.iter().enumerate().map(node).collect();
-        writeln!(out, "{}", json!({ "locks": locks, "complete": !candidates.is_cut, "nodes": nodes }))?;
+        writeln!(out, "{}", json!({ "locks": locks, "complete": search.is_complete, "nodes": nodes }))?;
     } else if !locks.is_empty() {
         draw(&mut out, &locks)?;
-    } else if !connection.quiet && !candidates.is_cut {
+    } else if !connection.quiet && search.is_complete {
         writeln!(out, "no locks are held")?;
     }
     if !connection.quiet {
@@ -53,7 +50,7 @@ pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
             exit::tell(format_args!("node {} {} could not be searched: {error}", node + 1, urls[node]));
         }
     }
-    if candidates.is_cut {
+    if !search.is_complete {
         exit::tell(format_args!(
             "the list may be incomplete, because the search stopped after about {keys_max} keys: raise --max-keys"
         ));
@@ -61,50 +58,25 @@ pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Searches all nodes. A quorum of them is enough, because it shares a node with the quorum of every held lock.
-fn search(settings: &Settings, redlock: &Redlock, keys_max: u64) -> Result<(Candidates, Errors), Failure> {
-    let prefix = String::from_utf8_lossy(&settings.options.key_prefix);
-    let mut candidates = Candidates::default();
-    let mut errors = silent_nodes(redlock);
-    for (node, url) in settings.servers.iter().enumerate() {
-        if !errors.contains_key(&node)
-            && let Err(error) = Probe::open_at_locks(url, &settings.options)
-                .and_then(|mut probe| candidates.search(&mut probe, &prefix, keys_max))
-        {
-            errors.insert(node, error);
-        }
-    }
-    if redlock.node_count() - errors.len() > redlock.node_count() / 2 {
-        return Ok((candidates, errors));
+/// Fails unless a quorum was searched. That is enough, because it shares a node with the quorum of every held lock.
+fn errors(search: &Search) -> Result<Errors, Failure> {
+    let nodes = search.nodes.iter().enumerate();
+    let errors: Errors = nodes.filter_map(|(at, node)| Some((at, node.values.as_ref().err()?.clone()))).collect();
+    if search.nodes.len() - errors.len() > search.nodes.len() / 2 {
+        return Ok(errors);
     }
     let reasons: Vec<String> = errors.iter().map(|(node, error)| format!("node {}: {error}", node + 1)).collect();
     let (code, advice) = match errors.values().any(|error| is_refusal(error)) {
-        true => (exit::CONFIG, "; the user needs +scan and +getrange"),
-        false => (exit::NO_QUORUM, ""),
+        true => (exit::CONFIG, format!("; the user needs {PERMISSIONS}")),
+        false => (exit::NO_QUORUM, String::new()),
     };
     Err(Failure::new(code, format!("cannot list the locks: {}{advice}", reasons.join("; "))))
 }
 
-/// Finds the nodes that do not answer within the library's timeouts, which are much shorter than those of a probe.
-/// Any name will do for this: a refusal is an answer too.
-fn silent_nodes(redlock: &Redlock) -> Errors {
-    let outcomes: Vec<NodeOutcome> = match redlock.inspect(b"redlock") {
-        Ok(seen) => seen.nodes.into_iter().map(|node| node.outcome).collect(),
-        Err(error) => error.nodes.iter().map(|node| node.outcome.clone()).collect(),
-    };
-    let silence = |(node, outcome)| match outcome {
-        NodeOutcome::Failed(fault) if matches!(fault.kind, FaultKind::Timeout | FaultKind::Unreachable) => {
-            Some((node, fault.text.into()))
-        }
-        _ => None,
-    };
-    outcomes.into_iter().enumerate().filter_map(silence).collect()
-}
-
-/// Inspects the candidates, and returns those that are locks and may be held, or are blocked.
-fn held(session: &mut Session, candidates: &Candidates) -> Result<Locks, Failure> {
+/// Inspects the locks that were found, and returns those that may be held, or are blocked.
+fn held(session: &mut Session, search: &Search) -> Result<Locks, Failure> {
     let mut locks = Locks::new();
-    let names: Vec<&Vec<u8>> = candidates.names.iter().collect();
+    let names = Vec::from_iter(search.names());
     for batch in names.chunks(BATCH) {
         let mut asked = BTreeMap::new();
         for (tag, &name) in (0..).zip(batch) {
@@ -119,9 +91,9 @@ fn held(session: &mut Session, candidates: &Candidates) -> Result<Locks, Failure
             match session.next(None)? {
                 Wake::Event(Event::Done { tag, result, .. }) => {
                     if let (Some(name), Value::Inspection(seen)) = (asked.remove(&tag), result?)
-                        && is_lock(&seen, candidates)
+                        && (state(&seen) != State::Free || is_blocked(&seen))
                     {
-                        locks.insert(name.clone(), seen);
+                        locks.insert(name.to_vec(), seen);
                     }
                 }
                 Wake::Signal(signal) if session.is_ended_by(signal) => return Err(Failure::signalled(signal, "")),
@@ -141,19 +113,6 @@ fn held(session: &mut Session, candidates: &Candidates) -> Result<Locks, Failure
         .collect();
     locks.retain(|name, _| !aliases.contains(name));
     Ok(locks)
-}
-
-/// Every lock expires, so a key without an expiry is the application's.
-fn is_lock(seen: &Inspection, candidates: &Candidates) -> bool {
-    if is_blocked(seen) {
-        let mut expiring = seen.nodes.iter().filter(|node| node.remaining_ms.is_some());
-        return expiring.any(|node| node.token.as_ref().is_some_and(|token| candidates.is_token(token)));
-    }
-    state(seen) != State::Free
-        && seen
-            .holder
-            .as_ref()
-            .is_some_and(|holder| holder.remaining_ms.is_some() && candidates.is_token(&holder.token))
 }
 
 fn draw(out: &mut impl io::Write, locks: &Locks) -> io::Result<()> {

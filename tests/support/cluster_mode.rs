@@ -7,17 +7,28 @@ use super::{Cluster, Node, server_version, spawn, wait_for};
 /// Starts `count` masters, which share the slots evenly, and then so many replicas: the first of the first master, and so
 /// on. The first master has slot 1236, that of `{locks}`. `None`: the servers are too old for this.
 pub fn members_with(count: u16, replicas: u16) -> Option<Cluster> {
+    configured_members(count, replicas, |_| Vec::new())
+}
+
+/// Like [`members_with`], with further arguments for the member at each index.
+pub fn configured_members(count: u16, replicas: u16, arguments: impl Fn(usize) -> Vec<String>) -> Option<Cluster> {
     if server_version().major < 7 {
         // Without `cluster-port`, only some ports can be used.
         return None;
     }
     let buses: Vec<String> = (0..count + replicas).map(|_| spawn::free_port().to_string()).collect();
-    let start = |bus: &String| {
+    let start = |(index, bus): (usize, &String)| {
         let settings = "--cluster-enabled yes --cluster-node-timeout 1500 --cluster-allow-replica-migration no \
                         --cluster-replica-validity-factor 0 --repl-diskless-sync-delay 0 --cluster-port";
-        Node::start(&settings.split(' ').chain([bus.as_str()]).collect::<Vec<_>>())
+        Node::start(
+            &settings
+                .split(' ')
+                .chain([bus.as_str()])
+                .chain(arguments(index).iter().map(String::as_str))
+                .collect::<Vec<_>>(),
+        )
     };
-    let cluster = Cluster::from_nodes(buses.iter().map(start).collect());
+    let cluster = Cluster::from_nodes(buses.iter().enumerate().map(start).collect());
     let share = 16384_u32.div_ceil(count.into());
     for (index, node) in (0_u32..).zip(cluster.iter()) {
         if index < u32::from(count) {

@@ -102,7 +102,8 @@ impl Certificates {
         pairs.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
     }
 
-    fn issue(&self, name: &str, extension: &str, days: i32) {
+    /// Creates a certificate with this X.509 extension, signed by `ca`.
+    pub fn issue(&self, name: &str, extension: &str, days: i32) {
         self.issue_with(name, NEW_KEY, extension, &format!("-days {days}"));
     }
 

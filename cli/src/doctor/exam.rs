@@ -4,16 +4,20 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use redis::Value;
-use redlock::engine::{ExtraOptions, Options};
-use redlock::redis::url::{self, NodeUrl};
+use redlock::engine::Contact;
+use redlock::redis::url;
 
-use crate::probe::{Answer, Probe, ask_sentinels};
+use crate::probe::{Answer, Probe};
+use crate::settings::Settings;
+use crate::timeouts::Timeouts;
 
 const PINGS: usize = 20;
 /// Time between the two readings of the node's clock that determine its rate.
 const RATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait for replicas, well below the timeout of a probe.
 const WAIT_MAX_MS: u64 = 2_000;
+/// About how long the library waits for the replicas of a needed node, if no timeout is set.
+const DEFAULT_WAIT_MS: u64 = 400;
 /// Long enough for the examination, and short enough to expire if it is interrupted.
 const KEY_LIFE_MS: &str = "5000";
 /// The settings of Sentinel and of a cluster that say when a master has failed.
@@ -103,10 +107,16 @@ impl Exam {
 const SHARING: &str = "eval +exists +pexpireat +zadd +zrange +zrem +zremrangebyscore +zrevrange +zscore";
 
 /// Runs all queries, and leaves no keys behind.
-pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exam> {
-    let mut probe = Probe::open(url, options)?;
-    let mut pings = (0..PINGS).map(|_| probe.ping()).collect::<Result<Vec<_>, _>>()?;
-    pings.sort_unstable();
+pub fn examine(
+    url: &str,
+    server: &Contact,
+    sentinel: Option<&Contact>,
+    settings: &Settings,
+    timeouts: Timeouts,
+) -> Answer<Exam> {
+    let Settings { options, extra, .. } = settings;
+    let mut probe = Probe::open(server, timeouts)?;
+    let pings = probe.pings(PINGS)?;
     let info = probe.ask::<String>(&["INFO"]).map(|text| parse_info(&text));
     let mut refused = Vec::new();
     let clock = read_clock(&mut probe);
@@ -117,8 +127,9 @@ pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exa
     refused.extend(try_commands(&mut probe, &format!("{prefix}redlock-doctor:{}", std::process::id())));
     let node = url::parse(url)?;
     let min_replicas = node.min_replicas.unwrap_or(extra.min_replicas);
-    let timeout_ms = options.node_timeout_ms.div_ceil(2).min(WAIT_MAX_MS).to_string();
-    let confirmations = (min_replicas > 0).then(|| probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms]));
+    let timeout_ms = if timeouts.is_exact() { timeouts.node_ms.div_ceil(2).min(WAIT_MAX_MS) } else { DEFAULT_WAIT_MS };
+    let confirmations =
+        (min_replicas > 0).then(|| probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms.to_string()]));
     let tracks = probe.ask::<Value>(&["HELLO", "3"]).is_ok()
         && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
     let setting = |probe: &mut Probe, name| {
@@ -147,14 +158,14 @@ pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exa
     let of_cluster = of_cluster.and_then(|_| Some((NODE_TIMEOUT, setting(&mut probe, NODE_TIMEOUT)?.parse().ok()?)));
     Ok(Exam {
         round_trip: pings[pings.len() / 2],
-        clock: clock.ok(),
+        clock: clock.ok().flatten(),
         refused,
         tracks,
         persistence: persistence.or(by_info),
         cluster_size: parse_info(&cluster).get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0),
         default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
         replica_lag_s: setting(&mut probe, "min-replicas-max-lag").and_then(|lag| lag.parse().ok()),
-        failure_detection: down_after_ms(&node, options).map(|time_ms| (DOWN_AFTER, time_ms)).or(of_cluster),
+        failure_detection: down_after_ms(sentinel, timeouts).map(|time_ms| (DOWN_AFTER, time_ms)).or(of_cluster),
         sync_delay_s: setting(&mut probe, "repl-diskless-sync-delay").and_then(|delay| delay.parse().ok()),
         min_replicas,
         confirmations,
@@ -166,10 +177,10 @@ pub fn examine(url: &str, options: &Options, extra: &ExtraOptions) -> Answer<Exa
 }
 
 /// After how many milliseconds the node's Sentinels take it for failed, if they tell.
-fn down_after_ms(node: &NodeUrl, options: &Options) -> Option<u64> {
-    let settings = ask_sentinels(node.sentinels.as_ref()?, node, options, |sentinel, master| {
-        sentinel.ask::<HashMap<String, String>>(&["SENTINEL", "MASTER", master])
-    });
+fn down_after_ms(sentinel: Option<&Contact>, timeouts: Timeouts) -> Option<u64> {
+    let master = sentinel?.login.master.as_deref()?;
+    let settings =
+        Probe::open(sentinel?, timeouts).ok()?.ask::<HashMap<String, String>>(&["SENTINEL", "MASTER", master]);
     settings.ok()?.get(DOWN_AFTER)?.parse().ok()
 }
 
@@ -247,24 +258,29 @@ pub fn is_permission(message: &str) -> bool {
         || message.contains("ACL failure")
 }
 
-fn read_clock(probe: &mut Probe) -> Answer<Clock> {
+/// Returns `None` if the answers are not those of a server's clock.
+fn read_clock(probe: &mut Probe) -> Answer<Option<Clock>> {
     let (first, begun) = (offset(probe)?, Instant::now());
     std::thread::sleep(RATE_INTERVAL);
     let second = offset(probe)?;
     let elapsed_us = i64::try_from(begun.elapsed().as_micros()).unwrap_or(i64::MAX).max(1);
-    Ok(Clock {
+    Ok(first.zip(second).map(|(first, second)| Clock {
         offset_us: second.0,
-        rate_ppm: (second.0 - first.0) * 1_000_000 / elapsed_us,
+        rate_ppm: (second.0 - first.0).saturating_mul(1_000_000) / elapsed_us,
         uncertainty_us: first.1.max(second.1),
-    })
+    }))
 }
 
 /// Returns how far the node's clock is ahead, and the maximum error, which is half a round trip.
-fn offset(probe: &mut Probe) -> Answer<(i64, i64)> {
+fn offset(probe: &mut Probe) -> Answer<Option<(i64, i64)>> {
     let now_us = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
     let before = now_us();
     let (seconds, micros): (i64, i64) = probe.ask(&["TIME"])?;
     let after = now_us();
     let middle = i64::try_from((before + after) / 2).unwrap_or(i64::MAX);
-    Ok((seconds * 1_000_000 + micros - middle, i64::try_from(after - before).unwrap_or(i64::MAX) / 2))
+    // Envoy answers TIME itself, with the microseconds since 1970 as the second number.
+    let is_time = u32::try_from(seconds).is_ok() && (0..1_000_000).contains(&micros);
+    Ok(is_time.then(|| {
+        (seconds * 1_000_000 + micros - middle, i64::try_from(after.abs_diff(before)).unwrap_or(i64::MAX) / 2)
+    }))
 }

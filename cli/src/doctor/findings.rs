@@ -7,9 +7,11 @@ use redlock::engine::{Options, RestartGuard};
 use super::exam::{Exam, Persistence};
 use super::finding::{Finding, Severity};
 use super::outage::failover_ttl;
+use super::proxy::{USE_HASH_TAG, has_hash_tag, proxy};
 use super::refusals::{permissions, refusals, unreachable};
-use super::replicas::{connected, replicas};
+use super::replicas::{connected, extend_acl_cures, replicas};
 use crate::duration::Milliseconds;
+use crate::timeouts::Timeouts;
 
 /// Under the strict guard, nodes whose clocks differ by more than this do not vote.
 const CLOCK_OFFSET_US: i64 = 500_000;
@@ -19,7 +21,14 @@ const RATE_NOISE_PPM: i64 = 2_000;
 const ROUND_TRIPS: u128 = 100;
 
 /// Returns all findings, most severe first.
-pub fn findings(exams: &[Result<Exam, String>], ttl: Milliseconds, options: &Options) -> Vec<Finding> {
+pub fn findings(
+    exams: &[Result<Exam, String>],
+    ttl: Milliseconds,
+    options: &Options,
+    timeouts: Timeouts,
+) -> Vec<Finding> {
+    let prompt = exams.iter().flatten().filter(|exam| !is_slow(exam, timeouts.node_ms)).count();
+    let node_timeout_ms = if prompt > exams.len() / 2 { timeouts.node_ms } else { timeouts.needed_node_ms };
     let mut found = Vec::new();
     for (node, exam) in exams.iter().enumerate() {
         match exam {
@@ -27,6 +36,7 @@ pub fn findings(exams: &[Result<Exam, String>], ttl: Milliseconds, options: &Opt
             // It has other commands, and no keys.
             Ok(exam) if exam.mode() == "sentinel" => found.push(sentinel(node)),
             Ok(exam) => {
+                let first = found.len();
                 found.extend(role(node, exam, options));
                 found.extend(replicas(node, exam));
                 found.extend(failover_ttl(node, exam, ttl));
@@ -36,7 +46,9 @@ pub fn findings(exams: &[Result<Exam, String>], ttl: Milliseconds, options: &Opt
                 found.extend(permissions(node, exam, options));
                 found.extend(refusals(node, exam));
                 found.extend(version(node, exam));
-                found.extend(speed(node, exam, ttl, options));
+                found.extend(speed(node, exam, ttl, node_timeout_ms));
+                found.extend(proxy(node, exam, options));
+                extend_acl_cures(exam, &mut found[first..]);
             }
         }
     }
@@ -80,17 +92,9 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
                 .cure("active-replica no in its configuration file, then restart it; or use an independent master"),
         );
     }
-    let prefix = &options.key_prefix;
-    let has_tag = prefix
-        .iter()
-        .position(|byte| *byte == b'{')
-        .is_some_and(|open| prefix[open + 1..].iter().skip(1).any(|byte| *byte == b'}'));
-    if exam.cluster_size > 1 && !has_tag {
+    if exam.cluster_size > 1 && !has_hash_tag(options) {
         let message = format!("is one of {} masters of a cluster, which keep different locks", exam.cluster_size);
-        found.push(
-            Finding::new(Severity::Error, "cluster", vec![node], message)
-                .cure("a prefix with a hash tag in every client, such as --prefix '{locks}:'"),
-        );
+        found.push(Finding::new(Severity::Error, "cluster", vec![node], message).cure(USE_HASH_TAG));
     }
     found
 }
@@ -217,14 +221,18 @@ fn version(node: usize, exam: &Exam) -> Option<Finding> {
     None
 }
 
-fn speed(node: usize, exam: &Exam, ttl: Milliseconds, options: &Options) -> Vec<Finding> {
+fn is_slow(exam: &Exam, node_timeout_ms: u64) -> bool {
+    exam.round_trip.as_millis() * 2 > u128::from(node_timeout_ms)
+}
+
+fn speed(node: usize, exam: &Exam, ttl: Milliseconds, node_timeout_ms: u64) -> Vec<Finding> {
     let mut found = Vec::new();
     let round_trip = exam.round_trip;
-    if round_trip.as_millis() * 2 > u128::from(options.node_timeout_ms) {
+    if is_slow(exam, node_timeout_ms) {
         let message = format!(
             "answers within {} ms, but the node timeout is {} ms: its replies will often time out",
             round_trip.as_millis(),
-            options.node_timeout_ms
+            node_timeout_ms
         );
         found.push(
             Finding::new(Severity::Warning, "node-timeout", vec![node], message)
@@ -321,6 +329,8 @@ mod tests {
     use std::collections::HashMap;
     use std::time::Duration;
 
+    use redlock::engine::ExtraOptions;
+
     use super::super::exam::Clock;
     use super::*;
 
@@ -354,7 +364,7 @@ mod tests {
         let mut exams: Vec<_> = (0..3).map(healthy).collect();
         change(&mut exams[1]);
         let exams: Vec<_> = exams.into_iter().map(Ok).collect();
-        let found = findings(&exams, TTL, options);
+        let found = findings(&exams, TTL, options, Timeouts::new(&[], options, &ExtraOptions::default()));
         assert!(found.iter().all(|finding| finding.nodes == [1] && finding.cure.is_some()), "{found:?}");
         found.iter().map(|finding| (finding.severity, finding.check)).collect()
     }
@@ -408,6 +418,35 @@ mod tests {
         assert!(!spare.contains("no spare replica") && advice("1", false).unwrap().contains("no spare replica"));
         assert!(advice("2", true).unwrap().contains("about 19 s"));
         assert_eq!(advice("0", false), None, "nothing can take over");
+    }
+
+    #[test]
+    fn a_node_that_may_be_a_proxy_needs_a_hash_tag() {
+        let signs: [fn(&mut Exam); 3] =
+            [|exam| exam.clock = None, |exam| exam.tracks = false, |exam| exam.info.clear()];
+        for sign in signs {
+            for (prefix, is_advised) in [("", true), ("{}:}", true), ("{locks}:", false)] {
+                let options = Options { key_prefix: prefix.into(), ..Options::default() };
+                assert_eq!(judged(&options, sign).contains(&(Severity::Note, "proxy")), is_advised, "{prefix}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_single_replica_forces_a_choice() {
+        for (count, min_replicas) in [(0, 0), (1, 0), (1, 1), (2, 0), (2, 1)] {
+            let found = judged(&Options::default(), |exam| {
+                exam.info.insert("connected_slaves".to_owned(), count.to_string());
+                (exam.min_replicas, exam.confirmations) = (min_replicas, (min_replicas > 0).then_some(Ok(count)));
+            });
+            assert_eq!(found.contains(&(Severity::Note, "one-replica")), count == 1, "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_slow_node_that_the_quorum_does_not_need_gets_the_short_timeout() {
+        let far = |exam: &mut Exam| exam.round_trip = Duration::from_millis(150);
+        assert_eq!(judged(&Options::default(), far), [(Severity::Warning, "node-timeout")]);
     }
 
     #[test]

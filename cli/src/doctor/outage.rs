@@ -55,7 +55,7 @@ fn short_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
         let message =
             format!("has replicas, and a TTL of {ttl} may not outlast a failover: running jobs would lose their locks");
         Finding::new(Severity::Note, "failover-ttl", vec![node], message)
-            .cure("REDLOCK_TTL=2m with one replica or REDLOCK_TTL=90s with two, in the environment of every client")
+            .cure("two replicas, and REDLOCK_TTL=90s in the environment of every client")
     })
 }
 

@@ -7,7 +7,7 @@ use super::finding::{Finding, Severity};
 use crate::probe::code;
 
 /// What helps against an error that contains one of the words. The first line that fits counts.
-const CURES: [(&[&str], &str); 12] = [
+const CURES: [(&[&str], &str); 13] = [
     (&["NOAUTH"], "set REDLOCK_PASSWORD, or use --password-file"),
     (
         &["login failed", "authentication failed", "WRONGPASS"],
@@ -28,6 +28,7 @@ const CURES: [(&[&str], &str); 12] = [
     (&["compare the clocks"], "set the clock of this machine and that of the server: chronyc tracking"),
     (&["certificate"], "give the server a certificate for the name in the URL, signed by a CA that --tls-ca contains"),
     (&["rediss://", "is not a Redis server"], "correct the URL in the list of every client"),
+    (&["no connection within"], "open the port to this machine, or raise --connect-timeout: redis-cli -u URL PING"),
     (&["cannot resolve"], "correct the name in the URL, or the name server: getent hosts NAME"),
 ];
 

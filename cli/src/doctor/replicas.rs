@@ -6,8 +6,10 @@ use super::finding::{Finding, Severity};
 /// For so long after a failover, clients allow for leases of the master that was replaced.
 const REPLICA_LAG_MAX_S: u64 = 10;
 
-const SET_MIN_REPLICAS: &str = "REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL that outlasts a failover in the environment of every client, or the options \
-     --min-replicas 1 and --ttl; their user needs +wait";
+const SET_MIN_REPLICAS: &str = "two replicas, with REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL that outlasts a failover in the \
+     environment of every client, or the options --min-replicas 1 and --ttl; their user needs +wait";
+
+const STOPS_WRITES: &str = "min-replicas-to-write also stops the application's own writes while no replica is there";
 
 /// Returns the findings about the replicas of a node. A node that is a replica itself has another finding.
 pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
@@ -21,6 +23,7 @@ pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
         None => unconfirmed(node, exam, stops_alone),
     }
     .into_iter()
+    .chain(single_replica(node, exam))
     .collect();
     if let Some(lag_s) = exam.replica_lag_s.filter(|&lag_s| stops_alone && lag_s > REPLICA_LAG_MAX_S) {
         let message = format!(
@@ -39,6 +42,26 @@ pub fn connected(exam: &Exam) -> u64 {
     exam.field("connected_slaves").parse().unwrap_or(0)
 }
 
+/// Adds to the cures that change a user that the node's replicas need the same change.
+pub fn extend_acl_cures(exam: &Exam, found: &mut [Finding]) {
+    for cure in found.iter_mut().filter_map(|finding| finding.cure.as_mut()) {
+        if cure.starts_with("ACL SETUSER") && (connected(exam) > 0 || exam.min_replicas > 0) {
+            cure.insert_str(cure.find(';').unwrap_or(cure.len()), "; also on every replica");
+        }
+    }
+}
+
+/// No setting makes a master with one replica both safe and available.
+fn single_replica(node: usize, exam: &Exam) -> Option<Finding> {
+    let message = "has only one replica, so you have to choose. With min_replicas, nobody can lock or extend while either \
+                   server is away, which can take minutes in every maintenance. Without it, a failover can give a lock a \
+                   second holder";
+    (connected(exam) == 1).then(|| {
+        Finding::new(Severity::Note, "one-replica", vec![node], message)
+            .cure(format!("add a second replica, and use REDLOCK_MIN_REPLICAS=1. Note that {STOPS_WRITES}"))
+    })
+}
+
 /// This client does not wait for replicas.
 fn unconfirmed(node: usize, exam: &Exam, stops_alone: bool) -> Option<Finding> {
     let message =
@@ -47,7 +70,12 @@ fn unconfirmed(node: usize, exam: &Exam, stops_alone: bool) -> Option<Finding> {
         (Severity::Note, format!("{SET_MIN_REPLICAS}. Keep min-replicas-to-write until all clients have it"))
     } else {
         let meanwhile = "CONFIG SET min-replicas-to-write 1, CONFIG SET min-replicas-max-lag 10, CONFIG REWRITE";
-        (Severity::Warning, format!("{SET_MIN_REPLICAS}. Until all have it, stop a replaced master with {meanwhile}"))
+        (
+            Severity::Warning,
+            format!(
+                "{SET_MIN_REPLICAS}. Until all have it, stop a replaced master with {meanwhile}, but {STOPS_WRITES}"
+            ),
+        )
     };
     (connected(exam) > 0).then(|| Finding::new(severity, "has-replicas", vec![node], message).cure(cure))
 }
@@ -70,17 +98,26 @@ fn confirmed(node: usize, exam: &Exam, confirmations: &Result<u64, String>) -> O
             let cure = if connected(exam) < needed {
                 "start its replicas, or lower REDLOCK_MIN_REPLICAS or --min-replicas"
             } else {
-                "check its replicas with INFO replication; it waits for half of --node-timeout, which distant ones exceed"
+                "check its replicas with INFO replication; distant ones need a --node-timeout of twice their delay"
             };
             Some(error(format!("grants no locks: {count} of {needed} replicas confirmed a write")).cure(cure))
         }
         Ok(_) if connected(exam) > needed => {
             let message = format!(
-                "has {} replicas, of which {needed} must confirm: a failover to another one can grant a lock twice",
+                "has {} replicas, of which {needed} must confirm: promoting one that lags behind can grant a lock twice",
                 connected(exam)
             );
-            let cure = "accept this, or keep only as many replicas as must confirm; docs/failover.md compares the two";
+            let cure = "keep this recommended setup, and pause the master's writes before a planned Sentinel failover: \
+                        see docs/failover.md";
             Some(Finding::new(Severity::Note, "min-replicas", vec![node], message).cure(cure))
+        }
+        Ok(_) if needed > 1 => {
+            let message = format!("needs all of its {needed} replicas: nobody can lock or extend while one is away");
+            Some(
+                Finding::new(Severity::Note, "min-replicas", vec![node], message).cure(
+                    "REDLOCK_MIN_REPLICAS=1, unless you prefer that outage to the gaps that docs/failover.md lists",
+                ),
+            )
         }
         Ok(_) => None,
     }

@@ -315,7 +315,7 @@ fn a_master_with_replicas_needs_clients_that_wait_for_them() {
     let _replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
     let is_content = || code(&doctor("?min_replicas=1")) == 0;
     assert!(support::wait_for(std::time::Duration::from_secs(30), is_content), "{:?}", doctor("?min_replicas=1"));
-    finds("?min_replicas=1", "note", "failover-ttl", "REDLOCK_TTL=2m with one replica");
+    finds("?min_replicas=1", "note", "failover-ttl", "two replicas, and REDLOCK_TTL=90s");
     master.cli(&["CONFIG", "SET", "appendonly", "no"]);
     finds("?min_replicas=1", "warning", "persistence", "let a replica take over");
     finds("", "warning", "has-replicas", "REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL");

@@ -9,10 +9,12 @@ mod losses;
 mod manual;
 mod run;
 mod running;
+mod search;
 mod settings;
 mod signals;
 mod survivals;
 mod tokens;
+mod topologies;
 mod waits;
 
 use std::fs;

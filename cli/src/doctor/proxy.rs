@@ -1,0 +1,28 @@
+//! Whether a node may be a proxy that spreads keys over several servers.
+
+use redlock::engine::Options;
+use redlock::redis::handshake::Login;
+
+use super::exam::Exam;
+use super::finding::{Finding, Severity};
+
+/// Keeps all locks on one server.
+pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such as --prefix '{locks}:'";
+
+/// Such a proxy sends a script to the server of its first key, so the other keys are set where nobody looks for them. It
+/// shares its connections between clients, so it cannot track keys for one, even if it passes INFO and TIME on.
+pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
+    let has_odd_clock = exam.clock.is_none() && exam.refused.iter().all(|(command, _)| *command != "time");
+    let is_one_server = exam.tracks && !exam.field("run_id").is_empty() && !has_odd_clock;
+    (!is_one_server && exam.cluster_size == 0 && !has_hash_tag(options)).then(|| {
+        let message = "may be a proxy, such as Envoy or twemproxy: if it spreads keys over several servers, the names of a \
+                       multi-lock can get a second holder";
+        Finding::new(Severity::Note, "proxy", vec![node], message)
+            .cure(format!("behind such a proxy, enable hash tags there and use {USE_HASH_TAG}"))
+    })
+}
+
+/// Whether the prefix contains a hash tag.
+pub fn has_hash_tag(options: &Options) -> bool {
+    Login { key_prefix: options.key_prefix.clone(), ..Login::default() }.has_tag()
+}

@@ -1,0 +1,62 @@
+//! Finds the servers to examine. The library makes the first connection, through Sentinels and redirections, so every
+//! command reaches the server that a lock would reach, with the same TLS names, login and timeouts.
+
+use std::panic::resume_unwind;
+use std::sync::Mutex;
+use std::thread::{self, Builder};
+
+use redlock::core::report::Outcome;
+use redlock::engine::{Contact, Error};
+
+use crate::client::Client;
+use crate::probe::Answer;
+
+/// The server that has a node's locks.
+pub struct Server {
+    pub contact: Contact,
+    /// How often the library has reconnected to the node.
+    pub reconnects: u64,
+}
+
+/// Returns the server of each node, or why a lock could not use that node now.
+pub fn servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
+    // Any name will do, because a refusal is an answer too.
+    let outcomes: Vec<Outcome> = match client.inspect(b"redlock") {
+        Ok(seen) => seen.nodes.into_iter().map(|node| node.outcome).collect(),
+        Err(error) if error.nodes.is_empty() => return Err(error),
+        Err(error) => error.nodes.iter().map(|node| node.outcome.clone()).collect(),
+    };
+    let nodes = outcomes.into_iter().zip(client.contacts()?).zip(client.stats()?.nodes);
+    let servers = nodes.map(|((outcome, contacts), stats)| match (outcome, contacts.server) {
+        (Outcome::Failed(fault), _) if stats.is_up == 0 => Err(fault.text.into()),
+        (_, Some(contact)) => Ok(Server { contact, reconnects: stats.reconnects }),
+        (_, None) => Err("not connected".to_owned()),
+    });
+    Ok(servers.collect())
+}
+
+/// Waits until a quorum is connected: for as long as one attempt to lock would, and then for another connect timeout,
+/// in which the library finds out why a port stays silent. Returns the [`servers`].
+pub fn await_quorum(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
+    let found = servers(client)?;
+    if found.iter().flatten().count() > found.len() / 2 {
+        return Ok(found);
+    }
+    client.wait_ready(i64::try_from(client.timeouts.connect_ms).unwrap_or(i64::MAX), None)?;
+    servers(client)
+}
+
+/// Does the work for all nodes at the same time, or in turn if the system allows no more threads.
+pub fn in_parallel<T: Send, R: Send>(nodes: impl IntoIterator<Item = T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
+    // A thread that cannot be started must not take its input with it.
+    let inputs: Vec<_> = nodes.into_iter().map(|node| Mutex::new(Some(node))).collect();
+    let run = |input: &Mutex<Option<T>>| input.lock().ok()?.take().map(&work);
+    thread::scope(|scope| {
+        let threads: Vec<_> = inputs.iter().map(|input| Builder::new().spawn_scoped(scope, || run(input))).collect();
+        let results = threads.into_iter().zip(&inputs).filter_map(|(thread, input)| match thread {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Err(_) => run(input),
+        });
+        results.collect()
+    })
+}

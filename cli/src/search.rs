@@ -1,0 +1,137 @@
+//! The search for locks that `status` and `top` share.
+//!
+//! Locks share the database with the application's keys, which may be millions. So each round scans only a bounded
+//! number of keys, from where the last one stopped. It then reads all known keys of locks on every node, because the
+//! nodes list their keys in different orders.
+
+mod keys;
+mod scanner;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::client::Client;
+use crate::nodes;
+use crate::probe::{Answer, Probe};
+pub use keys::without_braces;
+use keys::{Key, token_in};
+pub use scanner::Budget;
+use scanner::{Scanner, Values};
+
+/// The default number of keys that the first round examines on each node.
+pub const KEYS_MAX: u64 = 100_000;
+/// The permissions that a search needs.
+pub const PERMISSIONS: &str = "+scan and +getrange as well as +pttl";
+
+/// A search, and the result of its last round.
+pub struct Search {
+    prefix: Vec<u8>,
+    pub nodes: Vec<Node>,
+    /// The round has examined all keys of the nodes that could be searched.
+    pub is_complete: bool,
+}
+
+/// The search on one node.
+pub struct Node {
+    scanner: Option<Scanner>,
+    /// How often the library had reconnected when the scanner was made. A later connection may lead to another server.
+    reconnects: u64,
+    /// The keys of holders and waiters, or why the node could not be searched.
+    pub values: Answer<Values>,
+}
+
+/// How many clients hold a lock, and how many wait for it. All readers count as one holder.
+#[derive(Default)]
+pub struct Usage {
+    pub held: usize,
+    pub waiting: usize,
+}
+
+impl Search {
+    pub fn new(node_count: usize, prefix: &[u8]) -> Search {
+        let nodes = (0..node_count).map(|_| Node { scanner: None, reconnects: 0, values: Ok(Values::new()) });
+        Search { prefix: prefix.to_vec(), nodes: nodes.collect(), is_complete: false }
+    }
+
+    /// Runs one round. `servers` says where the nodes are now.
+    pub fn advance(&mut self, client: &Client, servers: Vec<Answer<nodes::Server>>, budget: Budget) {
+        let mut keys: BTreeSet<Vec<u8>> = self.keys().into_iter().cloned().collect();
+        let prefix = &self.prefix[..];
+        let scans = nodes::in_parallel(self.nodes.iter_mut().zip(servers), |(node, server)| {
+            let scan = node.follow(client, server).and_then(|scanner| scanner.scan(prefix, budget));
+            node.values = scan.as_ref().map(|_| Values::new()).map_err(String::clone);
+            scan.ok()
+        });
+        self.is_complete = scans.iter().flatten().all(|(_, is_complete)| *is_complete);
+        keys.extend(scans.into_iter().flatten().flat_map(|(found, _)| found));
+
+        // A key that somebody waits for is a lock, whatever its value is.
+        let waiters = keys.iter().filter_map(|key| Key::parse(key, prefix)).filter(|key| key.is_waiter);
+        let awaited: BTreeSet<_> = waiters.flat_map(|key| key.names).map(|name| [prefix, name].concat()).collect();
+        let keys: Vec<Vec<u8>> = keys.union(&awaited).cloned().collect();
+        let is_of_lock = |(key, value): &(Vec<u8>, Vec<u8>)| {
+            token_in(value).is_some()
+                || awaited.contains(key)
+                || Key::parse(key, prefix).is_some_and(|key| key.is_waiter)
+        };
+        nodes::in_parallel(&mut self.nodes, |node| {
+            if let (Some(scanner), Ok(_)) = (&mut node.scanner, &node.values) {
+                node.values = scanner.read(&keys).map(|values| values.into_iter().filter(is_of_lock).collect());
+            }
+        });
+    }
+
+    /// The keys of holders and waiters that any node has.
+    pub fn keys(&self) -> BTreeSet<&Vec<u8>> {
+        self.nodes.iter().flat_map(|node| &node.values).flat_map(Values::keys).collect()
+    }
+
+    /// The names that may be locked, without the prefix.
+    pub fn names(&self) -> BTreeSet<&[u8]> {
+        let keys = self.keys().into_iter().filter_map(|key| Key::parse(key, &self.prefix));
+        keys.filter(|key| !key.is_waiter).flat_map(|key| key.names).collect()
+    }
+
+    /// The locks that are held or awaited, by name. A holder needs a quorum of nodes, whichever permit it has on each.
+    pub fn usage(&self) -> BTreeMap<&[u8], Usage> {
+        let (keys, mut waiters) = (self.keys(), BTreeSet::new());
+        let mut holders: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
+        for (number, node) in self.nodes.iter().enumerate() {
+            for (key, value) in node.values.iter().flatten() {
+                let Some(Key { names, is_waiter }) = Key::parse(key, &self.prefix) else { continue };
+                let has_key = |name: &&[u8]| keys.contains(&[&self.prefix[..], name].concat());
+                let name = names.iter().copied().find(has_key).unwrap_or(names[0]);
+                if is_waiter {
+                    waiters.insert((name, key));
+                } else {
+                    holders.entry((name, token_in(value).unwrap_or(value))).or_default().insert(number);
+                }
+            }
+        }
+        let mut usage: BTreeMap<&[u8], Usage> = BTreeMap::new();
+        for ((name, _), _) in holders.into_iter().filter(|(_, nodes)| nodes.len() > self.nodes.len() / 2) {
+            usage.entry(name).or_default().held += 1;
+        }
+        for (name, _) in waiters {
+            usage.entry(name).or_default().waiting += 1;
+        }
+        usage
+    }
+}
+
+impl Node {
+    /// The connection to the node, if there is one.
+    pub fn probe(&mut self) -> Option<&mut Probe> {
+        self.scanner.as_mut().map(|scanner| &mut scanner.probe)
+    }
+
+    /// Returns a scanner for the server that is the node now. One slow answer does not restart the scan.
+    fn follow(&mut self, client: &Client, server: Answer<nodes::Server>) -> Answer<&mut Scanner> {
+        let server = server?;
+        let scanner = match self.scanner.take().filter(|_| self.reconnects == server.reconnects) {
+            Some(scanner) => scanner,
+            None => Scanner::new(Probe::open(&server.contact, client.timeouts)?),
+        };
+        self.reconnects = server.reconnects;
+        Ok(self.scanner.insert(scanner))
+    }
+}

@@ -1,0 +1,70 @@
+//! Tells the keys of locks from the application's own, by their names and values (docs/wire.md).
+
+use redlock::core::claim::{RESTING, SHARED};
+use redlock::core::label::label_of;
+use redlock::core::request::{HOLDER_BYTES, TICKET_BYTES};
+use redlock::redis::{claim::MARK, queue};
+
+/// How much of a value is needed to recognise it.
+pub const VALUE_BYTES: usize = HOLDER_BYTES + MARK.len();
+
+/// What the name of a key says, if the key belongs to a lock at all.
+pub struct Key<'a> {
+    /// The names that the lock may have, without the prefix. There can be two, because a server with hash slots has the
+    /// further keys of `x` under `{x}`.
+    pub names: Vec<&'a [u8]>,
+    /// It is a waiter's place in the queue. Otherwise its value is a holder's.
+    pub is_waiter: bool,
+}
+
+impl Key<'_> {
+    /// Returns `None` for a key outside the prefix, and for one that stands for neither a holder nor a waiter.
+    pub fn parse<'a>(key: &'a [u8], prefix: &[u8]) -> Option<Key<'a>> {
+        let (locks, is_waiter) = match in_queue(key) {
+            None => ([Some(key), None], false),
+            Some((lock, ticket)) => {
+                let is_waiter = ticket.iter().all(u8::is_ascii_hexdigit);
+                if !is_waiter && !ticket.starts_with(b"slot-") {
+                    return None;
+                }
+                ([without_braces(lock), Some(lock.strip_suffix(queue::SUFFIX).unwrap_or(lock))], is_waiter)
+            }
+        };
+        let names: Vec<_> = locks.into_iter().filter_map(|lock| lock?.strip_prefix(prefix)).collect();
+        (!names.is_empty()).then_some(Key { names, is_waiter })
+    }
+}
+
+/// Splits `LOCK:redlock-queue:TICKET`.
+fn in_queue(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (rest, ticket) = key.split_last_chunk::<TICKET_BYTES>()?;
+    Some((rest.strip_suffix(b":")?.strip_suffix(queue::SUFFIX)?, ticket))
+}
+
+/// Returns `x` for `{x}`.
+pub fn without_braces(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(b"{")?.strip_suffix(b"}")
+}
+
+/// Returns the owner token in a value, if this library or one of its compatibility layers may have written it.
+pub fn token_in(value: &[u8]) -> Option<&[u8]> {
+    match value.windows(MARK.len()).position(|window| window == MARK) {
+        Some(end) => Some(&value[..end]),
+        None => (is_generated(value) || is_of_redsync(value) || [SHARED, RESTING].contains(&value)).then_some(value),
+    }
+}
+
+/// A version 4 UUID without dashes, perhaps followed by a label.
+fn is_generated(token: &[u8]) -> bool {
+    let Some((digits, rest)) = token.split_at_checked(32) else { return false };
+    digits.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+        && digits[12] == b'4'
+        && b"89ab".contains(&digits[16])
+        && (rest.is_empty() || label_of(token).is_some())
+}
+
+/// 16 bytes in Base64. The last digit has only two bits.
+fn is_of_redsync(token: &[u8]) -> bool {
+    let [digits @ .., b'A' | b'Q' | b'g' | b'w', b'=', b'='] = token else { return false };
+    digits.len() == 21 && digits.iter().all(|digit| digit.is_ascii_alphanumeric() || b"+/".contains(digit))
+}
