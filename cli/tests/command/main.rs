@@ -3,6 +3,7 @@
 mod descendants;
 mod doctor;
 mod environment;
+mod failovers;
 mod kinds;
 mod list;
 mod losses;

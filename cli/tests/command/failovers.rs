@@ -1,0 +1,107 @@
+//! Releases during a failover, with `--min-replicas`.
+
+use std::process::Command;
+
+use support::proxy::Proxy;
+use support::{Node, SOON, wait_for};
+
+use crate::{PATIENT, Running, bare, code, stderr, stdout};
+
+/// A master and its replica behind one address.
+struct Service {
+    master: Node,
+    replica: Node,
+    address: Proxy,
+}
+
+fn replica_of(master: &Node) -> Node {
+    let replica =
+        Node::start(&["--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", &master.port().to_string()]);
+    assert!(wait_for(SOON, || master.cli(&["INFO", "replication"]).contains("state=online")));
+    replica
+}
+
+impl Service {
+    fn start() -> Service {
+        let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
+        Service { replica: replica_of(&master), address: Proxy::to(master.port()), master }
+    }
+
+    fn redlock(&self, arguments: &[&str]) -> Command {
+        let mut command = bare(&["-S", &format!("{}?min_replicas=1", self.address.url())]);
+        command.args(arguments).env("REDLOCK_TTL", "10m");
+        command
+    }
+
+    /// Makes the master refuse releases, as it does when it is demoted.
+    fn refuse_writes(&self) {
+        self.master.cli(&["CONFIG", "SET", "min-replicas-to-write", "2"]);
+    }
+
+    /// Returns when the command has asked the master for something again.
+    fn await_request(&self, start: impl FnOnce() -> Running) -> Running {
+        self.master.cli(&["CONFIG", "RESETSTAT"]);
+        let command = start();
+        assert!(wait_for(SOON, || self.master.cli(&["INFO", "commandstats"]).contains("cmdstat_eval:")));
+        command
+    }
+
+    /// Starts a job, and returns when its release has been refused.
+    fn end_job(&self) -> Running {
+        let mut job = Running::begin(self.redlock(&["run", "job", "sh", "-c", PATIENT]));
+        self.refuse_writes();
+        self.await_request(|| {
+            drop(job.0.stdin.take());
+            job
+        })
+    }
+
+    /// Promotes the replica after an outage, and returns its own replica.
+    fn fail_over(&self) -> Node {
+        self.master.kill();
+        self.replica.cli(&["REPLICAOF", "NO", "ONE"]);
+        let next = replica_of(&self.replica);
+        assert!(self.replica.get("job").is_some());
+        self.address.lead_to(self.replica.port());
+        next
+    }
+}
+
+#[test]
+fn a_job_that_ends_during_a_failover_frees_its_lock_on_the_new_master() {
+    let service = Service::start();
+    let job = service.end_job();
+    let _replica = service.fail_over();
+    let output = job.finish();
+    assert_eq!((code(&output), stderr(&output).as_str(), service.replica.get("job")), (7, "", None));
+}
+
+#[test]
+fn a_signal_ends_the_wait_for_a_release_and_leaves_the_status_of_the_job() {
+    let service = Service::start();
+    let job = service.end_job();
+    service.master.kill();
+    let begun = std::time::Instant::now();
+    job.signal(libc::SIGTERM);
+    let output = job.finish();
+    assert!(code(&output) == 7 && stderr(&output).contains("may stay held"), "{output:?}");
+    assert!(begun.elapsed().as_secs() < 5);
+}
+
+#[test]
+fn unlock_outlasts_a_failover() {
+    let service = Service::start();
+    let token = stdout(&service.redlock(&["lock", "-w", "10", "job"]).output().unwrap());
+    service.refuse_writes();
+    let unlock = service.await_request(|| Running::start(service.redlock(&["unlock", "job", token.trim()])));
+    let _replica = service.fail_over();
+    assert_eq!((code(&unlock.finish()), service.replica.get("job")), (0, None));
+}
+
+#[test]
+fn the_doctor_says_that_replicas_need_a_permission_too() {
+    let service = Service::start();
+    service.master.cli(&["ACL", "SETUSER", "default", "-wait"]);
+    let said = stdout(&service.redlock(&["doctor"]).output().unwrap());
+    assert!(said.contains("ACL SETUSER default +wait; also on every replica"), "{said}");
+}
