@@ -26,7 +26,7 @@ class Site:
         self.server.config_resetstat()
         self._processes: list[subprocess.Popen[bytes]] = []
         # A busy machine must not look like an outage.
-        self._variables = {**os.environ, "REDIS_URL": URL, "REDLOCK_SERVERS": f"{URL}?timeout=5s", "PYTHONUNBUFFERED": "1"}
+        self.variables = {**os.environ, "REDIS_URL": URL, "REDLOCK_SERVERS": f"{URL}?timeout=5s", "PYTHONUNBUFFERED": "1"}
 
     def write(self, name: str, text: str) -> None:
         path = self.directory / name
@@ -35,15 +35,21 @@ class Site:
 
     def run(self, *command: str) -> str:
         """Runs a command to its end. Returns what it prints."""
-        done = subprocess.run(command, cwd=self.directory, env=self._variables, capture_output=True, text=True, timeout=900, check=False)
+        done = subprocess.run(command, cwd=self.directory, env=self.variables, capture_output=True, text=True, timeout=900, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    def start(self, *command: str) -> None:
+    def start(self, *command: str) -> subprocess.Popen[bytes]:
         """Starts a command that runs until the test ends. What it prints appears in `lines`."""
         with (self.directory / "output").open("a") as output:
-            process = subprocess.Popen(command, cwd=self.directory, env=self._variables, stdout=output, start_new_session=True)
+            process = subprocess.Popen(command, cwd=self.directory, env=self.variables, stdout=output, start_new_session=True)
         self._processes.append(process)
+        return process
+
+    def join(self, process: subprocess.Popen[bytes]) -> None:
+        """Waits for a command that is meant to end early, and must succeed."""
+        assert process.wait(PATIENCE_S) == 0
+        self._processes.remove(process)
 
     def lines(self) -> list[str]:
         return (self.directory / "output").read_text().splitlines()

@@ -101,6 +101,8 @@ def check_scheduler(site: Site, *application: str) -> None:
         # Without the expiry, a slow machine cannot outlast the minimum hold time.
         assert 0 < site.server.pttl("report") <= 60_000
         site.server.persist("report")
+        # The others wait before they skip.
+        site.wait_for(lambda: site.server.exists("report:redlock-queue") == 1)
         attempts = site.calls("eval") + 4 * COPIES
         site.wait_for(lambda: site.calls("eval") >= attempts)  # noqa: B023
         assert site.lines() == ["report"] * runs
@@ -110,6 +112,17 @@ def check_scheduler(site: Site, *application: str) -> None:
 def test_apscheduler_runs_the_job_in_one_copy(site: Site) -> None:
     site.write("app.py", 'def write_report(): print("report")\n' + faster("APScheduler", 'second="0"', 'second="*"'))
     check_scheduler(site, sys.executable, "app.py")
+
+
+def test_a_scheduled_job_outlasts_a_stall_with_the_default_timeouts(site: Site) -> None:
+    stalled_run = """
+import os, redis
+def write_report(): print("report")
+redis.Redis.from_url(os.environ["REDIS_URL"]).client_pause(3000)
+report()
+"""
+    del site.variables["REDLOCK_SERVERS"]
+    assert site.run(sys.executable, "-c", faster("APScheduler", "scheduler.start()", stalled_run)) == "report\n"
 
 
 def javascript(site: Site, heading: str) -> str:
