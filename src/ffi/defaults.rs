@@ -3,7 +3,8 @@
 //! The packages and the CLI take defaults from two environment variables, so that an operator can
 //! make all clients of a lock safe in a failover without changing their code. REDLOCK_MIN_REPLICAS
 //! is the default of redlock_options_set_min_replicas(), and REDLOCK_TTL is the TTL of locks that
-//! have none of their own. The library reads no variables itself. To follow them, pass their values:
+//! have none of their own. redlock_new_from_environment() follows them. A program that names its
+//! servers with redlock_new() can pass their values:
 //!
 //! ```c
 //! redlock_defaults_t *defaults = NULL;

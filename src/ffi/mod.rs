@@ -29,7 +29,7 @@
 //! ```text
 //! you want to                              call
 //! run something once at a time             redlock_lock(), redlock_unlock()
-//! hold a lock as long as the work takes    redlock_request_set_auto_extend(), redlock_lock_request()
+//! hold a lock as long as the work takes    redlock_hold(), redlock_unlock()
 //! know whether you still have it           redlock_lease_remaining_ms(), redlock_lease_wait_lost()
 //! reject late writes (fencing)             redlock_request_set_fence(), redlock_lease_fence()
 //! lock several names (multi-lock)          redlock_request_add_resource()
@@ -41,7 +41,7 @@
 //! stop waiting                             redlock_canceller_cancel()
 //! lock in an event loop                    redlock_submit_lock(), redlock_process(), redlock_next_event()
 //! set timeouts, TLS or a label             redlock_options_new()
-//! take defaults from the environment       redlock_defaults_parse()
+//! take settings from the environment       redlock_new_from_environment()
 //! renew a password that expires            redlock_set_credentials()
 //! log long waits and lost locks            redlock_next_report()
 //! ```
@@ -94,8 +94,9 @@
 //! # Strings and bytes
 //!
 //! `const char *` parameters are NUL-terminated strings. Resources (lock names) and owner tokens
-//! may contain arbitrary bytes. Every function that takes them as strings has a variant whose name
-//! ends in `_bytes` and that takes pointers and lengths. A pointer may be NULL if its length is 0.
+//! may contain arbitrary bytes. Except for redlock_hold(), every function that takes them as strings
+//! has a variant whose name ends in `_bytes` and that takes pointers and lengths. A pointer may be
+//! NULL if its length is 0.
 //!
 //! # Results and errors
 //!
@@ -206,6 +207,7 @@ mod arguments;
 mod canceller;
 mod credentials;
 mod defaults;
+mod environment;
 mod error;
 mod event;
 mod event_loop;

@@ -50,5 +50,8 @@ int main(void)
         cmocka_unit_test(null_is_refused_where_the_header_forbids_it_and_harmless_elsewhere),
     };
 
+    /* Otherwise redlock_new_from_environment() would connect to these servers. */
+    unsetenv("REDLOCK_SERVERS");
+    unsetenv("REDIS_URL");
     return cmocka_run_group_tests_name("null", tests, fixture_set_up, fixture_tear_down);
 }

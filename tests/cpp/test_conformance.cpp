@@ -240,6 +240,34 @@ std::string stderr_of(Function function)
     return pread(fileno(file.get()), text, sizeof text - 1, 0) > 0 ? text : "";
 }
 
+void check_ttl(const step &fields)
+{
+    const long long left = std::stoll(ask(nodes()[0], "PTTL " + fields.at("id")).substr(1)), expected = std::stoll(fields.at("expect.ttl_ms"));
+    CHECK_MESSAGE((left > expected / 4 * 3 && left <= expected), left);
+}
+
+/// Runs a case of environment.json with the C functions, after its variables have been set.
+void run_in_c(step fields, const redlock::options &how)
+{
+    fields["id"] += "/c";
+    redlock_t *handle = nullptr;
+    redlock_error_t *error = nullptr;
+    redlock_status_t status = REDLOCK_OK;
+    CHECK(has(stderr_of([&] { status = redlock_new_from_environment(how.get(), &handle, &error); }), fields["expect.warning"]));
+    const redlock::client owner(handle);
+    const redlock::failure why(status, error);
+    if (fields.count("expect.error")) {
+        CHECK_MESSAGE((status == REDLOCK_E_CONFIG && has(why.message(), fields["expect.error"])), why.message());
+        return;
+    }
+    redlock_lease_t *lease = nullptr;
+    CHECK(redlock_hold(handle, fields["id"].c_str(), 0, &lease, nullptr) == (fields.count("expect.no_quorum") ? REDLOCK_E_NO_QUORUM : REDLOCK_OK));
+    if (lease != nullptr) {
+        check_ttl(fields);
+        redlock::lease(lease).unlock();
+    }
+}
+
 /// Runs a case of environment.json.
 void run_with_variables(step fields)
 {
@@ -255,6 +283,8 @@ void run_with_variables(step fields)
         how.min_replicas(std::stoull(fields["options.min_replicas"]));
     if (fields.count("options.default_ttl_ms"))
         how.default_ttl(milliseconds(std::stoll(fields["options.default_ttl_ms"])));
+    else // C has no such option.
+        run_in_c(fields, how);
     redlock::failure why;
     redlock::client client;
     CHECK(has(stderr_of([&] { client = redlock::client::from_environment(how, why); }), fields["expect.warning"]));
@@ -269,8 +299,7 @@ void run_with_variables(step fields)
         CHECK_MESSAGE((code == redlock::errc::no_quorum && fields.count("expect.no_quorum")), code.message());
         return;
     }
-    const long long left = std::stoll(ask(nodes()[0], "PTTL " + name).substr(1)), expected = std::stoll(fields.at("expect.ttl_ms"));
-    CHECK_MESSAGE((left > expected / 4 * 3 && left <= expected), left);
+    check_ttl(fields);
     mutex.unlock();
 }
 

@@ -28,7 +28,7 @@ int main(void)
     redlock_options_set_provide_credentials(options, 1);
     redlock_options_set_node_timeout_ms(options, 10000);
     redlock_options_set_connect_timeout_ms(options, 10000);
-    if (connect_to(getenv("REDIS_URL"), options, &rl) || pthread_create(&provider, NULL, provide_credentials, rl))
+    if (redlock_new_from_environment(options, &rl, NULL) || pthread_create(&provider, NULL, provide_credentials, rl))
         return 1;
     has_failed = run_unless_busy(rl) || redlock_lock(rl, "nightly-report", 60000, 0, &busy, NULL) || run_unless_busy(rl) ||
                  write_with_fencing(rl) || log_reports(rl) || lock_in_a_loop(rl);

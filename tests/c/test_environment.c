@@ -1,0 +1,112 @@
+/* redlock_new_from_environment() and redlock_hold(). tests/cpp/test_conformance.cpp runs the table of the defaults with them. */
+#include <stdio.h>
+
+#include "support/fixture.h"
+
+static int unset_variables(void **state)
+{
+    (void)state;
+    return unsetenv("REDLOCK_SERVERS") | unsetenv("REDIS_URL") | unsetenv("REDLOCK_PASSWORD") | unsetenv("REDLOCK_MIN_REPLICAS") |
+           unsetenv("REDLOCK_TTL");
+}
+
+/* Consumes the options. */
+static redlock_t *from_environment(redlock_options_t *options)
+{
+    redlock_t *rl = NULL;
+
+    OK(redlock_new_from_environment(options, &rl, NULL));
+    redlock_options_free(options);
+    return rl;
+}
+
+static void refused(redlock_status_t status, const char *words)
+{
+    redlock_t *rl = NULL;
+    redlock_error_t *error = NULL;
+
+    assert_int_equal(redlock_new_from_environment(NULL, &rl, &error), status);
+    assert_null(rl);
+    assert_non_null(strstr(redlock_error_message(error), words));
+    redlock_error_free(error);
+}
+
+static void the_list_of_servers_wins_over_the_url_unless_it_is_empty(void **state)
+{
+    const char *const *urls = cluster_urls(((struct fixture *)*state)->cluster);
+    char list[256];
+    redlock_t *rl;
+
+    setenv("REDLOCK_SERVERS", "", 1);
+    refused(REDLOCK_E_INVALID, "set REDLOCK_SERVERS or REDIS_URL");
+    setenv("REDIS_URL", urls[0], 1);
+    rl = from_environment(NULL);
+    assert_string_equal(redlock_node_url(rl, 0), urls[0]);
+    redlock_free(rl);
+
+    snprintf(list, sizeof list, "%s, %s %s\n", urls[1], urls[2], urls[3]);
+    setenv("REDLOCK_SERVERS", list, 1);
+    rl = from_environment(NULL);
+    assert_string_equal(redlock_node_url(rl, 2), urls[3]);
+    redlock_free(rl);
+
+    setenv("REDLOCK_SERVERS", "\xff", 1);
+    refused(REDLOCK_E_CONFIG, "REDLOCK_SERVERS is not UTF-8");
+}
+
+static redlock_status_t log_in(const char *variable, const char *option)
+{
+    redlock_options_t *options = fixture_options();
+    redlock_status_t status;
+    redlock_t *rl;
+
+    setenv("REDLOCK_PASSWORD", variable, 1);
+    OK(redlock_options_set_username(options, "app"));
+    OK(redlock_options_set_password(options, option));
+    rl = from_environment(options);
+    status = redlock_wait_ready(rl, 30000, NULL);
+    redlock_free(rl);
+    return status;
+}
+
+static void the_password_applies_unless_the_options_have_one(void **state)
+{
+    const struct fixture *f = *state;
+
+    free(cluster_cli(f->cluster, 0, "ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", NULL));
+    setenv("REDIS_URL", cluster_urls(f->cluster)[0], 1);
+    OK(log_in("secret\r\n", NULL));
+    OK(log_in("wrong", "secret"));
+    assert_int_equal(log_in("wrong", NULL), REDLOCK_E_CONFIG);
+}
+
+static void a_held_lock_is_extended_and_redlock_new_ignores_the_variables(void **state)
+{
+    const struct fixture *f = *state;
+    redlock_lease_t *lease = NULL, *second = NULL;
+    redlock_t *rl;
+
+    setenv("REDLOCK_TTL", "1h", 1);
+    setenv("REDLOCK_MIN_REPLICAS", "1", 1);
+    rl = fixture_handle(f->cluster, NULL);
+    INVALID(redlock_hold(rl, "", 0, &lease, NULL));
+    INVALID(redlock_hold(rl, "held", -2, &lease, NULL));
+    OK(redlock_hold(rl, "held", 0, &lease, NULL));
+    assert_in_range(redlock_lease_remaining_ms(lease), 5000, 10000);
+    assert_int_equal(redlock_hold(rl, "held", 0, &second, NULL), REDLOCK_E_NOT_ACQUIRED);
+    for (uint64_t first = redlock_lease_valid_until_ns(lease); redlock_lease_valid_until_ns(lease) < first + 1000000000;)
+        OK(redlock_lease_wait_lost(lease, 50));
+    fixture_release(lease);
+    redlock_free(rl);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(the_list_of_servers_wins_over_the_url_unless_it_is_empty, unset_variables),
+        cmocka_unit_test_setup(the_password_applies_unless_the_options_have_one, unset_variables),
+        cmocka_unit_test_setup(a_held_lock_is_extended_and_redlock_new_ignores_the_variables, unset_variables),
+    };
+
+    return cmocka_run_group_tests_name("environment", tests, fixture_set_up, fixture_tear_down);
+}
