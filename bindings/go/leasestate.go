@@ -25,6 +25,8 @@ type leaseState struct {
 	isSemaphore bool
 	// hasWork means that Do or Lead runs a function under the lock, and unlocks when it returns.
 	hasWork bool
+	// mayExpire means that neither its loss nor a missing Unlock is logged.
+	mayExpire bool
 	// endsWithCaller means that ctx ends with values.
 	endsWithCaller bool
 	// isInBubble means that it was acquired in a bubble of testing/synctest.
@@ -46,7 +48,7 @@ type leaseState struct {
 
 func newLeaseState(ctx context.Context, e *engine, r *request) *leaseState {
 	s := &leaseState{engine: e, resource: r.Resource, more: r.More, ttl: duration(r.TTLMs), isSemaphore: r.Limit > 1, hasWork: r.hasWork,
-		endsWithCaller: r.endsWithCaller, isInBubble: bubble.Inside(), values: ctx}
+		mayExpire: r.mayExpire, endsWithCaller: r.endsWithCaller, isInBubble: bubble.Inside(), values: ctx}
 	if e.observer != nil {
 		s.report = &report{engine: e, name: strings.Join(append([]string{r.Resource}, r.More...), ", ")}
 	}
@@ -130,7 +132,7 @@ func (s *leaseState) end(why error, loss *capi.Failure) {
 // without auto-extension belongs in the log.
 func (s *leaseState) lose(why *capi.Failure) {
 	s.mu.Lock()
-	if s.ended == nil {
+	if s.ended == nil && !s.mayExpire {
 		s.handle.ReportLoss()
 	}
 	s.mu.Unlock()
@@ -213,7 +215,7 @@ func (s *leaseState) windDown() time.Duration {
 func (s *leaseState) leaked() {
 	left := s.remaining()
 	s.free()
-	if s.why() != nil {
+	if s.mayExpire || s.why() != nil {
 		return
 	}
 	time.AfterFunc(left, func() {

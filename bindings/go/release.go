@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/libredlock/libredlock/bindings/go/internal/capi"
+	"github.com/libredlock/libredlock/bindings/go/internal/settings"
 )
 
 // The default node timeouts, without the time that the library adds when the quorum depends on a slow node.
@@ -22,13 +23,22 @@ var (
 	replicasParameter = regexp.MustCompile(`[?&]min_replicas=[1-9]`)
 )
 
+func init() {
+	settings.WaitsForReplicas = func(client any) bool { return client.(*Client).engine.waitsForReplicas }
+	settings.MayExpire = LockOption(func(r *request) { r.mayExpire = true })
+}
+
+func waitsForReplicas(urls []string, c *config) bool {
+	return c.numbers["min_replicas"] > 0 || slices.ContainsFunc(urls, replicasParameter.MatchString)
+}
+
 // releaseGrace returns how long a release may take although its caller's context has ended. A timeout that the program has chosen
 // needs no such limit, because the library adds nothing to it.
 func releaseGrace(urls []string, c *config) time.Duration {
 	switch {
 	case c.numbers["node_timeout_ms"] > 0 || slices.ContainsFunc(urls, timeoutParameter.MatchString):
 		return noLimit
-	case c.numbers["min_replicas"] > 0 || slices.ContainsFunc(urls, replicasParameter.MatchString):
+	case waitsForReplicas(urls, c):
 		return shortTimeoutWithReplicas
 	}
 	return shortTimeout

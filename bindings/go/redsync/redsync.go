@@ -22,9 +22,11 @@ import (
 	mathrand "math/rand/v2"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	redlock "github.com/libredlock/libredlock/bindings/go"
+	"github.com/libredlock/libredlock/bindings/go/internal/settings"
 )
 
 // The defaults of redsync.
@@ -110,7 +112,6 @@ func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 		delay: func(int) time.Duration {
 			return minRetryDelay + mathrand.N(maxRetryDelay-minRetryDelay)
 		},
-		genValue: genValue,
 	}
 	for _, option := range options {
 		option.Apply(m)
@@ -118,7 +119,10 @@ func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 	return m
 }
 
-func genValue() (string, error) {
+func (m *Mutex) newValue() (string, error) {
+	if m.genValue != nil {
+		return m.genValue()
+	}
 	b := make([]byte, 16)
 	if _, err := rand.Read(b); err != nil {
 		return "", err
@@ -195,13 +199,40 @@ type Mutex struct {
 	genValue                   func() (string, error)
 	setNXOnExtend              bool
 	until                      time.Time
+	// hidden has the lease for as long as the program does not know its value. Unlike a release by value, that of a lease is
+	// repeated after a failover, which is safe only if nobody can take the lock with the same value again.
+	hidden *hiddenLease
+}
+
+type hiddenLease struct {
+	*redlock.Lease
+	// isSeen is atomic, because programs read the value while another goroutine extends the lock.
+	isSeen atomic.Bool
+}
+
+// hasHiddenLease reports whether the lock is extended and released through its lease, instead of by its value.
+func (m *Mutex) hasHiddenLease() bool {
+	if m.hidden == nil {
+		return false
+	}
+	if !m.hidden.isSeen.Load() && m.hidden.Token() == m.value && m.hidden.Remaining() > 0 {
+		return true
+	}
+	m.hidden.Detach()
+	return false
 }
 
 // Name returns the name of the lock, which is its key.
 func (m *Mutex) Name() string { return m.name }
 
-// Value returns the value of the key, or "" before the lock was acquired.
-func (m *Mutex) Value() string { return m.value }
+// Value returns the value of the key, or "" before the lock was acquired. Once it has been read, the lock's release is not
+// repeated after a failover.
+func (m *Mutex) Value() string {
+	if m.hidden != nil {
+		m.hidden.isSeen.Store(true)
+	}
+	return m.value
+}
 
 // Until returns when the lock ends. The time is in the past, or zero, if the lock is not held.
 func (m *Mutex) Until() time.Time { return m.until }
@@ -226,24 +257,33 @@ func (m *Mutex) lock(ctx context.Context, tries int) error {
 	if ctx == nil {
 		ctx = context.Background()
 	}
-	value, err := m.genValue()
-	if err != nil {
-		return err
-	}
 	client, err := m.client()
 	if err != nil {
 		return err
 	}
+	// The library repeats releases only with replicas, and only for tokens that it has generated.
+	hides, ownership := m.genValue == nil && settings.WaitsForReplicas(client), settings.MayExpire.(redlock.LockOption)
+	if !hides {
+		value, err := m.newValue()
+		if err != nil {
+			return err
+		}
+		ownership = redlock.WithToken(value)
+	}
 	// Rounded up, because the client warns of a wait below a millisecond.
 	wait := (m.wait(tries) + time.Millisecond - 1).Truncate(time.Millisecond)
-	lease, err := client.Lock(ctx, m.name, redlock.WithTTL(m.expiry), redlock.WithToken(value), redlock.WithWait(wait),
+	lease, err := client.Lock(ctx, m.name, redlock.WithTTL(m.expiry), ownership, redlock.WithWait(wait),
 		redlock.WithoutWatch(), redlock.WithoutReportRemaining())
 	if err != nil {
 		return lockFailure(err)
 	}
 	// As in redsync, the lock now belongs to its value: this mutex or another one can release it.
 	m.value, m.until = lease.Token(), m.reckon(lease.Remaining())
-	lease.Detach()
+	if hides {
+		m.hidden = &hiddenLease{Lease: lease}
+	} else {
+		lease.Detach()
+	}
 	return nil
 }
 
@@ -284,7 +324,11 @@ func (m *Mutex) UnlockContext(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	err = client.UnlockToken(orBackground(ctx), m.name, m.value)
+	if m.hasHiddenLease() {
+		err = m.hidden.UnlockContext(orBackground(ctx))
+	} else {
+		err = client.UnlockToken(orBackground(ctx), m.name, m.value)
+	}
 	if errors.Is(err, redlock.ErrLost) || m.value == "" {
 		return false, ErrLockAlreadyExpired
 	}
@@ -305,8 +349,15 @@ func (m *Mutex) ExtendContext(ctx context.Context) (bool, error) {
 		return false, ErrExtendFailed
 	}
 	begun := time.Now()
-	err = client.ExtendToken(orBackground(ctx), m.name, m.value, m.expiry)
+	if m.hasHiddenLease() {
+		err = m.hidden.Extend(orBackground(ctx), m.expiry)
+	} else {
+		err = client.ExtendToken(orBackground(ctx), m.name, m.value, m.expiry)
+	}
 	if errors.Is(err, redlock.ErrLost) && m.setNXOnExtend {
+		if m.hidden != nil {
+			m.hidden.Detach() // It releases what is left of the lost lease, which must not happen to the new key.
+		}
 		lease, again := client.Lock(orBackground(ctx), m.name, redlock.WithTTL(m.expiry), redlock.WithToken(m.value), redlock.WithWait(0),
 			redlock.WithoutWatch(), redlock.WithoutReportRemaining())
 		if again == nil {

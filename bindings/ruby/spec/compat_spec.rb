@@ -19,6 +19,16 @@ RSpec.describe Redlock::Client do
     expect(described_class.new([URLS[0], URLS[0], URLS[1]]).lock(name, 30_000) { |info| info }).to be true
   end
 
+  it "repeats the release of lock! on a new master, but not one whose token the program was given" do
+    program = <<~RUBY
+      locks = Redlock::Client.new([ENV["REDIS_URL"]])
+      locks.lock!("hidden/a", 600_000) { locks.lock("seen/a", 600_000) { $stdout.syswrite("locked\\n") && $stdin.gets } }
+      $stdin.gets
+    RUBY
+    check, lib = ["../../../tests/conformance/repeated-releases", "../lib"].map { |path| File.expand_path(path, __dir__) }
+    expect(system(check, RbConfig.ruby, "-I", lib, "-r", "redlock/compat", "-e", program, out: File::NULL)).to be true
+  end
+
   it "has the version of redlock-rb" do
     expect(Redlock::VERSION).to start_with "2."
   end

@@ -1,4 +1,4 @@
-// Package settings lets the package redsync compare clients of go-redis, without adding to the public API of the package redlock.
+// Package settings lets the package redsync read and choose settings, without adding to the public API of the package redlock.
 package settings
 
 // Of returns a copy of a go-redis client's options, and a key that is equal for clients from which redlock.NewLike takes the same

@@ -7,6 +7,7 @@ from typing import Any, Iterable, Optional
 
 from ..._errors import LockLostError, NotAcquiredError, RedlockError
 from .. import lease_time, releasing
+from .._token import Token
 from .nodes import Nodes, key_of
 
 #: Number of attempts.
@@ -55,8 +56,7 @@ class RedLock:
     factory: Optional[RedLockFactory]
     redis_nodes: Nodes
     quorum: int
-    #: The token, after ``acquire`` was called. Another object or process with the same token can release the lock.
-    lock_key: str
+    _owner_token: Token
 
     def __init__(
         self,
@@ -77,6 +77,15 @@ class RedLock:
         self.redis_nodes = Nodes([{}] if connection_details is None else connection_details)
         self.quorum = len(self.redis_nodes) // 2 + 1
 
+    @property
+    def lock_key(self) -> str:
+        """The token, after ``acquire`` was called. Another object or process with the same token can release the lock."""
+        return self._owner_token.reveal()
+
+    @lock_key.setter
+    def lock_key(self, token: str) -> None:
+        self._owner_token = Token(token)
+
     def acquire(self) -> bool:
         """Acquires the lock. Returns False if another client held it at every attempt.
 
@@ -93,7 +102,7 @@ class RedLock:
             return False
         except RedlockError as error:
             raise RedLockError(str(error)) from error
-        self.lock_key = lock.token.decode()
+        self._owner_token = Token(lock.token.decode(), lock)
         self._valid_until = lease_time() + lock.remaining
         return True
 
@@ -103,8 +112,12 @@ class RedLock:
         :raises RedLockError: if too few nodes could be reached. The release is sent to the others when they can be
             reached.
         """
+        own = self._owner_token.own_lock()
         try:
-            self.redis_nodes.client.unlock(key_of(self.resource), self.lock_key)
+            if own is not None:
+                own.release()
+            else:
+                self.redis_nodes.client.unlock(key_of(self.resource), self.lock_key)
         except LockLostError:
             pass
         except RedlockError as error:

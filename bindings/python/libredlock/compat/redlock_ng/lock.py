@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 from typing import Any, Dict, List, Optional, Tuple, Type, Union
 
@@ -10,6 +11,7 @@ from ..._aio import AsyncClient
 from ..._client import Client
 from ..._errors import LockLostError, NoQuorumError, NotAcquiredError, UnknownOutcomeError
 from .. import lease_time, releasing
+from .._token import Token
 from ..redlock.nodes import key_of
 from .client import AsyncRedlockClient, RedlockClientBase, RedlockConfig, SyncRedlockClient
 
@@ -19,12 +21,26 @@ class Lock:
 
     def __init__(self, resource: str, val: str, validity: int, client: Union[Redlock, AsyncRedlock]) -> None:
         self.resource = resource
-        #: The token. Any process that knows it can unlock.
-        self.value = val
+        self._owner_token = Token(val)
         #: How long the lock is certainly held, in milliseconds from its acquisition or last extension.
         self.validity = validity
         self.client = client
         self._valid_until = lease_time() + validity / 1000
+
+    @property
+    def value(self) -> str:
+        """The token. Any process that knows it can unlock."""
+        return self._owner_token.reveal()
+
+    @value.setter
+    def value(self, token: str) -> None:
+        self._owner_token = Token(token)
+
+    def _own_lock(self, caller: Union[Redlock, AsyncRedlock]) -> Any:
+        """Returns the lock object through which the caller extends and releases the lock, or None if it needs the token."""
+        # A subclass or a mock that replaces `unlock` expects to be called.
+        is_plain = getattr(caller.unlock, "__module__", None) == __name__
+        return self._owner_token.own_lock(isinstance(caller, AsyncRedlock)) if caller is self.client and is_plain else None
 
     @property
     def valid(self) -> bool:
@@ -56,6 +72,12 @@ class Extension:
         elif isinstance(error, LockLostError):
             lock.valid = False
         return isinstance(error, (LockLostError, NoQuorumError, UnknownOutcomeError))
+
+
+def _acquired(resource: str, held: Any, client: Union[Redlock, AsyncRedlock]) -> Lock:
+    lock = Lock(resource, "", round(held.remaining * 1000), client)
+    lock._owner_token = Token(held.token.decode(), held)
+    return lock
 
 
 def _invalid(resource: str, client: Union[Redlock, AsyncRedlock]) -> Lock:
@@ -116,13 +138,18 @@ class Redlock(Retrying):
             held.take(None if blocking else self.retry_count * self.retry_delay_max)
         except NotAcquiredError:
             return None
-        return Lock(resource, held.token.decode(), round(held.remaining * 1000), self)
+        return _acquired(resource, held, self)
 
     def release(self, lock: Union[Lock, Tuple[str, str]]) -> None:
         """Releases a lock, or a resource by its token. Has no effect if another client holds the lock by now."""
         if isinstance(lock, Lock):
             lock.valid = False
-            self.unlock(lock.resource, lock.value)
+            own = lock._own_lock(self)
+            if own is None:
+                self.unlock(lock.resource, lock.value)
+            else:
+                with contextlib.suppress(LockLostError):
+                    own.release()
         else:
             self.unlock(*lock)
 
@@ -139,7 +166,11 @@ class Redlock(Retrying):
         if not lock.valid:
             return False
         with Extension(lock, additional_ttl) as extension:
-            self._client.extend(key_of(lock.resource), lock.value, additional_ttl / 1000)
+            own = lock._own_lock(self)
+            if own is None:
+                self._client.extend(key_of(lock.resource), lock.value, additional_ttl / 1000)
+            else:
+                own.extend(additional_ttl / 1000)
         return extension.is_done
 
     def close(self) -> None:
@@ -213,13 +244,18 @@ class AsyncRedlock(Retrying):
                 return None
         except NotAcquiredError:
             return None
-        return Lock(resource, held.token.decode(), round(held.remaining * 1000), self)
+        return _acquired(resource, held, self)
 
     async def release(self, lock: Union[Lock, Tuple[str, str]]) -> None:
         """Like :meth:`Redlock.release`."""
         if isinstance(lock, Lock):
             lock.valid = False
-            await self.unlock(lock.resource, lock.value)
+            own = lock._own_lock(self)
+            if own is None:
+                await self.unlock(lock.resource, lock.value)
+            else:
+                with contextlib.suppress(LockLostError):
+                    await own.release()
         else:
             await self.unlock(*lock)
 
@@ -235,7 +271,11 @@ class AsyncRedlock(Retrying):
         if not lock.valid:
             return False
         with Extension(lock, additional_ttl) as extension:
-            await self._here().extend(key_of(lock.resource), lock.value, additional_ttl / 1000)
+            own = lock._own_lock(self)
+            if own is None:
+                await self._here().extend(key_of(lock.resource), lock.value, additional_ttl / 1000)
+            else:
+                await own.extend(additional_ttl / 1000)
         return extension.is_done
 
     async def close(self) -> None:

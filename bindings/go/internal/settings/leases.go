@@ -1,0 +1,9 @@
+package settings
+
+// The package redlock sets these when it is initialised.
+var (
+	// WaitsForReplicas reports whether a *redlock.Client has min_replicas.
+	WaitsForReplicas func(client any) bool
+	// MayExpire is a redlock.LockOption for a lease that may expire or be garbage-collected without a line in the log.
+	MayExpire any
+)
