@@ -2,6 +2,7 @@
 //! client reconnects at once. Otherwise it pauses first, and the pause doubles with each failure. There is always a
 //! minimum time between two connection attempts.
 
+use super::request::{Cause, Reply};
 use super::time::{NS_PER_MS, Now};
 
 /// Pause after the first failed connection attempt. The pause doubles after each further failure, up to one second.
@@ -28,6 +29,8 @@ pub struct Redial {
     /// When the latest connection became ready for requests. `None` if the latest attempt has not got that far.
     up_mono_ns: Option<u64>,
     was_of_use: bool,
+    /// The server has refused a write because it is a replica, so its other answers were of no use.
+    is_replica: bool,
     /// The current connection attempt, or the one that redirected the client to this server, was given more time.
     is_prolonged: bool,
     /// The last connection was made within the usual connect timeout.
@@ -39,7 +42,7 @@ impl Redial {
     pub fn dialled(&mut self, now: Now) {
         self.dialled_mono_ns = now.mono_ns;
         self.up_mono_ns = None;
-        self.was_of_use = false;
+        (self.was_of_use, self.is_replica) = (false, false);
     }
 
     /// Records that the connection has been ready for requests since `since_mono_ns`.
@@ -69,13 +72,22 @@ impl Redial {
         self.was_of_use = true;
     }
 
+    /// Records a reply on this connection. A replica answers too, but connecting to it again at once would not help.
+    pub fn answered(&mut self, reply: &Reply) {
+        self.was_of_use();
+        if let Reply::Refused(fault) | Reply::Unclear(fault) = reply {
+            self.is_replica |= fault.cause == Cause::ReadOnly;
+        }
+    }
+
     /// Records that the connection has ended or could not be made. Returns the time of the next connection attempt, on
     /// the wait clock.
     #[must_use]
     pub fn ended(&mut self, now: Now) -> u64 {
         self.is_prolonged = false;
+        let was_of_use = self.was_of_use && !self.is_replica;
         let was_worth_it =
-            self.up_mono_ns.is_some_and(|since| self.was_of_use || now.mono_ns.saturating_sub(since) >= STEADY_NS);
+            self.up_mono_ns.is_some_and(|since| was_of_use || now.mono_ns.saturating_sub(since) >= STEADY_NS);
         self.failures = if was_worth_it { 0 } else { self.failures.saturating_add(1) };
         let pause_ms = match self.failures {
             0 => 0,
@@ -114,6 +126,7 @@ impl Redial {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::request::{Fault, FaultKind};
 
     fn at_ms(ms: u64) -> Now {
         Now { mono_ns: ms * NS_PER_MS, lease_ns: ms * NS_PER_MS }
@@ -149,6 +162,18 @@ mod tests {
             let _ = redial.ended(at_ms(5_000));
             redial.dialled(at_ms(5_000));
             assert_eq!(redial.prolongs(), expected);
+        }
+    }
+
+    #[test]
+    fn connections_that_lead_to_a_replica_back_off() {
+        let mut redial = Redial::default();
+        for pause_ms in [10, 20, 40] {
+            redial.dialled(at_ms(0));
+            redial.is_up(0);
+            redial.answered(&Reply::Refused(Fault::new(FaultKind::Refused, "READONLY").because(Cause::ReadOnly)));
+            redial.answered(&Reply::Not);
+            assert_eq!(redial.ended(at_ms(0)), pause_ms * NS_PER_MS);
         }
     }
 
