@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::core::config::PATIENT_CONNECT_MS;
 use crate::core::redial::Redial;
-use crate::core::request::{Fault, FaultKind, ServerInfo};
+use crate::core::request::{Fault, FaultKind, Lineage, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::Fd;
 use crate::net::stream::{Endpoint, Progress, Stream};
@@ -79,6 +79,7 @@ pub(super) enum Dialled {
 pub(super) struct Made {
     pub(super) channel: Channel,
     pub(super) info: ServerInfo,
+    pub(super) lineage: Lineage,
     pub(super) dialect: Dialect,
     pub(super) is_resp3: bool,
     /// The server permits `EVALSHA`, so a script that it has cached can be called by its SHA-1 digest.
@@ -369,6 +370,7 @@ impl Dialer {
                 return Ok(Some(Made {
                     channel,
                     info: greeting.info,
+                    lineage: greeting.lineage,
                     dialect: greeting.dialect,
                     is_resp3: greeting.is_resp3,
                     allows_digests: greeting.allows_digests,

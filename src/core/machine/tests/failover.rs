@@ -5,7 +5,7 @@ use crate::core::config::Config;
 use crate::core::machine::closing::Closing;
 use crate::core::operation::{Input, LeaseId, LockParams, Notice, Operation};
 use crate::core::report::Status;
-use crate::core::request::{Cause, Fault, FaultKind, How, Remaining, Reply, Request, RequestKind, ServerInfo};
+use crate::core::request::{Cause, Fault, FaultKind, How, Lineage, Remaining, Reply, Request, RequestKind, ServerInfo};
 
 const TTL_MS: u64 = 60_000;
 const CONFIRMED: Reply = Reply::Count(1);
@@ -414,4 +414,21 @@ fn the_note_of_a_node_says_that_it_lacks_its_replicas() {
     assert!(script.machine.node_note(script.now, 0).is_some_and(|note| note.contains("0 of 1 replicas")));
     script.confirmed_lock(one_attempt(TTL_MS));
     assert_eq!(script.machine.node_note(script.now, 0), None);
+}
+
+#[test]
+fn a_restarted_replica_is_trusted_after_its_promotion_only_if_it_has_followed_the_old_master() {
+    for (old_id, followed, is_trusted) in [("a", "a", true), ("a", "b", false), ("a", "", false), ("", "", false)] {
+        let mut script = replicated();
+        script.machine.note_lineage(&ServerInfo::default(), Lineage { id: old_id.into(), followed: String::new() });
+        script.lock(TTL_MS);
+        script.answer_all(&Reply::Not, &CONFIRMED);
+        script.pass_ms(1_500);
+        script.down(0);
+        let info = ServerInfo { run_id: "restarted".into(), promotion: "c".into(), ..ServerInfo::default() };
+        script.machine.note_lineage(&info, Lineage { id: "c".into(), followed: followed.into() });
+        script.up_with(0, info);
+        script.lock(TTL_MS);
+        assert_eq!(!script.asked[0].is_empty(), is_trusted, "{old_id:?}, {followed:?}");
+    }
 }
