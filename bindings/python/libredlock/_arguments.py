@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from datetime import timedelta
-from typing import Any, Collection, List, Optional, Union
+from typing import Any, Callable, Collection, List, Optional, Union
 
 from ._errors import InvalidError, log
 from ._system import now as now
@@ -76,6 +76,14 @@ def slice_ms(deadline: Optional[float]) -> int:
     """Returns for how many milliseconds the next call of a wait may last."""
     seconds = left(deadline)
     return round(1000 * (SLICE if seconds is None else min(SLICE, seconds)))
+
+
+def wait_in_slices(wait: Callable[[float], bool], deadline: Optional[float]) -> bool:
+    """Repeats a wait of :mod:`threading` until it succeeds or the deadline has passed. On Windows, Ctrl-C cannot end one."""
+    while not wait(slice_ms(deadline) / 1000):
+        if left(deadline) == 0:
+            return False
+    return True
 
 
 def as_bytes(name: Name) -> bytes:

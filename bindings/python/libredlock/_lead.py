@@ -8,7 +8,7 @@ import os
 import threading
 from typing import Any, Callable, Optional, Set
 
-from ._arguments import SLICE, Seconds, milliseconds, now
+from ._arguments import SLICE, Seconds, milliseconds, now, wait_in_slices
 from ._errors import log
 from ._handle import Handle
 from ._holder import Holder
@@ -19,6 +19,13 @@ Report = Optional[Callable[[bool], object]]
 _EXIT_SECONDS = 5.0
 #: How often the wait of a standby that has resigned is cancelled, in seconds. The first time may come before its call begins.
 _CANCEL_SECONDS = 0.05
+
+
+class _Stop(threading.Event):
+    """An event whose wait lets the main thread run signal handlers on every system."""
+
+    def wait(self, timeout: Optional[float] = None) -> bool:
+        return wait_in_slices(super().wait, None if timeout is None else now() + timeout)
 
 
 class Term:
@@ -33,7 +40,7 @@ class Term:
     def __init__(self, lock: Holder, ttl: Seconds, on_change: Report) -> None:
         self.name = lock.name
         self.fence: Optional[int] = None
-        self.stop = threading.Event()
+        self.stop: threading.Event = _Stop()
         #: Whether it was set when the function ended.
         self.was_stopped = False
         self._has_resigned = False
