@@ -181,6 +181,34 @@ RSpec.describe "Interrupted waits" do
     trap(:USR2, before || "DEFAULT")
   end
 
+  it "keep their turn after signals whose handler returns" do
+    other = connect.lock(name, ttl: 600)
+    handled = 0
+    before = trap(:USR2) { handled += 1 }
+    order = []
+    rival = Thread.new do
+      sleep 0.01 until (helper = Thread.list.find { |thread| thread.name == "redlock call" })
+      await_blocking(helper, place)
+      second = waiter { client.lock(name, ttl: 600, wait: nil) { order << :second } }
+      Process.kill(:USR2, Process.pid) && sleep(0.02) while handled < 5
+      other.unlock
+      second.join
+    end
+    client.synchronize(name, ttl: 600, wait: 30) { order << :first }
+    rival.join
+    expect(order).to eq %i[first second]
+  ensure
+    rival&.kill
+    trap(:USR2, before || "DEFAULT")
+  end
+
+  it "fail with the backtrace of the caller, although another thread has waited" do
+    connect.lock(name, ttl: 600) do
+      expect { client.synchronize(name, wait: 0.5) { nil } }
+        .to raise_error(Redlock::FFI::NotAcquiredError) { |error| expect(error.backtrace.join).to include __FILE__ }
+    end
+  end
+
   it "end by Ctrl-C, and the process with them" do
     other = connect.lock(name, ttl: 600)
     script = <<~RUBY

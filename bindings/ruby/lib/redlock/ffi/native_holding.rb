@@ -4,6 +4,9 @@ module Redlock
   module FFI
     # A lock on the servers: the owner of a lease of the C library. Not part of the public interface.
     class NativeHolding < Holding
+      # For how long the main thread waits for a lock by itself.
+      BRIEF_MS = 50
+
       def initialize(handle, name, ttl, options)
         super
         # How many calls are using the lease.
@@ -184,7 +187,7 @@ module Redlock
         @handle.explained do
           events = @handle.loop or next lock_blocking(wait_ms)
           # The library's thread extends only leases from blocking calls, and the scheduler may be too busy to do it.
-          @options[:auto_extend] ? Handle.in_thread { lock_for_fiber(wait_ms) } : lock_submitted(events, wait_ms)
+          @options[:auto_extend] ? lock_in_thread(wait_ms) : lock_submitted(events, wait_ms)
         end
       ensure
         @handle.waits.delete(self)
@@ -198,20 +201,54 @@ module Redlock
         Watcher.notice(@handle)
       end
 
+      # A signal ends a call, and the next call would start at the end of the queue. Therefore a thread that receives no signals takes
+      # over. It does so after a moment for the main thread, which gets the signals of the process, and otherwise after the first one.
       def lock_blocking(wait_ms)
-        @handle.with_request(@resources, @ttl, @options) do |request|
-          announce(request.tag, wait_ms)
-          Handle.checked do |error, again|
-            C.lock_request(@handle.pointer, request.prepare(again ? Seconds.left(wait_ms, @start_ms) : wait_ms), @memory, error)
-          end
-        end
+        brief = (wait_ms == C::NO_LIMIT || wait_ms > 2 * BRIEF_MS) && Thread.current.equal?(Thread.main)
+        brief ? lock_briefly(wait_ms) : call_lock(wait_ms)
+        lock_in_thread(wait_ms)
       end
 
-      # An exception in the fiber may have kept it from ending this thread.
-      def lock_for_fiber(wait_ms)
-        lock_blocking(wait_ms)
+      def lock_briefly(wait_ms)
+        call_lock(BRIEF_MS)
+      rescue NotAcquiredError, NoQuorumError
+        # A call that ends early has used up its retries.
+        raise if Seconds.now < @start_ms + BRIEF_MS || Seconds.left(wait_ms, @start_ms).zero?
+      end
+
+      def lock_in_thread(wait_ms)
+        error = nil
+        error = Handle.in_thread { lock_for_caller(wait_ms) } until error || granted?
+        raise error, error.message, caller if error
+      rescue ThreadError
+        raise if @has_thread
+
+        # The process is ending, or has too many threads.
+        call_lock(rest_of(wait_ms)) until granted?
+      end
+
+      # Returns the error, which Thread.abort_on_exception would otherwise raise in the main thread. An exception in the caller may
+      # have kept it from ending this thread.
+      def lock_for_caller(wait_ms)
+        @has_thread = true
+        Signals.blocked { call_lock(rest_of(wait_ms)) }
+      rescue Error => e
+        e
       ensure
         abandon if @abandoned
+      end
+
+      # A limit must not become 0, which stands for one attempt, however long that takes.
+      def rest_of(wait_ms) = wait_ms.positive? ? [Seconds.left(wait_ms, @start_ms), 1].max : wait_ms
+
+      # Returns without the lock if the call is interrupted.
+      def call_lock(wait_ms)
+        @handle.with_request(@resources, @ttl, @options) do |request|
+          announce(request.tag, wait_ms)
+          Handle.checked do |error, interrupted|
+            interrupted ? C::OK : C.lock_request(@handle.pointer, request.prepare(wait_ms), @memory, error)
+          end
+        end
       end
 
       def lock_submitted(events, wait_ms)

@@ -1,0 +1,34 @@
+# frozen_string_literal: true
+
+module Redlock
+  module FFI
+    # Keeps signals away from a thread, because each of them would end its wait. Not part of the public interface.
+    module Signals
+      extend ::FFI::Library
+      ffi_lib ::FFI::Library::CURRENT_PROCESS
+      attach_function :sigfillset, %i[pointer], :int
+      attach_function :sigdelset, %i[pointer int], :int
+      attach_function :pthread_sigmask, %i[int pointer pointer], :int
+
+      SIG_SETMASK = ::FFI::Platform.mac? ? 3 : 2
+      # The largest sigset_t, that of Linux.
+      SET_BYTES = 128
+      # Ruby interrupts a thread with the first, and the others report faults.
+      NEEDED = Signal.list.values_at("VTALRM", "SEGV", "BUS", "FPE", "ILL").freeze
+
+      # Ruby reuses native threads, so the mask is restored after the block.
+      def self.blocked
+        mask, before = Array.new(2) { ::FFI::MemoryPointer.new(SET_BYTES) }
+        sigfillset(mask)
+        NEEDED.each { |number| sigdelset(mask, number) }
+        Thread.handle_interrupt(Object => :never) do
+          pthread_sigmask(SIG_SETMASK, mask, before)
+          Thread.handle_interrupt(Object => :immediate) { yield }
+        ensure
+          pthread_sigmask(SIG_SETMASK, before, nil)
+        end
+      end
+    end
+    private_constant :Signals
+  end
+end
