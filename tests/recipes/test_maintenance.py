@@ -1,0 +1,129 @@
+"""Follows docs/failover.md through a restart of all servers, with its variables and commands as they are printed."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from conftest import Site
+
+ROOT = Path(__file__).parents[2]
+PAGE = (ROOT / "docs" / "failover.md").read_text()
+SETTINGS = "appendonly yes\nappendfsync always\nmaxmemory-policy noeviction\n"
+NAMES = ("job", "leader")
+#: Takes the lock with this name, and works until the file `finish` exists.
+APPLICATION = """
+import os, sys
+from libredlock import Client
+
+name, copy = sys.argv[1:]
+
+def work(stop):
+    os.write(1, f"{name} {copy} begins\\n".encode())
+    while not os.path.exists("finish"):
+        assert not stop.wait(0.1), "told to stop"
+    os.write(1, f"{name} {copy} ends\\n".encode())
+
+if name == "leader":
+    Client().lead(name, lambda term: work(term.stop))
+else:
+    with Client().lock(name) as lock:
+        work(lock.lost)
+"""
+
+
+def scripts(heading: str) -> list[str]:
+    return re.findall(r"```sh\n(.*?)```", PAGE.split(f"# {heading}\n")[1].split("\n##")[0], re.DOTALL)
+
+
+class Server:
+    """A server or a Sentinel. Like a real service, it keeps its data and its rewritten configuration through a restart."""
+
+    def __init__(self, site: Site, port: int, settings: str, *arguments: str) -> None:
+        self.port = port
+        self.url = f"redis://127.0.0.1:{port}"
+        self.client = redis.Redis.from_url(self.url, decode_responses=True)
+        home = site.directory / str(port)
+        site.write(f"{port}/redis.conf", f"port {port}\nbind 127.0.0.1\ndir {home}\nlogfile log\n{settings}\n")
+        self._site = site
+        self._command = (os.environ.get("REDIS_SERVER", "redis-server"), str(home / "redis.conf"), *arguments)
+        self._process = site.start(*self._command)
+
+    def info(self) -> dict[str, Any]:
+        """Returns nothing while the server starts, or when a Sentinel closes its connections."""
+        with contextlib.suppress(redis.ConnectionError):
+            return dict(self.client.info())
+        return {}
+
+    def is_linked(self) -> bool:
+        return self.info().get("master_link_status") == "up"
+
+    def restart(self) -> None:
+        self._process.terminate()
+        self._site.join(self._process)
+        self._process = self._site.start(*self._command)
+        self._site.wait_for(self.is_linked)
+
+
+@pytest.fixture
+def ports() -> Iterator[list[int]]:
+    """Six ports that stay reserved while their servers are down."""
+    with subprocess.Popen([ROOT / "tools/servers", "serve", "6"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as owner:
+        assert owner.stdout
+        reserved = [int(owner.stdout.readline().split()[0]) for _ in range(6)]
+        for number in range(6):
+            print("kill", number, file=owner.stdin, flush=True)
+            owner.stdout.readline()
+        yield reserved
+
+
+def start_servers(site: Site, ports: list[int]) -> tuple[Server, list[Server]]:
+    """Starts a master, two replicas and three Sentinels, and names them in the site's variables."""
+    master = Server(site, ports[0], SETTINGS)
+    replicas = [Server(site, port, f"{SETTINGS}replicaof 127.0.0.1 {master.port}") for port in ports[1:3]]
+    site.wait_for(lambda: all(replica.is_linked() for replica in replicas))
+    monitor = f"sentinel monitor main 127.0.0.1 {master.port} 2\nsentinel down-after-milliseconds main 5000"
+    sentinels = [Server(site, port, monitor, "--sentinel") for port in ports[3:]]
+    site.wait_for(lambda: all(sentinel.info().get("master0", {}).get("sentinels") == 3 for sentinel in sentinels))
+    hosts = ",".join(f"127.0.0.1:{sentinel.port}" for sentinel in sentinels)
+    site.variables.update(REDLOCK_SERVERS="", REDIS_URL=f"redis+sentinel://{hosts}/main", MASTER=master.url, SENTINEL=sentinels[0].url)
+    return master, replicas
+
+
+def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: list[int], site: Site) -> None:
+    [recipe], [fail_over, unpause] = scripts("The recipe"), scripts("A planned failover")
+    ttl_ms = 1000 * int(site.run("sh", "-ec", recipe + 'echo "${REDLOCK_TTL%s}"'))
+    old, replicas = start_servers(site, ports)
+    site.write("app.py", APPLICATION)
+    application = ("sh", "-ec", recipe + 'exec "$@"', "sh", sys.executable, "app.py")
+    holders = [site.start(*application, name, "1") for name in NAMES]
+    site.wait_for(lambda: len(site.lines()) == 2)
+    rivals = [site.start(*application, name, "2") for name in NAMES]
+    tokens = old.client.mget(NAMES)
+
+    for replica in replicas:
+        replica.restart()
+    # The worst moment: the extensions are about to be sent to the paused master.
+    site.wait_for(lambda: min(map(old.client.pttl, NAMES)) < ttl_ms * 2 / 3 + 1500)
+    assert site.run("sh", "-ec", fail_over) == "OK\nOK\n"
+    site.wait_for(lambda: old.info().get("role") == "slave")
+    assert site.run("sh", "-ec", unpause) == "OK\n"
+    old.restart()
+
+    [new] = [replica for replica in replicas if replica.info().get("role") == "master"]
+    site.wait_for(lambda: min(map(new.client.pttl, NAMES)) > ttl_ms * 0.7)
+    assert new.client.mget(NAMES) == tokens
+    site.write("finish", "")
+    for process in holders + rivals:
+        site.join(process)
+    for name in NAMES:
+        steps = [line.removeprefix(name) for line in site.lines() if line.startswith(name)]
+        assert steps == [" 1 begins", " 1 ends", " 2 begins", " 2 ends"]
