@@ -381,6 +381,11 @@ static int scenario_growth(struct bench *bench)
     return library_takes_part(bench) ? growth_measure(&bench->nodes, &bench->most, bench->seconds, bench->report) : 0;
 }
 
+static int scenario_leases(struct bench *bench)
+{
+    return library_takes_part(bench) ? growth_measure_memory(&bench->nodes, bench->report) : 0;
+}
+
 static int scenario_memory(struct bench *bench)
 {
     char program[PATH_MAX], *argv[NODES_MAX + 2] = {program};
@@ -427,6 +432,7 @@ static const struct scenario {
     {"processes", "one contended lock, processes with one handle each", scenario_processes},
     {"kinds", "one contended lock of each kind, 8 processes", scenario_kinds},
     {"loss", "a lock's keys are deleted on three of five nodes", scenario_loss},
+    {"leases", "the memory of held leases with auto-extension, on one node", scenario_leases},
     {"growth", "by the number of nodes, of waiters and of leases held", scenario_growth},
     {"memory", "memory and size", scenario_memory},
 };

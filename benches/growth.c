@@ -21,6 +21,12 @@ enum {
     EXTENDED_TTL_MS = 3000, /* extended about once a second */
 };
 
+enum upkeep {
+    UPKEEP_NONE,
+    UPKEEP_BUSY,    /* extended about once a second, and not watched */
+    UPKEEP_WATCHED, /* auto-extension with its defaults, but none is due during the measurement */
+};
+
 /* Locks and unlocks on a handle that holds this many other leases. */
 static int run_with(redlock_t *redlock, double seconds, struct round *out)
 {
@@ -44,14 +50,13 @@ static int run_with(redlock_t *redlock, double seconds, struct round *out)
     return result;
 }
 
-/* Submits locks on resources of their own, 64 at a time, until `count` leases are held. With `extend`, they extend
- * themselves. */
-static int hold(redlock_t *redlock, redlock_lease_t **held, unsigned from, unsigned count, int extend)
+/* Submits locks on resources of their own, 64 at a time, until `count` leases are held. */
+static int hold(redlock_t *redlock, redlock_lease_t **held, unsigned from, unsigned count, enum upkeep upkeep)
 {
     redlock_request_t *request = redlock_request_new();
-    redlock_request_set_ttl_ms(request, extend ? EXTENDED_TTL_MS : 600000);
-    redlock_request_set_auto_extend(request, extend);
-    redlock_request_set_watch(request, 0);
+    redlock_request_set_ttl_ms(request, upkeep == UPKEEP_BUSY ? EXTENDED_TTL_MS : 600000);
+    redlock_request_set_auto_extend(request, upkeep != UPKEEP_NONE);
+    redlock_request_set_watch(request, upkeep == UPKEEP_WATCHED);
     int result = 0;
     for (unsigned have = from, asked = from; have < count && result == 0;) {
         for (; asked < count && asked < have + 64; asked++) {
@@ -73,6 +78,13 @@ static int hold(redlock_t *redlock, redlock_lease_t **held, unsigned from, unsig
     }
     redlock_request_free(request);
     return result;
+}
+
+/* The next measurement uses the same names, and half a million releases take many seconds on a busy machine. */
+static int release_all(redlock_t *redlock)
+{
+    redlock_error_t *error = NULL;
+    return redlock_close(redlock, 1, 120000, &error) == REDLOCK_OK ? 0 : complain_of("redlock_close", error);
 }
 
 /* `waiters` operations of one handle want the same lock. Each releases it at once. A sample is one turn. */
@@ -150,14 +162,14 @@ static int with_leases(const struct node_set *nodes, double seconds, struct repo
     for (size_t i = 0; i < COUNT(counts) && result == 0; i++) {
         struct round round;
         char name[48];
-        result = hold(redlock, held, i == 0 ? 0 : counts[i - 1], counts[i], 0);
+        result = hold(redlock, held, i == 0 ? 0 : counts[i - 1], counts[i], UPKEEP_NONE);
         if (result != 0 || (result = run_with(redlock, seconds, &round)) != 0)
             break;
         snprintf(name, sizeof name, "%u other leases held", counts[i]);
         row(report, name, &round);
     }
-    if (redlock != NULL)
-        redlock_close(redlock, 1, 5000, NULL);
+    if (redlock != NULL && release_all(redlock) != 0)
+        result = -1;
     for (size_t i = 0; i < HELD_MAX; i++)
         redlock_lease_free(held[i]);
     redlock_free(redlock);
@@ -192,6 +204,22 @@ static uint64_t extensions(const redlock_t *redlock)
     return extended;
 }
 
+/* Runs the event loop, and fails if a lease is lost. */
+static int keep(redlock_t *redlock, double seconds)
+{
+    struct pollfd polled = {.fd = redlock_fd(redlock), .events = POLLIN};
+    int result = 0;
+    for (uint64_t now, until = now_ns() + (uint64_t)(seconds * 1e9); result == 0 && (now = now_ns()) < until;) {
+        poll(&polled, 1, (int)((until - now) / 1000000) + 1);
+        redlock_process(redlock);
+        for (redlock_event_t *event; (event = redlock_next_event(redlock)) != NULL; redlock_event_free(event)) {
+            if (redlock_event_kind(event) == REDLOCK_EVENT_LEASE_LOST)
+                result = complain_of("an extension", redlock_event_take_error(event));
+        }
+    }
+    return result;
+}
+
 /* Leases that extend themselves, and nothing else. */
 static int with_extensions(const struct node_set *nodes, double seconds, struct report *report)
 {
@@ -200,19 +228,10 @@ static int with_extensions(const struct node_set *nodes, double seconds, struct 
         redlock_t *redlock = handle_on(nodes, NULL);
         if (held == NULL || redlock == NULL)
             return -1;
-        size_t empty = mallinfo2().uordblks;
-        int result = hold(redlock, held, 0, count, 1);
-        size_t full = mallinfo2().uordblks;
-        struct pollfd polled = {.fd = redlock_fd(redlock), .events = POLLIN};
-        uint64_t cpu = process_cpu_ns(), until = now_ns() + (uint64_t)(seconds * 1e9), extended = extensions(redlock);
-        for (uint64_t now; result == 0 && (now = now_ns()) < until;) {
-            poll(&polled, 1, (int)((until - now) / 1000000) + 1);
-            redlock_process(redlock);
-            for (redlock_event_t *event; (event = redlock_next_event(redlock)) != NULL; redlock_event_free(event)) {
-                if (redlock_event_kind(event) == REDLOCK_EVENT_LEASE_LOST)
-                    result = complain_of("an extension", redlock_event_take_error(event));
-            }
-        }
+        int result = hold(redlock, held, 0, count, UPKEEP_BUSY);
+        uint64_t cpu = process_cpu_ns(), extended = extensions(redlock);
+        if (result == 0)
+            result = keep(redlock, seconds);
         cpu = process_cpu_ns() - cpu;
         extended = extensions(redlock) - extended;
         char name[48];
@@ -220,10 +239,10 @@ static int with_extensions(const struct node_set *nodes, double seconds, struct 
         const struct cell cells[] = {
             {.what = "extensions", .unit = " /s", .value = (double)extended / seconds},
             {.what = "client CPU", .unit = " us", .value = extended != 0 ? (double)cpu / 1e3 / (double)extended : 0},
-            {.what = "memory each", .unit = " B", .value = (double)(full - empty) / count},
         };
         report_row(report, name, cells, COUNT(cells));
-        redlock_close(redlock, 1, 5000, NULL);
+        if (release_all(redlock) != 0)
+            result = -1;
         for (unsigned i = 0; i < count; i++)
             redlock_lease_free(held[i]);
         free(held);
@@ -244,7 +263,54 @@ int growth_measure(const struct node_set *nodes, const struct node_set *most, do
     return result == 0 ? with_extensions(nodes, 10 * seconds, report) : result;
 }
 
+/* Includes the large blocks that malloc maps separately. */
+static double allocated_bytes(void)
+{
+    struct mallinfo2 heap = mallinfo2();
+    return (double)(heap.uordblks + heap.hblkhd);
+}
+
+int growth_measure_memory(const struct node_set *nodes, struct report *report)
+{
+    static redlock_lease_t *held[HELD_MAX];
+    const struct node_set one = {.count = 1, .node = {nodes->node[0]}};
+    redlock_t *redlock = handle_on(&one, NULL);
+    if (redlock == NULL)
+        return -1;
+    double client_before = allocated_bytes();
+    long server_before = node_used_memory(one.node);
+    int result = 0;
+    for (unsigned from = 0, count = HELD_MAX / 10; count <= HELD_MAX; from = count, count *= 10) {
+        long server_after;
+        /* A lease is not watched at once. */
+        if (hold(redlock, held, from, count, UPKEEP_WATCHED) != 0 || keep(redlock, 2) != 0 || server_before < 0 ||
+            (server_after = node_used_memory(one.node)) < 0) {
+            result = -1;
+            break;
+        }
+        char name[48];
+        snprintf(name, sizeof name, "each of %u leases", count);
+        const struct cell cells[] = {
+            {.what = "client", .unit = " B", .value = (allocated_bytes() - client_before) / count},
+            {.what = "server", .unit = " B", .value = (double)(server_after - server_before) / count},
+        };
+        report_row(report, name, cells, COUNT(cells));
+    }
+    if (release_all(redlock) != 0)
+        result = -1;
+    for (size_t i = 0; i < HELD_MAX; i++)
+        redlock_lease_free(held[i]);
+    redlock_free(redlock);
+    return result;
+}
+
 #else
+
+int growth_measure_memory(const struct node_set *nodes, struct report *report)
+{
+    (void)nodes, (void)report;
+    return 0;
+}
 
 int growth_measure(const struct node_set *nodes, const struct node_set *most, double seconds, struct report *report)
 {

@@ -9,4 +9,7 @@
  * stderr. */
 int growth_measure(const struct node_set *nodes, const struct node_set *most, double seconds, struct report *report);
 
+/* The memory per held lease, in the client and on the first of the nodes. 0, or -1 after a message on stderr. */
+int growth_measure_memory(const struct node_set *nodes, struct report *report);
+
 #endif

@@ -128,12 +128,21 @@ long node_client_count(const struct node *node)
     return lines;
 }
 
-long node_command_count(const struct node *node)
+static long info_number(const struct node *node, const char *question, const char *field)
 {
-    static const char field[] = "total_commands_processed:";
-    char *info = ask(node, "INFO stats\r\n");
+    char *info = ask(node, question);
     const char *at = info != NULL ? strstr(info, field) : NULL;
-    long count = at != NULL ? strtol(at + sizeof field - 1, NULL, 10) : -1;
+    long count = at != NULL ? strtol(at + strlen(field), NULL, 10) : -1;
     free(info);
     return count;
+}
+
+long node_command_count(const struct node *node)
+{
+    return info_number(node, "INFO stats\r\n", "total_commands_processed:");
+}
+
+long node_used_memory(const struct node *node)
+{
+    return info_number(node, "INFO memory\r\n", "used_memory:");
 }

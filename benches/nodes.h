@@ -31,5 +31,7 @@ int node_connect(const struct node *node);
 long node_client_count(const struct node *node);
 /* Returns the number of commands that this server has executed, including those of this function, or -1 on error. */
 long node_command_count(const struct node *node);
+/* Returns the bytes that this server has allocated, or -1 on error. */
+long node_used_memory(const struct node *node);
 
 #endif
