@@ -27,9 +27,9 @@ type holdFunc func(name string, work func())
 
 func main() {
 	log.SetFlags(0)
-	open := map[string]func() (string, holdFunc){"do": openRedlock, "redsync": openRedsync}[os.Args[len(os.Args)-1]]
+	open := map[string]func() (string, holdFunc){"do": openRedlock, "redsync": openRedsync, "set-and-wait": openSetAndWait}[os.Args[len(os.Args)-1]]
 	if open == nil {
-		log.Fatal("usage: bench-go do|redsync")
+		log.Fatal("usage: bench-go do|redsync|set-and-wait")
 	}
 	description, hold := open()
 	fmt.Println(description)
@@ -38,9 +38,12 @@ func main() {
 		var number, seconds float64
 		_, err := fmt.Sscan(requests.Text(), &kind, &name, &number, &seconds)
 		check(err)
-		if kind == "free" {
+		switch kind {
+		case "free":
 			fmt.Println(free(hold, name, int(number), duration(seconds)))
-		} else {
+		case "jobs":
+			fmt.Println(jobs(hold, name, int(number), duration(seconds)).Seconds())
+		default:
 			fmt.Println(contended(hold, name, duration(number), duration(seconds))...)
 		}
 	}

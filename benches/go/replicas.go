@@ -1,0 +1,67 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	goredislib "github.com/redis/go-redis/v9"
+)
+
+// The jobs take a random time up to this, so that their callers do not move in step.
+const longestJob = 5 * time.Millisecond
+
+// jobs returns the median time of a lock and its release, without that of the job between them.
+func jobs(hold holdFunc, prefix string, callers int, length time.Duration) time.Duration {
+	var all sync.WaitGroup
+	times := make([][]time.Duration, callers)
+	begun := time.Now()
+	for caller := range callers {
+		all.Go(func() {
+			name := fmt.Sprint(prefix, "/", caller)
+			for times[caller] == nil || time.Since(begun) < length {
+				var worked time.Duration
+				asked := time.Now()
+				hold(name, func() {
+					got := time.Now()
+					time.Sleep(rand.N(longestJob))
+					worked = time.Since(got)
+				})
+				times[caller] = append(times[caller], time.Since(asked)-worked)
+			}
+		})
+	}
+	all.Wait()
+	sorted := slices.Concat(times...)
+	slices.Sort(sorted)
+	return sorted[len(sorted)/2]
+}
+
+// openSetAndWait takes free locks on one master, with SET and WAIT in one round trip on a connection of go-redis's pool.
+func openSetAndWait() (string, holdFunc) {
+	options, err := goredislib.ParseURL(os.Getenv("REDLOCK_NODES"))
+	check(err)
+	ctx, pool := context.Background(), goredislib.NewClient(options)
+	release := goredislib.NewScript(`return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0`)
+	return "by hand on go-redis " + versionOf("github.com/redis/go-redis/v9"), func(name string, work func()) {
+		token := strconv.FormatUint(rand.Uint64(), 16)
+		batch := pool.Pipeline()
+		granted := batch.SetNX(ctx, name, token, 10*time.Second)
+		confirmed := batch.Do(ctx, "WAIT", 1, 1000)
+		_, err := batch.Exec(ctx)
+		check(err)
+		if !granted.Val() || confirmed.Val() != int64(1) {
+			log.Fatal("not acquired: ", granted, ", ", confirmed)
+		}
+		work()
+		if isReleased, err := release.Run(ctx, pool, []string{name}, token).Bool(); !isReleased {
+			log.Fatal("not released: ", err)
+		}
+	}
+}
