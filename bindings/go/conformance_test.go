@@ -41,6 +41,8 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 			ID    string
 			When  map[string]any
 			Steps []map[string]any
+
+			RoundTrip json.Number `json:"round_trip_ms"`
 		}
 	}
 	readTable(t, "scenarios.json", &table)
@@ -56,6 +58,9 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 		t.Run(scenario.ID, func(t *testing.T) {
 			t.Parallel()
 			s := &stage{t: t, name: scenario.ID, language: language, patience: table.Patience * time.Millisecond, calls: map[string]*call{}}
+			if scenario.RoundTrip != "" {
+				s.proxyPort = s.network("PROXY", scenario.RoundTrip.String())
+			}
 			s.connect(redlock.TestOff)
 			for i, fields := range scenario.Steps {
 				t.Logf("step %d: %v", i+1, fields)
@@ -93,6 +98,7 @@ type stage struct {
 	name        string
 	language    map[string]any
 	patience    time.Duration
+	proxyPort   string
 	main, other *redlock.Client
 	lease       *redlock.Lease
 	calls       map[string]*call
@@ -123,6 +129,12 @@ func (s *stage) connect(mode redlock.TestMode) {
 		}
 	}
 	open := func(options ...redlock.Option) *redlock.Client {
+		if s.proxyPort != "" {
+			c, err := redlock.New([]string{"redis://127.0.0.1:" + s.proxyPort}, options...)
+			is(s.t, err, nil)
+			s.t.Cleanup(func() { c.Close() })
+			return c
+		}
 		c, err := connect(s.t, nodes()[:1], append(options, redlock.WithTestMode(mode))...)
 		is(s.t, err, nil)
 		return c
@@ -141,6 +153,13 @@ func (s *stage) ask(command string) float64 {
 	number, err := strconv.ParseFloat(commandTo(s.t, nodes()[0], command, s.name)[1:], 64)
 	is(s.t, err, nil)
 	return number
+}
+
+// network creates or pauses a proxy, and returns its port.
+func (s *stage) network(words ...string) string {
+	port, isNumber := strings.CutPrefix(commandTo(s.t, os.Getenv("REDLOCK_TEST_NETWORK"), words...), ":")
+	s.require(isNumber, port)
+	return port
 }
 
 // holds evaluates a condition under the mutex.
@@ -255,6 +274,8 @@ func (s *stage) run(step step) {
 		s.require(left > ttl/3 && left <= ttl, left)
 	case "delete_key":
 		s.ask("DEL")
+	case "pause":
+		s.network("PAUSE", s.proxyPort, strconv.Itoa(int(step.Pause)))
 	case "sleep":
 		time.Sleep(step.Pause * time.Millisecond)
 	case "observed":

@@ -84,9 +84,11 @@ public:
         told.released = [this](const std::string &name, redlock::observer::seconds) { hear("released", name); };
         told.lost = [this](const std::string &name, const char *) { hear("lost", name); };
         told.not_acquired = [this](const std::string &name, redlock::observer::seconds, const char *) { hear("not_acquired", name); };
-        setenv("REDLOCK_SERVERS", nodes()[0].c_str(), 1);
-        main_ = redlock::client::from_environment(redlock::options().node_timeout(seconds(2)).observed_by(told));
-        other_ = redlock::client::from_environment(redlock::options().node_timeout(seconds(2)).label("web-3:812"));
+        if (first.count("round_trip_ms"))
+            proxy_port_ = network("PROXY " + first.at("round_trip_ms"));
+        setenv("REDLOCK_SERVERS", (proxy_port_.empty() ? nodes()[0] : "redis://127.0.0.1:" + proxy_port_).c_str(), 1);
+        main_ = redlock::client::from_environment(timeouts().observed_by(told));
+        other_ = redlock::client::from_environment(timeouts().label("web-3:812"));
         key("DEL");
     }
     ~stage()
@@ -108,6 +110,8 @@ public:
         } else if (action == "pending" || action == "sleep") {
             std::this_thread::sleep_for(time(fields, "ms"));
             REQUIRE((action == "sleep" || (c->entered == 0 && !c->has_ended)));
+        } else if (action == "pause") {
+            network("PAUSE " + proxy_port_ + " " + fields["ms"]);
         } else if (action == "told") {
             await([&] { return c->is_told.load(); });
         } else if (action == "finish") {
@@ -154,6 +158,20 @@ public:
 
 private:
     static milliseconds time(const step &fields, const std::string &field) { return milliseconds(std::stoll(fields.at(field))); }
+
+    /// Creates or pauses a proxy, and returns its port.
+    static std::string network(const std::string &command)
+    {
+        return std::to_string(std::stoi(ask(std::getenv("REDLOCK_TEST_NETWORK"), command).substr(1)));
+    }
+
+    redlock::options timeouts() const
+    {
+        redlock::options how;
+        if (proxy_port_.empty())
+            how.node_timeout(seconds(2));
+        return how;
+    }
 
     long long key(const std::string &command) const { return std::stoll(ask(nodes()[0], command + " " + name_).substr(1)); }
 
@@ -218,6 +236,7 @@ private:
 
     const std::string name_;
     const milliseconds patience_;
+    std::string proxy_port_;
     std::mutex gate_;
     std::string observed_; // under gate_
     std::atomic<bool> is_observer_broken_{ false };

@@ -18,6 +18,7 @@
 
 pub mod clock;
 pub mod cluster_mode;
+pub mod network;
 pub mod node;
 pub mod peer;
 pub mod process;

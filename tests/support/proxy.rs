@@ -110,6 +110,16 @@ impl Proxy {
         self.shared.to_server.is_held.store(true, SeqCst);
     }
 
+    /// Holds data from clients for this long, as if the server were busy. It returns at once.
+    pub fn pause(&self, ms: u64) {
+        self.hold_to_server();
+        let shared = Arc::clone(&self.shared);
+        thread::spawn(move || {
+            thread::sleep(Duration::from_millis(ms));
+            shared.to_server.is_held.store(false, SeqCst);
+        });
+    }
+
     /// Holds data from the server until [`Proxy::release`].
     pub fn hold_to_client(&self) {
         self.shared.to_client.is_held.store(true, SeqCst);

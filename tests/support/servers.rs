@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use std::{env, io, panic};
 
-use support::{Node, Reply, spawn, wait_for};
+use support::{Node, Reply, network, spawn, wait_for};
 
 /// How long the command may take to end after a signal.
 const GRACE: Duration = Duration::from_secs(5);
@@ -84,6 +84,7 @@ fn run(nodes: &[Node], command: &[OsString], variables: &[(&str, &str)]) -> Exit
     running.args(&command[1..]).process_group(0).envs(variables.iter().copied());
     running.env("REDLOCK_NODES", &urls).env("REDLOCK_TEST_NODES", &urls).env("REDLOCK_TEST_PIDS", pids);
     running.env("REDLOCK_TEST_FREE_PORT", spawn::free_port().to_string());
+    running.env("REDLOCK_TEST_NETWORK", network::serve(nodes[0].port()));
     let mut child = match spawn::spawn(running) {
         Ok(child) => child,
         Err(error) => {

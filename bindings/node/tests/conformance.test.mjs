@@ -6,10 +6,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { Client, LockError, testing } from "libredlock";
 
+import { newProxy } from "./network.mjs";
 import { newName, patient, sharedTable, until, urls } from "./support.mjs";
 
 /** @typedef {Record<string, any>} Step */
-/** @typedef {{ id: string, when?: object, steps: Step[] }} Scenario */
+/** @typedef {{ id: string, when?: object, round_trip_ms?: number, steps: Step[] }} Scenario */
 /**
  * @typedef {object} Call
  * @property {AbortSignal[]} signals one for each time that the block was entered
@@ -43,6 +44,7 @@ function optionsOf(given) {
 /** The state of one scenario. Each public method is a step. */
 class Adapter {
   #name;
+  #proxy;
   /** @type {string[][]} */
   #observed = [];
   #isObserverBroken = false;
@@ -53,17 +55,22 @@ class Adapter {
   /** @type {import("libredlock").Lease | undefined} */
   #lease;
 
-  /** @param {string} name */
-  constructor(name) {
+  /**
+   * @param {string} name
+   * @param {import("./network.mjs").SlowProxy | undefined} proxy
+   */
+  constructor(name, proxy) {
     const record = (/** @type {string} */ event) => (/** @type {string} */ lock) => {
       this.#observed.push([event, lock]);
       assert.ok(!this.#isObserverBroken, "the observer is broken on purpose");
     };
     const observer = { acquired: record("acquired"), notAcquired: record("not_acquired"), released: record("released"), lost: record("lost") };
+    const [url, timeouts] = proxy ? [proxy.url, {}] : [String(urls[0]), patient];
     this.#name = name;
+    this.#proxy = proxy;
     this.#clients = {
-      main: new Client(String(urls[0]), { ...patient, observer }),
-      other: new Client(String(urls[0]), { ...patient, label: "web-3:812" }),
+      main: new Client(url, { ...timeouts, observer }),
+      other: new Client(url, { ...timeouts, label: "web-3:812" }),
     };
   }
 
@@ -172,6 +179,11 @@ class Adapter {
   }
 
   /** @param {Step} step */
+  pause({ ms }) {
+    return (this.#proxy ?? assert.fail("there is no proxy")).pause(ms);
+  }
+
+  /** @param {Step} step */
   sleep({ ms }) {
     return sleep(ms);
   }
@@ -201,8 +213,8 @@ class Adapter {
   }
 
   /** @param {Scenario} scenario */
-  static async run({ id, steps }) {
-    const adapter = new Adapter(`${newName()}-${id}`);
+  static async run({ id, round_trip_ms, steps }) {
+    const adapter = new Adapter(`${newName()}-${id}`, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms));
     try {
       for (const step of steps) {
         await Reflect.apply(Reflect.get(adapter, step["do"]), adapter, [{ ...step, ...step["except"]?.node }]);

@@ -13,6 +13,7 @@ from typing import Any, Callable
 import pytest
 import redis
 from conftest import ROOT
+from network import Proxy
 
 from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostError, NotAcquiredError, Observer, testing
 
@@ -167,11 +168,15 @@ class Tasks:
 class Adapter:
     """Has one method for each kind of step."""
 
-    def __init__(self, api: Threads | Tasks, url: str, name: str, stack: contextlib.ExitStack, log: Any) -> None:
+    def __init__(
+        self, api: Threads | Tasks, url: str, proxy: Proxy | None, name: str, stack: contextlib.ExitStack, log: Any
+    ) -> None:
         self.api, self.name, self.stack, self.observer, self.log = api, name, stack, Recorder(), log
         self.server = stack.enter_context(redis.Redis.from_url(url))
-        self.main = api.kind(url, node_timeout=2, observer=self.observer)
-        self.other = api.kind(url, node_timeout=2, label="web-3:812")
+        self.proxy = proxy
+        url, timeouts = (proxy.url, {}) if proxy else (url, {"node_timeout": 2})
+        self.main = api.kind(url, **timeouts, observer=self.observer)
+        self.other = api.kind(url, **timeouts, label="web-3:812")
         self.calls: dict[str, Call] = {}
         stack.callback(self.end)
 
@@ -241,6 +246,10 @@ class Adapter:
     def do_delete_key(self) -> None:
         assert self.server.delete(self.name)
 
+    def do_pause(self, ms: int) -> None:
+        assert self.proxy is not None
+        self.proxy.pause(ms)
+
     def do_sleep(self, ms: int) -> None:
         time.sleep(ms / 1000)
 
@@ -267,9 +276,12 @@ class Adapter:
 
 @pytest.mark.parametrize("kind", [Threads, Tasks])
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one["id"])
-def test_a_scenario_has_the_shared_result(urls: list[str], name: str, caplog: Any, scenario: Any, kind: Any) -> None:
+def test_a_scenario_has_the_shared_result(
+    urls: list[str], name: str, caplog: Any, monkeypatch: pytest.MonkeyPatch, scenario: Any, kind: Any
+) -> None:
+    proxy = Proxy(monkeypatch, scenario["round_trip_ms"]) if "round_trip_ms" in scenario else None
     with contextlib.closing(kind()) as api, contextlib.ExitStack() as stack:
-        adapter = Adapter(api, urls[0], f"{name}-{scenario['id']}", stack, caplog)
+        adapter = Adapter(api, urls[0], proxy, f"{name}-{scenario['id']}", stack, caplog)
         for step in scenario["steps"]:
             fields = {**step, **step.get("except", {}).get("python", {})}
             getattr(adapter, f"do_{step['do']}")(**{key: fields[key] for key in fields.keys() - {"do", "except", "why"}})

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "json"
+require_relative "slow_proxy"
 require_relative "spec_helper"
 
 # Runs the scenarios that all packages share. tests/conformance/README.md describes their steps.
@@ -31,11 +32,12 @@ class Scenario
     end
   end
 
-  def initialize(name)
+  def initialize(name, round_trip_ms)
+    @proxy = round_trip_ms && SlowProxy.new(round_trip_ms)
     @name = name
     @observer = Observer.new
     @log = capture_log
-    @clients = { "main" => connect(URLS.first, observer: @observer), "other" => connect(URLS.first, label: "web-3:812") }
+    @clients = { "main" => new_client(observer: @observer), "other" => new_client(label: "web-3:812") }
     @calls = {}
   end
 
@@ -53,6 +55,7 @@ class Scenario
 
   private
 
+  def new_client(**options) = @proxy ? Redlock::FFI::Client.new(@proxy.url, **options) : connect(URLS.first, **options)
   def main = @clients.fetch("main")
   def patiently(&block) = eventually(TABLE[:patience_ms] / 1000, &block)
   def ask(command) = Integer(Helpers.ask(URLS.first, command, @name).delete_prefix(":"))
@@ -76,6 +79,7 @@ class Scenario
 
   def step_entered(call:, times:) = patiently { @calls.fetch(call).entered_with.size == times }
   def step_finish(call:, by:) = @calls.fetch(call).orders << by
+  def step_pause(ms:) = @proxy.pause(ms)
   def step_sleep(ms:) = sleep(ms / 1000.0)
   def step_acquire(options:) = @lease = main.lock!(@name, **request(options))
   def step_lease(action:) = @lease.public_send(action == "release" ? :unlock : action)
@@ -125,6 +129,6 @@ RSpec.describe "The shared scenario" do
   Scenario::TABLE.fetch(:scenarios).each do |scenario|
     next unless scenario.fetch(:when, {}) <= Scenario::LANGUAGE
 
-    it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario[:id]).run(scenario[:steps]) }
+    it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario[:id], scenario[:round_trip_ms]).run(scenario[:steps]) }
   end
 end

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use libredlock::{Client, ClientBuilder, Error, ErrorKind, Guard, Lease, Lock, Observer, TestMode};
 use serde_json::Value;
-use support::{Cluster, Node};
+use support::{Cluster, Node, Proxy};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -32,7 +32,7 @@ async fn the_crate_passes_the_shared_scenarios() {
     let scenarios: Vec<_> = list(&table["scenarios"]).iter().filter(applies).collect();
     assert!(scenarios.len() >= 30, "only {} scenarios apply", scenarios.len());
     for scenario in scenarios {
-        let mut stage = Stage::new(text(&scenario["id"]), node, language);
+        let mut stage = Stage::new(scenario, node, language);
         for step in list(&scenario["steps"]) {
             let mut step = step.clone();
             fields(&step["except"]["rust"].clone()).for_each(|(field, value)| step[field] = value.clone());
@@ -168,6 +168,7 @@ fn clients(builder: ClientBuilder, recorder: &Recorder) -> [Client; 2] {
 struct Stage<'a> {
     name: &'a str,
     node: &'a Node,
+    proxy: Option<Proxy>,
     language: &'a Value,
     main: Client,
     other: Client,
@@ -177,10 +178,20 @@ struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    fn new(name: &'a str, node: &'a Node, language: &'a Value) -> Stage<'a> {
+    fn new(scenario: &'a Value, node: &'a Node, language: &'a Value) -> Stage<'a> {
         let recorder = Recorder::default();
-        let [main, other] = clients(patient().server(node.url()).defaults_from_env(), &recorder);
-        Stage { name, node, language, main, other, recorder, calls: HashMap::new(), guard: None }
+        let proxy = scenario["round_trip_ms"].as_u64().map(|round_trip_ms| {
+            let proxy = Proxy::to(node.port());
+            proxy.delay(round_trip_ms / 2);
+            proxy
+        });
+        let builder = match &proxy {
+            Some(proxy) => Client::builder().server(proxy.url()),
+            None => patient().server(node.url()),
+        };
+        let name = text(&scenario["id"]);
+        let [main, other] = clients(builder.defaults_from_env(), &recorder);
+        Stage { name, node, proxy, language, main, other, recorder, calls: HashMap::new(), guard: None }
     }
 
     fn lock(&self, step: &Value) -> Lock {
@@ -221,6 +232,7 @@ impl<'a> Stage<'a> {
                 assert!((ttl_ms / 3 + 1..=ttl_ms).contains(&self.node.pttl_ms(self.name)));
             }
             "delete_key" => assert_eq!(self.node.cli(&["DEL", self.name]), "1"),
+            "pause" => self.proxy.as_ref().expect("a proxy").pause(number(&step["ms"])),
             "sleep" => tokio::time::sleep(duration(&step["ms"])).await,
             "test_mode" => {
                 let mode = if step["mode"] == "bypass" { TestMode::Bypass } else { TestMode::Fail };
