@@ -3,6 +3,8 @@
 import asyncio
 import gc
 import os
+import subprocess
+import sys
 import threading
 import time
 
@@ -463,12 +465,14 @@ def test_a_cancellation_from_outside_at_the_time_of_a_loss_is_not_swallowed(urls
 
 
 def test_a_dead_loop_does_not_keep_a_process(urls, name):
-    async def main():
-        await AsyncClient(urls).lock(name, ttl=1).acquire()
-
-    asyncio.run(main())
-    with Client(urls) as client:
-        client.wait_ready(120)
+    program = f"""
+import asyncio, libredlock
+lock = libredlock.AsyncClient({urls[0]!r}).lock({name!r}, ttl=600, auto_extend=True)
+assert asyncio.run(lock.acquire())
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120, check=False)
+    assert ended.returncode == 0, ended.stderr
+    assert ask(urls[0], "exists", name) == "1", "the process has ended while its lock was still held"
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
