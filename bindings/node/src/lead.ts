@@ -32,6 +32,7 @@ const warnOfDoubt = summarised("leaders were told to stop");
 /** See {@link Client.lead}. */
 export async function lead<T>(
   lock: (options: LockOptions) => Promise<Lease>,
+  release: (lease: Lease, signal: AbortSignal | undefined) => Promise<void>,
   options: LeadOptions,
   body: (term: Term) => T | PromiseLike<T>,
 ): Promise<T> {
@@ -53,7 +54,7 @@ export async function lead<T>(
       stop.abort();
       endWatch();
       unfollow();
-      await lease.release().catch(() => undefined);
+      await release(lease, rest.signal).catch(() => undefined);
     }
   }
 }
