@@ -7,6 +7,9 @@ from typing import Any, Dict, List, Tuple, Union
 from ..redlock.nodes import Nodes
 from .algorithm import get_quorum
 
+#: The default of both timeouts. This very object counts as unset, so that a node gets more time if the quorum needs it.
+_UNSET = float("0.1")
+
 
 class RedlockConfig:
     """The servers and their timeouts.
@@ -17,7 +20,7 @@ class RedlockConfig:
     """
 
     def __init__(
-        self, *, masters: List[str], socket_timeout: float = 0.1, socket_connect_timeout: float = 0.1
+        self, *, masters: List[str], socket_timeout: float = _UNSET, socket_connect_timeout: float = _UNSET
     ) -> None:
         if isinstance(masters, str) or not all(isinstance(url, str) for url in masters):
             raise ValueError("masters must be a list of URLs")
@@ -46,7 +49,8 @@ class RedlockConfig:
         if not 0 <= retry_delay_min <= retry_delay_max:
             raise ValueError("retry_delay_min must be at least 0 and at most retry_delay_max")
         timeouts = {"socket_timeout": self.socket_timeout, "socket_connect_timeout": self.socket_connect_timeout}
-        nodes = Nodes({"url": url, **timeouts} for url in self.masters)
+        chosen = {name: seconds for name, seconds in timeouts.items() if seconds is not _UNSET}
+        nodes = Nodes({"url": url, **chosen} for url in self.masters)
         return nodes.urls, {
             **nodes.options(),
             "retry_delay_ms": max(1, round(retry_delay_min * 1000)),
