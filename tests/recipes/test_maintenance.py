@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 import redis
+
 from conftest import Site
 
 ROOT = Path(__file__).parents[2]
