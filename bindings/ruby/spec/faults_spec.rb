@@ -22,8 +22,7 @@ RSpec.describe "Faults of nodes" do
         expect(error.nodes.select { |node| node.outcome == :timeout }.map(&:elapsed)).to all(be > 0.1)
       }
     end
-    # Keys on a minority block nobody, so the library may leave their release to the next call.
-    eventually { keys(name) <= 2 }
+    expect_no_key(name)
     eventually { client.lock(name, ttl: 30, wait: 5) { true } }
   end
 

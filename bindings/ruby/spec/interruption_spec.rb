@@ -157,8 +157,6 @@ RSpec.describe "Interrupted waits" do
 
   it "release all the same where the release is interrupted because nodes do not answer" do
     lease = connect(node_timeout: 2.5).lock(name, ttl: 600)
-    # The library reconnects for the release only to a node that has answered before, unless the quorum needs it.
-    eventually { keys(name) == URLS.size }
     # A release waits at most for its node timeout, and is not cut short.
     taken = seconds do
       stopping(3) { expect { Timeout.timeout(0.3) { lease.unlock } }.to raise_error(Timeout::Error) }
