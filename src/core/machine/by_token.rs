@@ -79,6 +79,8 @@ impl Machine {
         };
         self.ask_release(cx.now, op, self.all_nodes(), &release.into());
         if let Some(lease) = own_lease {
+            // A caller that knows the token may use it again, so the lease's release must not be repeated either.
+            self.cede_token(&claim, &token);
             self.lease_ended(cx.now, lease, End::Released);
             // The token belongs to a lease of this handle, so the lease's own release is sent as well. Unlike the
             // release by token, it takes into account the nodes on which an unanswered SET may still create the key.

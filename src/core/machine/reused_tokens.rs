@@ -108,7 +108,7 @@ impl Machine {
 
     /// Applies the rules for chosen tokens to the earlier lease and the releases with this token, in case the library has
     /// generated it. Above all, a new master must not get those releases again, because they would delete the new key.
-    fn cede_token(&mut self, claim: &Claim, token: &Bytes) {
+    pub(super) fn cede_token(&mut self, claim: &Claim, token: &Bytes) {
         if let Some(holder) = self.holder_with(claim, token)
             && !std::mem::replace(&mut self.leases[holder].is_callers_token, true)
         {
