@@ -168,7 +168,9 @@
 //! behind, but the call loses its place in the queue of waiters of this handle. A signal that
 //! arrives in the first milliseconds of a wait is handled up to 5 ms later. A signal that another
 //! thread handles does not end the wait. During an interruptible wait the thread blocks signals
-//! except while it sleeps, so that none is missed. All other calls continue after a signal.
+//! except while it sleeps, so that none is missed. All other calls continue after a signal, but
+//! on an interruptible handle a release, extension or inspection then waits at most one more node
+//! timeout for a reply, even if the quorum depends on it.
 //!
 //! Only redlock_canceller_cancel() and redlock_canceller_is_cancelled() are async-signal-safe. To
 //! end operations from a signal handler, call the former. A flag of the program is not sufficient:

@@ -22,6 +22,13 @@ impl Machine {
         self.patience = patience;
     }
 
+    /// How long a request could take now without the patient timeouts. `None` if the timeouts are exact anyway.
+    pub(crate) fn impatient_wait_ns(&self) -> Option<u64> {
+        let has_quorum = self.all_nodes().filter(|node| self.is_connected(node)).len() >= self.quorum;
+        let connect_ns = if has_quorum { 0 } else { self.connect_timeout_ns() };
+        (self.patience != Patience::None).then(|| self.node_timeout_ns().saturating_add(connect_ns))
+    }
+
     /// Whether the other nodes that are connected and answer in time are too few for a quorum.
     fn depends_on(&self, node: NodeId) -> bool {
         let is_prompt = |other: NodeId| other != node && self.nodes[other].is_up() && !self.nodes[other].is_slow;
