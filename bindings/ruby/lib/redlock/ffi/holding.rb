@@ -23,7 +23,7 @@ module Redlock
         @options = options
         @owner = Holding.caller
         # Ruby reads a variable much more slowly if it has never been set.
-        @report = @stopped = @detached = nil
+        @report = @stopped = @detached = @grace = nil
       end
 
       def ttl = @ttl.to_f
@@ -47,11 +47,15 @@ module Redlock
         enter
         begin
           @used = true
-          yield lease
+          value = yield lease
+          completed = true
+          value
         rescue Exception # rubocop:disable Lint/RescueException
           failed = true
           raise
         ensure
+          # Older versions of Timeout end a block with `throw`, which looks like `return` or `break` from here.
+          @grace = @handle.grace unless completed
           finish(failed)
           settled = true
         end

@@ -261,6 +261,13 @@ module Redlock
       end
 
       def request_unlock
+        return await_unlock unless @grace
+
+        # The release may not even have begun, if other threads were busy.
+        Grace.within(@grace) { await_unlock } or use { |lease| C.unlock_nowait(lease) }
+      end
+
+      def await_unlock
         if (events = @handle.loop)
           events.run { |tag, error| use { |lease| C.submit_unlock(lease, tag, error) } }
         else
