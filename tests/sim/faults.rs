@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    fn pause_node(&mut self, node: usize) {
+    pub fn pause_node(&mut self, node: usize) {
         if self.nodes[node].is_up && !self.nodes[node].is_paused {
             let for_ns = self.fault_ns();
             tell!(self, "n{node} is stopped for {:.3} ms", ms(for_ns));

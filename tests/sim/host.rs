@@ -6,7 +6,7 @@ use redlock::core::report::Failure;
 use redlock::core::request::{Fault, FaultKind, Push, Reply, Request, RequestKind, ServerInfo};
 use redlock::core::time::NS_PER_MS;
 
-use crate::client::Phase;
+use crate::client::{Asked, Phase};
 use crate::net::{Conn, ConnId, Item, Message};
 use crate::rng::TokenId;
 use crate::trace::{describe, short};
@@ -65,18 +65,22 @@ impl World {
 
     /// A connection has a deadline that has passed.
     fn advance(&mut self, client: usize, node: usize) {
-        if let Phase::Greeting { .. } = self.clients[client].links[node].phase {
-            self.link_failed(client, node, "no connection in time");
-            return;
+        let is_needed = self.clients[client].machine.needs_connection(node);
+        let link = &mut self.clients[client].links[node];
+        if let Phase::Greeting { is_prolonged, .. } = &mut link.phase {
+            if !*is_prolonged && is_needed && link.redial.prolongs() {
+                return *is_prolonged = true;
+            }
+            return self.link_failed(client, node, "no connection in time");
         }
-        let conn = self.conns.len();
-        self.conns.push(Conn::new(client, node, self.server_of(node)));
+        let (conn, last_to_server) = (self.conns.len(), self.now + self.connection_delay_ns(client, node));
+        self.conns.push(Conn { last_to_server, ..Conn::new(client, node, self.server_of(node)) });
         let of = &mut self.clients[client];
         let now = of.now(self.now);
         let since_mono_ns = now.mono_ns;
         of.links[node].redial.dialled(now);
         let kill = of.links[node].abandoned;
-        of.links[node].phase = Phase::Greeting { conn, since_mono_ns };
+        of.links[node].phase = Phase::Greeting { conn, since_mono_ns, is_prolonged: false };
         tell!(self, "c{client} dials n{node}: connection {conn}");
         self.handle(client, Input::Dialing { node });
         self.transmit(conn, Item::Hello { kill });
@@ -87,6 +91,10 @@ impl World {
     }
 
     pub fn link_ended(&mut self, client: usize, node: usize, fault: Fault) {
+        let of = &mut self.clients[client];
+        if let Some(due) = of.links[node].deadline_mono_ns(of.connect_timeout_ns()) {
+            of.machine.backdate_failure(node, of.links[node].redial.failed_since(of.now(self.now), due));
+        }
         self.give_up(client, node);
         tell!(self, "c{client} loses n{node}: {}", fault.text);
         self.handle(client, Input::Down { node, fault });
@@ -164,6 +172,7 @@ impl World {
                     }
                     self.conns[conn].unanswered -= 1;
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
+                    self.check_place(client, kind, &reply);
                     self.note_search(conn, kind, &reply);
                     // After a flush, an answer that makes no sense ends the connection at once.
                     if self.clients[client].links[node].conn() != Some(conn) && !self.conns[conn].was_flushed {
@@ -288,6 +297,7 @@ impl World {
                 tell!(self, "c{client} -> n{node} {}", describe(&request));
                 self.check_ownership(client, node, &request);
                 self.note_question(client, &request);
+                self.note_departure(client, node, &request);
                 self.check_nothing_new(conn, &request);
                 self.conns[conn].unanswered += 1;
                 self.clients[client].unsent.push((conn, Item::Request(request)));
@@ -302,6 +312,7 @@ impl World {
             return self.fail("every operation ends once", format!("c{client} has no operation {op:?} under way"));
         };
         let pending = of.pending.swap_remove(at);
+        of.has_left_queue &= !matches!(pending.asked, Asked::Lock { .. });
         self.allow_attempts(client, &pending);
         self.check_completion(client, &pending, &result);
         self.worker_done(client, &pending, result);
@@ -317,6 +328,7 @@ impl World {
             self.transmit_unsent(client);
         }
         self.check_ends(client);
+        self.check_departures(client);
         self.check_cleanliness(client);
         self.check_perseverance(client);
         self.arm(client);

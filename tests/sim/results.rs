@@ -31,6 +31,8 @@ impl World {
             Ok(completion) => self.check_success(client, pending, completion),
             Err(failure) => {
                 self.check_failure(pending, failure);
+                self.check_late_grant(client, failure);
+                self.check_harmless_failure(pending, failure);
                 self.check_guards(client, pending, failure);
                 self.check_failover_cause(client, pending, failure);
             }
@@ -133,6 +135,17 @@ impl World {
         has_restarted && age_ns < guard_ns
     }
 
+    /// A grant that arrives only after the default node timeout must not look like another holder.
+    fn check_late_grant(&mut self, client: usize, failure: &Failure) {
+        let of = &self.clients[client];
+        let grants = failure.nodes.iter().filter(|report| report.outcome == Outcome::Done);
+        let timely = grants.clone().filter(|report| report.elapsed_ns / 1_000_000 < of.knobs.config.node_timeout_ms);
+        let is_late = grants.count() >= self.quorum() && timely.count() < self.quorum();
+        if is_late && failure.status == Status::NotAcquired && of.patient_reply_ms() > 0 {
+            self.fail(REPORTS, format!("a free lock is reported as taken: {failure}"));
+        }
+    }
+
     fn check_failure(&mut self, pending: &Pending, failure: &Failure) {
         let (node_count, quorum) = (self.nodes.len(), self.quorum());
         let nodes = &failure.nodes;
@@ -144,7 +157,7 @@ impl World {
         let is_right = is_whole
             && is_in_order
             && match failure.status {
-                Status::NoQuorum => failed > node_count - quorum,
+                Status::NoQuorum => failed > node_count - quorum || done >= quorum && failure.detail.is_some(),
                 Status::Config => failed > node_count - quorum || pending.asked == Asked::Ready,
                 Status::NotAcquired => {
                     matches!(pending.asked, Asked::Lock { .. })

@@ -10,6 +10,7 @@ mod checks;
 mod client;
 mod clock;
 mod faults;
+mod harmless;
 mod host;
 mod kinds;
 mod knobs;

@@ -95,6 +95,8 @@ pub struct World {
     /// Until when nobody may get each resource, because of the minimum of its last holder.
     pub rests: [(u64, TokenId); node::RESOURCES_MAX],
     pub faults_left: usize,
+    /// Until when each server is spared from harmless faults.
+    pub quiet_until_ns: Vec<u64>,
     /// Since when each resource has been free on each node; `u64::MAX`: it is not.
     pub free_since: Vec<[u64; node::RESOURCES_MAX]>,
     pub turns: [Turns; node::RESOURCES_MAX],
@@ -148,6 +150,7 @@ impl World {
             are_counters_replaced: false,
             rests: [(0, TokenId { client: 0, count: 0 }); node::RESOURCES_MAX],
             faults_left: knobs.fault_count,
+            quiet_until_ns: vec![0; knobs.node_count],
             free_since: vec![[u64::MAX; node::RESOURCES_MAX]; knobs.node_count],
             turns: [Turns::default(); node::RESOURCES_MAX],
             last_unheard_ns: 0,
@@ -251,8 +254,9 @@ impl World {
                     self.act(client as usize, worker as usize);
                 }
             }
-            Event::Fault if !self.is_calm => self.strike(),
-            Event::Fault => {}
+            Event::Fault if self.is_calm => {}
+            Event::Fault if self.knobs.is_harmless => self.slow_down(),
+            Event::Fault => self.strike(),
             Event::NodeStart(node) => self.start_node(node as usize),
             Event::NodeResume(node) => self.resume_node(node as usize),
             Event::Expire(node) => self.expire(node as usize),
