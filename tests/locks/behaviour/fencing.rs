@@ -272,7 +272,7 @@ fn an_extended_lease_keeps_its_token_and_carries_the_counter() {
     let token = fence(&lease);
     wait_for_all(&handle);
     cluster[1].cli(&["DEL", &counter_key(&name)]);
-    cluster[2].cli(&["DEL", &name, &counter_key(&name)]);
+    cluster[2].cli(&["FLUSHALL"]);
     lease.extend(MAX_TTL_MS).expect("two nodes still have it");
     // The extension does not wait for the third node, which needs a further request.
     let is_restored = || up_count(&handle) == 3 && cluster.holding(&counter_key(&name)) == 3;

@@ -249,7 +249,7 @@ fn the_call_that_abandons_silent_connections_uses_new_ones() {
     lease.unlock().expect("ours");
 }
 
-/// A call has failed while two of three nodes were away. They are back when the next one comes.
+/// A call has failed while the nodes were away. They are back when the next one comes.
 fn after_an_outage(next: impl FnOnce(&Redlock, Lease) -> Result<(), Error>) {
     let cluster = Cluster::start(3);
     let (proxies, urls) = proxies(&cluster);
@@ -258,13 +258,11 @@ fn after_an_outage(next: impl FnOnce(&Redlock, Lease) -> Result<(), Error>) {
     // Counting the nodes reads what has arrived from them.
     let is_on_all = || up_count(&handle) == 3 && lease.node_count_held() == 3;
     assert!(wait_for(MOMENT, is_on_all), "every node gets the key");
-    // One node stays. Otherwise the call could end with two connection attempts under way, whose refusals would look
-    // new to the next call.
-    for proxy in &proxies[1..] {
+    for proxy in &proxies {
         proxy.refuse_new(true);
         proxy.reset_all();
     }
-    let error = handle.lock(&request("other", 0)).expect_err("only one node accepts");
+    let error = handle.lock(&request("other", 0)).expect_err("no node accepts");
     assert_eq!(error.status, Status::NoQuorum, "{error}");
     proxies.iter().for_each(|proxy| proxy.refuse_new(false));
     thread::sleep(Duration::from_millis(300));
