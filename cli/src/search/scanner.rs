@@ -73,6 +73,9 @@ impl Scanner {
                 }
                 // The names do not fit into one reply.
                 Err(error) if error.starts_with("a frame ") && self.page_keys > 1 => self.page_keys /= 10,
+                Err(error) if error.starts_with("closed ") => {
+                    return Err(format!("{error} after SCAN, which many proxies lack"));
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -107,11 +107,32 @@ fn a_distant_server_needs_no_settings_and_an_explicit_timeout_is_exact() {
     let waited = run_with_defaults(&far.url(), "wait -w 100ms jobs/report");
     assert!(code(&waited) == 69 && stderr(&waited).contains("within --wait"), "{waited:?}");
     far.release();
-    if std::env::var("THOROUGH").is_ok_and(|value| value == "1") {
+    if support::is_thorough() {
         let sentinel = Sentinel::start(&server, &format!("sentinel monitor far 127.0.0.1 {} 1", far.port()));
         let far_sentinel = Proxy::to(sentinel.port());
         far_sentinel.delay(75);
         examine(&far.url(), run_with_defaults);
         examine(&format!("redis+sentinel://127.0.0.1:{}/far", far_sentinel.port()), run_with_defaults);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_connection_fails_no_command_and_causes_no_message() {
+    let server = Node::start(&[]);
+    let slow = Proxy::to(server.port());
+    for line in ["run -n job true", "status", "top -c 1", "doctor"] {
+        slow.hold_to_client();
+        let accepted = slow.accepted();
+        let output = std::thread::scope(|scope| {
+            let command = scope.spawn(|| run_with_defaults(&slow.url(), line));
+            assert!(support::wait_for(support::SOON, || slow.accepted() > accepted));
+            std::thread::sleep(std::time::Duration::from_millis(1_100));
+            slow.release();
+            command.join().unwrap()
+        });
+        // The doctor warns that the server keeps no data.
+        assert_eq!((code(&output), stderr(&output).as_str()), (i32::from(line == "doctor"), ""), "{output:?}");
+        assert!(!stdout(&output).contains("connect"), "{output:?}");
     }
 }
