@@ -38,11 +38,13 @@ impl Service {
         self.master.cli(&["CONFIG", "SET", "min-replicas-to-write", "2"]);
     }
 
-    /// Returns when the command has asked the master for something again.
+    /// Returns when the command has sent its release to the master.
     fn await_request(&self, start: impl FnOnce() -> Running) -> Running {
         self.master.cli(&["CONFIG", "RESETSTAT"]);
         let command = start();
-        assert!(wait_for(SOON, || self.master.cli(&["INFO", "commandstats"]).contains("cmdstat_eval:")));
+        let has_got = |name| self.master.cli(&["INFO", "commandstats"]).contains(name);
+        // Newer servers release a lock with DELIFEQ or DELEX.
+        assert!(wait_for(SOON, || has_got("cmdstat_eval:") || has_got("cmdstat_del")));
         command
     }
 
