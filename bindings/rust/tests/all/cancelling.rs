@@ -213,3 +213,28 @@ fn a_program_forks() {
     assert_eq!((unsafe { libc::waitpid(child, &raw mut status, 0) }, status), (child, 0));
     guard.blocking_unlock().expect("the lock is still held");
 }
+
+#[tokio::test]
+async fn with_the_default_timeouts_a_dropped_future_does_not_wait_for_a_slow_server() {
+    // A patient call would outlast this pause.
+    const PAUSE_MS: u64 = 900;
+    let cluster = Cluster::start(1);
+    for phase in ["acquiring", "working", "releasing"] {
+        let proxy = Proxy::to(cluster[0].port());
+        let locks = libredlock::Client::builder().server(proxy.url()).build().expect("a valid URL");
+        locks.ready(PATIENCE).await.expect("a connection");
+        let guard = locks.lock("held").ttl(LONG).await.expect("a lock");
+        let begun = Instant::now();
+        proxy.pause(PAUSE_MS);
+        let call = async {
+            match phase {
+                "acquiring" => drop(locks.lock("next").ttl(LONG).if_free().await),
+                "working" => pending().await,
+                _ => drop(guard.unlock().await),
+            }
+        };
+        tokio::time::timeout(Duration::from_millis(20), call).await.expect_err("no answer");
+        assert!(begun.elapsed() < Duration::from_millis(PAUSE_MS), "{phase}");
+        until("the keys are gone", || cluster.holding("held") + cluster.holding("next") == 0).await;
+    }
+}
