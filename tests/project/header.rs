@@ -141,7 +141,12 @@ pub fn output_of(compiler_name: &str, standard: &str, source: &Path, redis_url: 
     run(compiler(compiler_name, standard).arg(source).arg("-o").arg(&program).arg(shared_library()));
     // The program loads the soname, which is a link created by the installation.
     std::os::unix::fs::symlink(shared_library(), folder.path().join("libredlock.so.0")).expect("a writable folder");
-    stdout(Command::new(program).env("LD_LIBRARY_PATH", folder.path()).env_remove("REDLOCK_SERVERS").env("REDIS_URL", redis_url))
+    stdout(
+        Command::new(program)
+            .env("LD_LIBRARY_PATH", folder.path())
+            .env_remove("REDLOCK_SERVERS")
+            .env("REDIS_URL", redis_url),
+    )
 }
 
 #[test]
