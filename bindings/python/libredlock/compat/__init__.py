@@ -6,8 +6,13 @@ from __future__ import annotations
 import contextlib
 from typing import Generator, Optional
 
-from .._errors import RedlockError, ends_block
+from .._errors import RedlockError, ends_block, log
 from .._system import lease_time as lease_time
+
+
+def log_unconfirmed(failure: BaseException) -> None:
+    """Reports a failed release for which the program gets no exception."""
+    log.warning("the release is not confirmed yet: %s", failure)
 
 
 @contextlib.contextmanager
@@ -21,3 +26,4 @@ def releasing(error: Optional[BaseException]) -> Generator[None, None, None]:
         reason = failure if isinstance(failure, RedlockError) else failure.__cause__
         if not isinstance(reason, RedlockError) or ends_block(reason, error):
             raise
+        log_unconfirmed(reason)

@@ -1,9 +1,9 @@
 """The interface of the package redlock 1.2.0 on libredlock: ``from libredlock.compat.redlock import RedLock``.
 
 Its locks and those of the original package exclude each other on the same servers. There are these differences: a
-minority of dead or hung nodes does not delay calls; waiting for a lock takes at most ``(retry_times - 1) *
-retry_delay`` and ends as soon as the lock is free; there are timeouts (0.1 s for a node, 0.5 s for a connection, unless
-``socket_timeout`` and ``socket_connect_timeout`` are set); problems with the nodes raise ``RedLockError``; a re-entrant
+minority of dead or hung nodes does not delay calls; waiting for a busy lock takes at most ``(retry_times - 1) *
+retry_delay`` and ends as soon as the lock is free; libredlock's timeouts apply, unless ``socket_timeout`` and
+``socket_connect_timeout`` are set; the exceptions of ``acquire`` and ``release`` are also a ``RedLockError``; a re-entrant
 lock whose TTL has expired must be acquired again instead of being treated as held.
 """
 

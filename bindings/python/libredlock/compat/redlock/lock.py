@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import uuid
-from typing import Any, Iterable, Optional
+from typing import Any, Iterable, Optional, cast
 
-from ..._errors import LockLostError, NotAcquiredError, RedlockError
+from ..._errors import LockLostError, NoQuorumError, NotAcquiredError, RedlockError
+from ..._lock import Lock
 from .. import lease_time, releasing
+from .._faults import LoginError, NoReplyError, RefusedError, UnreachableError, fault_of
 from .._token import Token
 from .nodes import Nodes, key_of
 
@@ -21,8 +23,29 @@ CLOCK_DRIFT_FACTOR = 0.01
 
 
 class RedLockError(Exception):
-    """A lock was not acquired, or the nodes could not be reached; then the message describes the problem with each
-    node."""
+    """``with`` has found the lock busy, or the nodes have failed in ``acquire`` or ``release``."""
+
+
+class NodesUnreachableError(RedLockError, UnreachableError):
+    """Too many nodes have failed. The message describes the problem with each."""
+
+
+class NodesLoginError(NodesUnreachableError, LoginError):
+    """A node has refused the password."""
+
+
+class NodesRefusedError(NodesUnreachableError, RefusedError):
+    """A node has answered with an error."""
+
+
+class NodesNoReplyError(NodesUnreachableError, NoReplyError):
+    """A node has not answered in time."""
+
+
+def _nodes_error(failure: RedlockError) -> NodesUnreachableError:
+    """Returns an exception that is both a RedLockError and the one that the original package passes on from redis-py."""
+    kinds = NodesUnreachableError, NodesLoginError, NodesRefusedError, NodesNoReplyError
+    return next(kind for kind in kinds if issubclass(kind, fault_of(failure)))(str(failure))
 
 
 class RedLockFactory:
@@ -95,16 +118,25 @@ class RedLock:
         self._valid_until = 0.0
         if self.retry_times < 1:
             return False
-        lock = self.redis_nodes.client.lock(key_of(self.resource), ttl=self.ttl / 1000, retries=self.retry_times - 1)
+        lock = self.redis_nodes.client.lock(key_of(self.resource), ttl=self.ttl / 1000)
         try:
-            lock.take((self.retry_times - 1) * self.retry_delay / 1000)
+            self._take(lock, (self.retry_times - 1) * self.retry_delay / 1000)
         except NotAcquiredError:
             return False
         except RedlockError as error:
-            raise RedLockError(str(error)) from error
+            raise _nodes_error(error) from error
         self._owner_token = Token(lock.token.decode(), lock)
         self._valid_until = lease_time() + lock.remaining
         return True
+
+    def _take(self, lock: Lock, wait: float) -> None:
+        try:
+            lock.take(wait)
+        except NoQuorumError as failure:
+            if not wait or fault_of(failure) is not NoReplyError or "node_timeout_ms" in self.redis_nodes.options():
+                raise
+            # The delays are no deadline of the program, so a slow node gets as much time as it would without retries.
+            lock.take(0)
 
     def release(self) -> None:
         """Releases the lock if it is still held with this token.
@@ -121,10 +153,16 @@ class RedLock:
         except LockLostError:
             pass
         except RedlockError as error:
-            raise RedLockError(str(error)) from error
+            raise _nodes_error(error) from error
 
     def __enter__(self) -> RedLock:
-        if not self.acquire():
+        try:
+            is_acquired = self.acquire()
+        except NodesUnreachableError as error:
+            # Programs take a RedLockError from `with` for a busy lock, and skip their job.
+            failure = cast(RedlockError, error.__cause__)
+            raise fault_of(failure)(str(failure)) from failure
+        if not is_acquired:
             raise RedLockError("failed to acquire lock")
         return self
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-from typing import Any, Dict, List, Optional, Tuple, Type, Union
+from typing import Any, Dict, Generator, List, Optional, Tuple, Type, Union
 
 from ..._aio import AsyncClient
 from ..._client import Client
-from ..._errors import LockLostError, NoQuorumError, NotAcquiredError, UnknownOutcomeError
-from .. import lease_time, releasing
+from ..._errors import ConfigError, LockLostError, NoQuorumError, NotAcquiredError, UnknownOutcomeError
+from .. import lease_time, log_unconfirmed, releasing
 from .._token import Token
 from ..redlock.nodes import key_of
 from .client import AsyncRedlockClient, RedlockClientBase, RedlockConfig, SyncRedlockClient
@@ -72,6 +72,17 @@ class Extension:
         elif isinstance(error, LockLostError):
             lock.valid = False
         return isinstance(error, (LockLostError, NoQuorumError, UnknownOutcomeError))
+
+
+@contextlib.contextmanager
+def _best_effort() -> Generator[None, None, None]:
+    """For a release. That of the original never fails, so programs call it in ``finally``, after their work has succeeded."""
+    try:
+        yield
+    except LockLostError:
+        pass
+    except (ConfigError, NoQuorumError, UnknownOutcomeError) as failure:
+        log_unconfirmed(failure)
 
 
 def _acquired(resource: str, held: Any, client: Union[Redlock, AsyncRedlock]) -> Lock:
@@ -148,17 +159,15 @@ class Redlock(Retrying):
             if own is None:
                 self.unlock(lock.resource, lock.value)
             else:
-                with contextlib.suppress(LockLostError):
+                with _best_effort():
                     own.release()
         else:
             self.unlock(*lock)
 
     def unlock(self, resource: str, token: str) -> None:
         """Releases a resource by its token. Has no effect if the token is not the holder's."""
-        try:
+        with _best_effort():
             self._client.unlock(key_of(resource), token)
-        except LockLostError:
-            pass
 
     def extend(self, lock: Lock, additional_ttl: int) -> bool:
         """Extends a lock to last ``additional_ttl`` milliseconds from now. Returns False if it is no longer held or
@@ -254,17 +263,15 @@ class AsyncRedlock(Retrying):
             if own is None:
                 await self.unlock(lock.resource, lock.value)
             else:
-                with contextlib.suppress(LockLostError):
+                with _best_effort():
                     await own.release()
         else:
             await self.unlock(*lock)
 
     async def unlock(self, resource: str, token: str) -> None:
         """Like :meth:`Redlock.unlock`."""
-        try:
+        with _best_effort():
             await self._here().unlock(key_of(resource), token)
-        except LockLostError:
-            pass
 
     async def extend(self, lock: Lock, additional_ttl: int) -> bool:
         """Like :meth:`Redlock.extend`."""
