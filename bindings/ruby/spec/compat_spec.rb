@@ -163,6 +163,11 @@ RSpec.describe Redlock::Client do
         .to raise_error(Redlock::LockError, "failed to acquire lock on '#{name}'")
       expect { manager.lock!(name, 30_000) }.to raise_error("No block passed")
     end
+
+    it "escapes control characters in the name that its error shows" do
+      manager.lock("#{name}\n\e", 30_000)
+      expect { other.lock!("#{name}\n\e", 30_000) { raise "held" } }.to raise_error("failed to acquire lock on '#{name}\\n\\e'")
+    end
   end
 
   describe "#unlock" do

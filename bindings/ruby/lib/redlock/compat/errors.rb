@@ -4,7 +4,9 @@ module Redlock
   # The lock was not acquired.
   class LockError < StandardError
     def initialize(resource, reason = nil)
-      super(["failed to acquire lock on '#{resource}'", reason].compact.join(": "))
+      name = resource.to_s
+      name = name.inspect[1...-1] if name.b.match?(/[[:cntrl:]]/)
+      super(["failed to acquire lock on '#{name}'", reason].compact.join(": "))
     end
   end
 
