@@ -10,6 +10,7 @@ use redlock::core::time::NS_PER_MS;
 
 use crate::client::{Asked, Claim, Pending};
 use crate::knobs::{Guarding, Knobs};
+use crate::node::key_of;
 use crate::rng::Rng;
 use crate::trace::named;
 use crate::world::World;
@@ -119,12 +120,17 @@ impl World {
     }
 
     /// A client sends a request. It may leave a queue on a node that answers in order to join the clients that have
-    /// formed one on another node. Otherwise it leaves only when its call ends.
+    /// formed one on another node. A waiter for several names leaves the later queues if it is not first in an earlier
+    /// one. Otherwise a client leaves only when its call ends.
     pub fn note_departure(&mut self, client: usize, node: usize, request: &Request) {
-        if self.knobs.is_harmless && matches!(request, Request::Leave { .. }) {
-            let of = &mut self.clients[client];
-            of.has_left_queue |= self.nodes.len() == 1 || of.machine.stats().nodes[node].is_up == 0;
-        }
+        let (Request::Leave { key, .. }, true) = (request, self.knobs.is_harmless) else { return };
+        let is_later_name = |pending: &Pending| match pending.asked {
+            Asked::Lock { wanted, .. } => wanted.resources().skip(1).any(|resource| key_of(resource) == *key),
+            _ => false,
+        };
+        let of = &mut self.clients[client];
+        let may_join_others = self.nodes.len() > 1 && of.machine.stats().nodes[node].is_up == 1;
+        of.has_left_queue |= !may_join_others && !of.pending.iter().any(is_later_name);
     }
 
     /// Called when the client has nothing more to send.
