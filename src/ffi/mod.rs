@@ -142,8 +142,9 @@
 //! The library never calls back into the program. Only functions whose comment contains `Waits:`
 //! can block, at most for the time given there. The first call on a handle, and the first after a
 //! failure, also waits for the connections, even if wait_ms is 0. That takes at most 1.25 times the
-//! connect timeout (0.6 s by default), and about 6 s more with
-//! redlock_options_set_provide_credentials(). Runtimes with a global lock should release it around
+//! connect timeout, and about 6 s more with redlock_options_set_provide_credentials(). Unless the
+//! program sets them, the node timeout is up to 1 s and the connect timeout up to 2 s: see
+//! redlock_options_set_node_timeout_ms(). Runtimes with a global lock should release it around
 //! these calls. A waiting call holds no lock that other calls need. pthread_cancel() takes effect
 //! only after a call has returned, so use a canceller to end a wait. A thread needs 64 KiB of
 //! stack.

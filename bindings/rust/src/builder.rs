@@ -286,15 +286,16 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long a call waits for a node's reply. The default is 100 ms. Use at least four times the round trip to your
-    /// servers.
+    /// Sets how long a call waits for a node's reply. The default is 100 ms, or 1 s if the quorum needs the node. Setting it
+    /// makes both this and the connect timeout exact, so use at least four times the round trip to your servers.
     pub fn node_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.options.node_timeout_ms = ms(timeout);
         self.extra.exact_node_timeout = true;
         self
     }
 
-    /// Sets how long connecting may take, including name resolution, TLS and login. The default is 500 ms.
+    /// Sets how long connecting may take, including name resolution, TLS and login. The default is 500 ms, or up to 2 s if the
+    /// quorum needs the node.
     pub fn connect_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.options.connect_timeout_ms = ms(timeout);
         self.extra.exact_connect_timeout = true;
