@@ -202,7 +202,7 @@ async fn finish(guard: Guard) -> Result<(), Error> {
     let verdict = match guard.unlock().await {
         Err(error) if error.kind() == ErrorKind::Lost => verdict.and(Err(error)),
         Err(error) => {
-            log!(warn, "the release is not confirmed yet: {error}");
+            log!(warn, lock = held.lease.resource(), "the release is not confirmed yet: {error}");
             verdict
         }
         Ok(()) => verdict,
