@@ -73,12 +73,10 @@ impl Machine {
     }
 
     /// The timeout, as things stand, of the node's oldest request that has not timed out yet.
-    #[inline]
     pub(super) fn reply_timeout_ns(&self, at: NodeId) -> u64 {
         if self.nodes[at].is_slow && self.needs_reply(at) { self.longest_reply_ns() } else { self.node_timeout_ns() }
     }
 
-    #[cold]
     fn needs_reply(&self, at: NodeId) -> bool {
         let next = self.nodes[at].in_flight.get(self.nodes[at].judged);
         self.depends_on(at) || next.is_some_and(|next| self.lacks_answers(&next.reply_to))
@@ -98,10 +96,8 @@ impl Machine {
     }
 
     /// How long requests wait for the node's connection, unless the connection attempt fails earlier.
-    #[inline]
     pub(super) fn parking_timeout_ns(&self, at: NodeId) -> u64 {
-        let is_needed = !self.nodes[at].parked.is_empty() && self.depends_on(at);
-        if is_needed { self.longest_connect_ns() } else { self.connect_timeout_ns() }
+        if self.depends_on(at) { self.longest_connect_ns() } else { self.connect_timeout_ns() }
     }
 
     /// The longest time for which a call may wait for a connection. The patient timeout is added to the usual one,

@@ -35,6 +35,12 @@ impl Machine {
     /// only once the replicas have confirmed it too.
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
+        !self.nodes.iter().all(Node::is_idle) && self.finds_unfinished_work()
+    }
+
+    // Not inlined: after most calls on a single node, nothing is outstanding.
+    #[inline(never)]
+    fn finds_unfinished_work(&self) -> bool {
         let mut keeping = 0;
         for node in self.nodes.iter().filter(|node| !node.is_idle()) {
             let work = self.unfinished_at(node);
