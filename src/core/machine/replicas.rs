@@ -12,13 +12,17 @@
 //!
 //! An answer that would end a lease needs the same confirmation. A replaced master may lack the lease's key, or still have
 //! that of an earlier holder.
+//!
+//! Only the success of an unlock is reported at once, because it makes no lock count.
+
+use std::sync::Arc;
 
 use super::{Context, Machine};
 use crate::core::operation::OpId;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply, Request, RequestKind};
 use crate::core::state::lease::Stage;
-use crate::core::state::node::ReplyTo;
+use crate::core::state::node::{Node, Pending, ReplyTo};
 use crate::core::state::ops::Op;
 use crate::core::state::replicas::Heard;
 use crate::core::state::search::PROBE_INTERVAL_NS;
@@ -55,10 +59,15 @@ impl Machine {
     pub(super) fn hear_replicated(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         let awaited = self.awaited(from);
         let is_held = self.nodes[from].confirmations.answers() > 0 || self.needs_confirmation(from, &heard);
-        let confirmations = &mut self.nodes[from].confirmations;
+        let Node { in_flight, confirmations, .. } = &mut self.nodes[from];
+        let at = confirmations.answers();
+        let reply_to = in_flight.get(at).map(|pending| &pending.reply_to);
+        let is_extension = matches!(reply_to, Some(ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. }));
         match heard {
             Heard::Reply(reply) if awaited == Some(RequestKind::Confirm) => self.on_confirmation(cx, from, reply),
             heard if is_held => {
+                let is_release = awaited == Some(RequestKind::Release) && matches!(heard, Heard::Reply(Reply::Done));
+                confirmations.has_extension |= is_extension;
                 confirmations.hold(heard);
                 if confirmations.pushes() > PUSHES_HELD_MAX {
                     let fault = Fault::new(FaultKind::Refused, "too many pushes before the replicas confirmed");
@@ -67,11 +76,29 @@ impl Machine {
                     // The check of a key is sent without a `WAIT`.
                     self.ask_replicas(cx.now, NodeSet::of(from));
                     self.nodes[from].restart_timeouts(cx.now);
+                } else if is_release && !confirmations.has_extension {
+                    self.report_release(cx, from, at);
                 }
             }
             heard => self.process(cx, from, heard),
         }
         self.repeat_releases(cx.now, from);
+    }
+
+    /// The release at position `at` among the node's requests has succeeded, and its reply is held back. If an unlock
+    /// waits for it, completes the release now instead of after the confirmation of other callers' locks. Tokens that
+    /// callers chose are left out, because their requests take turns.
+    fn report_release(&mut self, cx: &mut Context<'_>, from: NodeId, at: usize) {
+        let Pending { reply_to, queued, .. } = &mut self.nodes[from].in_flight[at];
+        let ReplyTo::Release { op: Some(op), ref release } = *reply_to else { return };
+        if release.is_callers_token {
+            return;
+        }
+        let (release, queued) = (Arc::clone(release), *queued);
+        // Neither a close nor the end of the connection may take the release for unanswered.
+        *reply_to = ReplyTo::Nobody;
+        self.nodes[from].answered_releases.add(cx.now, &release, queued, self.config.limits.releases);
+        self.on_release(cx, from, op, &release.claim, &Reply::Done);
     }
 
     fn on_confirmation(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply) {

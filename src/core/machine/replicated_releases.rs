@@ -9,18 +9,12 @@
 //! Only releases with tokens that the library generated are repeated. A token that the caller chose may be in use again
 //! by the time of the repetition, even in another process.
 
-use std::sync::Arc;
-
 use super::Machine;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, FaultKind, How, NodeId, Reply, Request, RequestKind, ServerInfo};
 use crate::core::state::node::{Node, Pending, ReplyTo};
 use crate::core::state::search::SEARCH_INTERVAL_NS;
-use crate::core::time::{NS_PER_MS, Now};
-
-/// How long the handle delays the `WAIT` for a release, in the hope that a later request brings a `WAIT` that covers
-/// both. A separate `WAIT` for the release would block the connection, and delay that later request.
-const SHARING_NS: u64 = 20 * NS_PER_MS;
+use crate::core::time::Now;
 
 /// Releases are repeated on a new master only while fewer requests than this are in flight, so that the requests of new
 /// calls do not time out behind them.
@@ -41,14 +35,7 @@ impl Machine {
         if let (ReplyTo::Release { release, .. }, Reply::Done | Reply::Not) = (reply_to, reply)
             && !release.is_callers_token
         {
-            if !answered.has_uncovered() {
-                answered.wait.within(now, SHARING_NS);
-            }
-            // A release is remembered until its key would have expired. If the key's SET went unanswered
-            // (`is_open_ended`), a paused server may only just have executed it, and the key would expire later on the
-            // replicas. So the time that the server took to answer the release is added to the expiry.
-            let release = if release.is_open_ended { release.renewed(*queued, now) } else { Arc::clone(release) };
-            answered.add(release, limits.releases);
+            answered.add(now, release, *queued, limits.releases);
         }
         match reply {
             Reply::Done if *kind == RequestKind::Confirm => answered.confirmed(),

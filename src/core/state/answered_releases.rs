@@ -17,6 +17,10 @@ const COVERED_MAX: usize = 4_096;
 /// minute after the master has died, and the master's last releases must still be known then.
 const COVERED_NS: u64 = 10_000 * NS_PER_MS;
 
+/// How long the handle delays the `WAIT` for a release, in the hope that a later request brings a `WAIT` that covers
+/// both. A separate `WAIT` for the release would block the connection, and delay that later request.
+const SHARING_NS: u64 = 20 * NS_PER_MS;
+
 /// The releases that one node has answered, kept in case a failover loses them. A release is *covered* once a `WAIT`
 /// has shown that enough replicas have received it. `covered` and `uncovered` begin with the oldest release.
 #[derive(Debug, Clone, Default, Hash)]
@@ -47,9 +51,16 @@ enum Repetition {
 }
 
 impl AnsweredReleases {
-    /// Records that the master has answered a release. If `most` releases already await confirmation by the replicas,
-    /// the oldest is dropped.
-    pub fn add(&mut self, release: Arc<PendingRelease>, most: usize) {
+    /// Records that the master has answered a release that was sent at `queued`. If `most` releases already await
+    /// confirmation by the replicas, the oldest is dropped.
+    pub fn add(&mut self, now: Now, release: &Arc<PendingRelease>, queued: Now, most: usize) {
+        if !self.has_uncovered() {
+            self.wait.within(now, SHARING_NS);
+        }
+        // A release is remembered until its key would have expired. If the key's SET went unanswered
+        // (`is_open_ended`), a paused server may only just have executed it, and the key would expire later on the
+        // replicas. So the time that the server took to answer the release is added to the expiry.
+        let release = if release.is_open_ended { release.renewed(queued, now) } else { Arc::clone(release) };
         if self.uncovered.len() >= most {
             self.uncovered.pop_front();
             self.coverable = self.coverable.saturating_sub(1);

@@ -32,6 +32,8 @@ pub struct Confirmations {
     held: VecDeque<Heard>,
     /// How many of the messages in `held` are answers to requests, as opposed to pushes.
     answers: usize,
+    /// Whether one of them answers an extension. An unlock must not complete before an earlier extension of its lease.
+    pub has_extension: bool,
 }
 
 impl Confirmations {
@@ -45,6 +47,7 @@ impl Confirmations {
     pub fn take(&mut self) -> Option<Heard> {
         let heard = self.held.pop_front()?;
         self.answers -= usize::from(!matches!(heard, Heard::Push(_)));
+        self.has_extension &= self.answers > 0;
         Some(heard)
     }
 

@@ -432,3 +432,28 @@ fn a_restarted_replica_is_trusted_after_its_promotion_only_if_it_has_followed_th
         assert_eq!(!script.asked[0].is_empty(), is_trusted, "{old_id:?}, {followed:?}");
     }
 }
+
+#[test]
+fn an_unlock_overtakes_the_confirmation_of_another_lock_but_not_that_of_an_extension() {
+    for extends in [false, true] {
+        let mut script = replicated();
+        let lease = script.confirmed_lock(one_attempt(TTL_MS));
+        script.submit(Operation::Lock(named("first")));
+        script.submit(if extends {
+            Operation::Extend { lease, ttl_ms: TTL_MS }
+        } else {
+            Operation::Lock(named("second"))
+        });
+        let unlock = script.submit(Operation::Unlock { lease });
+        for reply in [Reply::Done, CONFIRMED, Reply::Done, Reply::Done] {
+            script.reply(0, reply);
+        }
+        assert_eq!(script.result(unlock).map(|result| result.is_ok()), (!extends).then_some(true));
+        assert_eq!(script.machine.locks_left(script.now), usize::from(extends), "what a close would warn of");
+        script.down(0);
+        script.up(0, "promoted", 86_400, 0);
+        let is_repeated =
+            |request: &Request| matches!(request, Request::Release { claim, .. } if &**claim.key() == b"r");
+        assert!(script.asked[0].iter().any(is_repeated));
+    }
+}
