@@ -14,6 +14,7 @@ use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, FaultKind, How, NodeId, Reply, Request, RequestKind, ServerInfo};
 use crate::core::state::node::{Node, Pending, ReplyTo};
 use crate::core::state::search::SEARCH_INTERVAL_NS;
+use crate::core::state::sending;
 use crate::core::time::Now;
 
 /// Releases are repeated on a new master only while fewer requests than this are in flight, so that the requests of new
@@ -30,7 +31,7 @@ impl Machine {
     /// answer to the node's oldest request: an answered release is added to the record, and a successful `WAIT`
     /// confirms the releases in the record.
     pub(super) fn track_releases(&mut self, now: Now, from: NodeId, reply: &Reply) {
-        let Node { in_flight, answered_releases: answered, limits, .. } = &mut self.nodes[from];
+        let Node { in_flight, answered_releases: answered, confirmations, limits, .. } = &mut self.nodes[from];
         let Some(Pending { reply_to, kind, queued, .. }) = in_flight.front() else { return };
         if let (ReplyTo::Release { release, .. }, Reply::Done | Reply::Not) = (reply_to, reply)
             && !release.is_callers_token
@@ -39,7 +40,10 @@ impl Machine {
         }
         match reply {
             Reply::Done if *kind == RequestKind::Confirm => answered.confirmed(),
-            Reply::Done | Reply::Fenced { .. } if !kind.is_harmless() => answered.written(),
+            Reply::Done | Reply::Fenced { .. } if !kind.is_harmless() => {
+                answered.written();
+                confirmations.has_written = true;
+            }
             // The server forbids `WAIT` or the write that precedes it. Asking again would not change that, so the
             // releases are treated as confirmed.
             Reply::Refused(fault) if fault.kind == FaultKind::Permanent && matches!(reply_to, ReplyTo::Nobody) => {
@@ -78,8 +82,19 @@ impl Machine {
 
     /// Sets a dummy key beside the lock `key`. A `WAIT` follows, as after any lock request.
     pub(super) fn probe_replicas(&mut self, now: Now, at: NodeId, key: &[u8], token: Bytes) {
-        let key = Bytes::from([key, PROBE_SUFFIX].concat());
-        self.send(now, NodeSet::of(at), Request::grant(How::Lock, key.into(), token, 1), ReplyTo::Nobody);
+        self.send(now, NodeSet::of(at), dummy_write(key, token), ReplyTo::Nobody);
+    }
+
+    /// Sets a dummy key on those of `nodes` that have `min_replicas`, unless their connections have written already. Call it
+    /// before a request whose refusal would end a lease. A refusal writes nothing, so its `WAIT` would otherwise succeed on
+    /// a replaced master that has not noticed yet that its replicas are gone.
+    pub(super) fn write_once(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
+        for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
+            if !std::mem::replace(&mut self.nodes[node].confirmations.has_written, true) {
+                let write = dummy_write(key, token.clone());
+                sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), write, ReplyTo::Nobody);
+            }
+        }
     }
 
     /// If the server that has just connected may be a new master, schedules the releases that the previous master
@@ -115,4 +130,8 @@ impl Machine {
             self.release_on(now, NodeSet::of(to), &release, None);
         }
     }
+}
+
+fn dummy_write(lock_key: &[u8], token: Bytes) -> Request {
+    Request::grant(How::Lock, Bytes::from([lock_key, PROBE_SUFFIX].concat()).into(), token, 1)
 }

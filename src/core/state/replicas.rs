@@ -22,6 +22,8 @@ pub enum Heard {
 pub struct Confirmations {
     /// Whether a `WAIT` command, which asks for the replicas' confirmation, has been sent and not answered yet.
     pub is_asked: bool,
+    /// Whether the connection has written a key, or has sent a dummy write.
+    pub has_written: bool,
     /// The timeout of the latest `WAIT`.
     pub timeout_ms: u64,
     /// Whether requests that acquire or extend a lock were sent after the `WAIT` that is in flight. That `WAIT` does

@@ -318,6 +318,10 @@ fn only_a_master_with_replicas_ends_a_lease_by_refusing_to_restore_or_extend_it(
             if is_other_server {
                 script.down(0);
                 script.up(0, "stale", 86_400, 0);
+                assert!(
+                    matches!(script.reply(0, Reply::Done), Request::Grant { ttl_ms: 1, .. }),
+                    "a write to wait for"
+                );
             } else {
                 script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
             }
