@@ -305,7 +305,7 @@ impl World {
         let promoted_ns = if self.is_calm || self.rng.one_in(2) { self.now } else { self.now + self.fault_ns() };
         // After a second failover, the first server may be back, which was a replica in the meantime.
         let is_back = self.rng.one_in(3);
-        let uptime_s = self.rng.pick(&[1, 2, 3, 86_400]);
+        let uptime_s = self.rng.pick(if self.knobs.strikes_holders { &[0, 0, 1, 86_400] } else { &[1, 2, 3, 86_400] });
         self.nodes[node].take_over(self.now, promoted_ns, (!is_back).then_some(uptime_s));
     }
 
@@ -317,7 +317,7 @@ impl World {
             return;
         }
         (replaced.remains, replaced.second_replica) = (Remains::Replica, None);
-        let data = replaced.data.clone();
+        let (data, info) = (replaced.data.clone(), replaced.info(self.now));
         let lag_ns = self.rng.spread(100, LAG_MAX_MS) * NS_PER_MS;
         tell!(self, "n{node} is replaced, but goes on for {:.3} ms", ms(lag_ns));
         let tokens: Vec<TokenId> = self.nodes[node].keys().map(|key| key.token).collect();
@@ -329,7 +329,7 @@ impl World {
         let is_covered = self.is_guarded(node);
         self.promote_replica(node);
         self.nodes[node].take_over(self.now, self.now, Some(86_400));
-        self.nodes[node].former = Some(Former { data, is_covered });
+        self.nodes[node].former = Some(Former { info, data, is_covered });
         let is_open = |conn: &&mut Conn| conn.server == node && conn.is_server_open && !conn.is_to_replica;
         self.conns.iter_mut().filter(is_open).for_each(|conn| conn.is_to_former = true);
         self.at(self.now + lag_ns, Event::Demote(node as u8));
@@ -363,7 +363,7 @@ impl World {
     }
 
     /// A middlebox closes the connection between client and server.
-    fn reset(&mut self, client: usize, node: usize) {
+    pub fn reset(&mut self, client: usize, node: usize) {
         let Some(conn) = self.clients[client].links[node].conn() else { return };
         tell!(self, "the connection {conn} of c{client} to n{node} is reset");
         let on = &mut self.conns[conn];

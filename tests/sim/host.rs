@@ -150,6 +150,7 @@ impl World {
                         info.time_us
                     );
                     self.meet(conn, &info);
+                    self.clients[client].note_lineage(&info, &self.conns[conn].lineage);
                     self.handle(client, Input::Up { node, info: *info });
                     let of = &mut self.clients[client];
                     if of.machine.is_connected(node) {
@@ -164,14 +165,16 @@ impl World {
                         return self.fail("replies match their requests", format!("{kind:?} answers {awaited:?}"));
                     }
                     tell!(self, "c{client} <- n{node} {kind:?}: {}", short(&reply));
-                    self.clients[client].links[node].redial.was_of_use();
+                    self.clients[client].links[node].redial.answered(&reply);
                     if let Some((resource, token)) =
                         about.filter(|(_, token)| kind != RequestKind::Release && token.client == client)
                     {
                         self.hear(conn, resource, token, &reply);
                     }
                     self.conns[conn].unanswered -= 1;
+                    let before = about.and_then(|(_, token)| self.before_release(client, kind, &reply, token));
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
+                    self.check_warning(client, before);
                     self.check_place(client, kind, &reply);
                     self.note_search(conn, kind, &reply);
                     // After a flush, an answer that makes no sense ends the connection at once.
@@ -217,7 +220,7 @@ impl World {
             self.clients[client].doubt_keys(server);
         }
         if known.is_some_and(|known| known != met && !known.0.is_empty() && !met.0.is_empty()) {
-            self.clients[client].note_successor(info);
+            self.clients[client].note_successor(info, &self.conns[conn].lineage);
             // A server that the client has only refused so far is no predecessor.
             self.clients[client].successors |= self.clients[client].accepted & (1 << node);
         }
@@ -331,6 +334,7 @@ impl World {
         self.check_departures(client);
         self.check_cleanliness(client);
         self.check_perseverance(client);
+        self.check_blocking_minority(client);
         self.arm(client);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use redlock::core::request::{Bytes, Push, Reply, Request, RequestKind, ServerInfo};
+use redlock::core::request::{Bytes, Lineage, Push, Reply, Request, RequestKind, ServerInfo};
 
 use crate::rng::TokenId;
 
@@ -50,6 +50,8 @@ pub struct Conn {
     pub is_server_open: bool,
     /// The connection leads to the master that the server has replaced.
     pub is_to_former: bool,
+    /// It was made after that replacement.
+    pub is_misled: bool,
     /// The slot has left the server to which the connection leads.
     pub is_redirected: bool,
     /// The server to which the connection leads has become a replica of the node's master.
@@ -58,6 +60,10 @@ pub struct Conn {
     pub is_being_left: bool,
     /// The server is blocked in `WAIT` until this time at the latest, and executes nothing else of this connection.
     pub blocked_until_ns: Option<u64>,
+    /// When the server last began a `WAIT` for it.
+    pub waited_ns: u64,
+    /// What the server has said of its replication in the handshake.
+    pub lineage: Lineage,
     /// The number of requests whose answers the client has not read.
     pub unanswered: usize,
     /// The client has read that a database was flushed.
@@ -91,10 +97,13 @@ impl Conn {
             steady_ns: u64::MAX,
             is_server_open: false,
             is_to_former: false,
+            is_misled: false,
             is_redirected: false,
             is_to_replica: false,
             is_being_left: false,
             blocked_until_ns: None,
+            waited_ns: 0,
+            lineage: Lineage::default(),
             unanswered: 0,
             was_flushed: false,
             has_written: false,

@@ -2,7 +2,7 @@
 
 use keyspace::{Entry, Keyspace, Value};
 use redlock::core::claim::{RESTING, SHARED};
-use redlock::core::request::{Bytes, How, Reply, Request, ServerInfo, TICKET_BYTES};
+use redlock::core::request::{Bytes, How, Lineage, Reply, Request, ServerInfo, TICKET_BYTES};
 
 use crate::clock::Clock;
 use crate::rng::{Rng, TokenId};
@@ -73,6 +73,7 @@ const AN_HOUR_US: u64 = 3_600 * US_PER_S;
 /// A master that was replaced, but goes on for the clients that are still connected to it.
 #[derive(Debug)]
 pub struct Former {
+    pub info: ServerInfo,
     pub data: Keyspace,
     /// Every client guards against leases that its successor does not know.
     pub is_covered: bool,
@@ -97,6 +98,8 @@ pub struct Node {
     pub needs_replicas: bool,
     /// How often its process became a master after it had been a replica.
     pub promotions: u32,
+    /// The replication ID of the master that its process has replaced, if any.
+    followed: String,
     /// Until then, the server that takes over is still a replica.
     pub replica_until_ns: u64,
     pub is_up: bool,
@@ -138,6 +141,7 @@ impl Node {
             former: None,
             needs_replicas: false,
             promotions: 0,
+            followed: String::new(),
             replica_until_ns: 0,
             is_up: true,
             is_silent: false,
@@ -173,6 +177,12 @@ impl Node {
         }
     }
 
+    pub fn lineage(&self) -> Lineage {
+        let mut lineage = Lineage::default();
+        (lineage.id, lineage.followed) = (format!("{}.{}", self.starts, self.promotions), self.followed.clone());
+        lineage
+    }
+
     /// `TIME`.
     pub fn time_us(&self, now_ns: u64) -> u64 {
         (EPOCH_US * NS_PER_US + self.clock.at(now_ns) - self.zero_ns) / NS_PER_US + self.ahead_us
@@ -188,6 +198,7 @@ impl Node {
         self.is_up = true;
         self.starts += 1;
         self.promotions = 0;
+        self.followed.clear();
         self.started_ns = now_ns;
         self.started_us = self.time_us(now_ns);
         match boot {
@@ -208,6 +219,7 @@ impl Node {
         self.is_up = true;
         self.started_ns = now_ns;
         self.replica_until_ns = promoted_ns;
+        self.followed = self.lineage().id;
         self.promotions += 1;
         if let Some(uptime_s) = uptime_s {
             self.starts += 1;

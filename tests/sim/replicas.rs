@@ -54,6 +54,7 @@ impl World {
     pub fn wait_for_replica(&mut self, conn: ConnId, timeout_ms: u64) {
         let until_ns = self.now + timeout_ms * NS_PER_MS;
         self.conns[conn].blocked_until_ns = Some(until_ns);
+        self.conns[conn].waited_ns = self.now;
         if !self.conns[conn].has_written {
             return self.end_wait(conn);
         }
@@ -213,6 +214,7 @@ impl World {
         if is_clear
             && self.knobs.hides_one_in == 0
             && is_own
+            && self.conns.iter().all(|conn| conn.client != client || !conn.is_misled)
             && is_granted_since
             && has(|fault| fault.text.contains("took over"))
         {

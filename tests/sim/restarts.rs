@@ -6,7 +6,7 @@ use std::ops::Range;
 use redlock::core::config::{Config, RestartGuard};
 use redlock::core::operation::LeaseState;
 use redlock::core::report::{Failure, Outcome};
-use redlock::core::request::{How, MAX_NODES, Reply, Request, ServerInfo};
+use redlock::core::request::{How, Lineage, MAX_NODES, Reply, Request, ServerInfo};
 use redlock::core::validity::upper_bound;
 
 use crate::client::{Asked, Claim, Client, Pending};
@@ -35,8 +35,10 @@ pub struct History {
     ordinary_ttl_ms: u64,
     /// The client has extended a lock by its token, which may have concerned any resource.
     has_extended_by_token: bool,
-    /// The client has met a new server process that was not an old replica.
+    /// The client has met a new server process that was neither an old replica nor one of the last master.
     has_seen_restart: bool,
+    /// The replication ID of the last master that the client has met.
+    replication_id: String,
     /// When the client last completed a handshake with each node. The server process is at least that old.
     pub connected_ns: [u64; MAX_NODES],
 }
@@ -68,8 +70,17 @@ impl Client {
     }
 
     /// The client has connected to another process than the last time.
-    pub fn note_successor(&mut self, info: &ServerInfo) {
-        self.history.has_seen_restart |= info.promotion.is_empty() || info.uptime_s < OLD_S;
+    pub fn note_successor(&mut self, info: &ServerInfo, lineage: &Lineage) {
+        let has_followed = !lineage.followed.is_empty() && lineage.followed == self.history.replication_id;
+        self.history.has_seen_restart |= info.promotion.is_empty() || info.uptime_s < OLD_S && !has_followed;
+    }
+
+    /// The client has completed a handshake.
+    pub fn note_lineage(&mut self, info: &ServerInfo, lineage: &Lineage) {
+        if !info.is_replica {
+            self.history.replication_id.clone_from(&lineage.id);
+        }
+        self.machine.note_lineage(info, lineage.clone());
     }
 }
 

@@ -58,6 +58,7 @@ impl World {
             (Asked::Unlock { claim }, Completion::Done) => {
                 let token = self.clients[client].claims[claim].token;
                 self.check_deletions(pending, token);
+                self.note_unlock(client, claim);
             }
             (Asked::UnlockToken { token }, Completion::Done) => self.check_deletions(pending, token),
             (Asked::Extend { claim, ttl_ms }, Completion::Done) => {

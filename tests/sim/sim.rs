@@ -19,6 +19,7 @@ mod mixed;
 mod model;
 mod net;
 mod node;
+mod recovery;
 mod replicas;
 mod restarts;
 mod results;

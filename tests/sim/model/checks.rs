@@ -6,9 +6,11 @@ use std::rc::Rc;
 use redlock::core::machine::census::Census;
 use redlock::core::time::NS_PER_MS;
 
-use super::client::Claim;
+use super::client::{Claim, at};
 use super::node::Node;
+use super::scenario::{Act, Trouble};
 use super::world::{CLIENTS, NODES, Wire, World};
+use crate::recovery::CLOSURE;
 use crate::rng::TokenId;
 use crate::trace::named;
 
@@ -113,6 +115,16 @@ impl World {
         }
     }
 
+    /// Without faults, an unlock leaves neither an extension in progress nor anything that a close would warn of.
+    pub fn check_unlock_is_final(&mut self, client: usize) {
+        let (of, scenario) = (&self.clients[client], &self.scenario);
+        let is_undisturbed = scenario.replicated > 0 && scenario.trouble == Trouble::Nothing && scenario.jumps == 0;
+        let is_extending = of.asides.iter().any(|aside| aside.1 == Act::ExtendAside);
+        if is_undisturbed && (is_extending || of.machine.locks_left(at(self.now_ns)) > 0) {
+            self.fail(CLOSURE, format!("c{client} has unlocked, but is not done with its lease"));
+        }
+    }
+
     fn check_bounds(&mut self, client: usize) {
         let longest = |wire: &Rc<Wire>| wire.to_node.len().max(wire.to_client.len()).max(wire.unaccounted.len());
         let longest = self.wires[client].iter().map(longest).max().unwrap_or_default();
@@ -135,7 +147,7 @@ impl World {
         let is_left =
             |token: TokenId| token.client == client && of.claim.as_ref().is_none_or(|claim| claim.token != token);
         let left = self.nodes.iter().enumerate().find_map(|(at, node)| {
-            let key = node.keys().find(|key| is_left(key.token))?;
+            let key = node.keys().find(|key| is_left(key.token) && self.scenario.wanted[client].has(key.resource))?;
             Some(format!("{} is left on n{at}, and c{client} knows nothing of it", named(key.token)))
         });
         if let Some(detail) = left {
@@ -145,7 +157,7 @@ impl World {
 
     fn check_rest(&mut self, client: usize) {
         let of = &self.clients[client];
-        if of.pending.is_some() {
+        if of.pending.is_some() || !of.asides.is_empty() {
             return self.fail(ENDING, format!("c{client} waits for ever"));
         }
         let census = of.machine.census();

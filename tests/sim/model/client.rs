@@ -60,6 +60,8 @@ pub struct Client {
     pub script: &'static [Act],
     /// The operation in progress.
     pub pending: Option<(OpId, Act)>,
+    /// The operations that the script does not wait for.
+    pub asides: Vec<(OpId, Act)>,
     pub claim: Option<Claim>,
     /// The hash of all fields above.
     pub fingerprint: u128,
@@ -72,6 +74,7 @@ impl Client {
             tokens: Tokens { client: client as u8, count: 0 },
             script: scenario.scripts[client],
             pending: None,
+            asides: Vec::new(),
             claim: None,
             fingerprint: 0,
         }
@@ -82,9 +85,8 @@ impl Client {
     }
 
     pub fn note_fingerprint(&mut self) {
-        let Client { machine, tokens, script, pending, claim, fingerprint: _ } = self;
-        let pending = pending.map(|(op, act)| (op, act as u8));
-        self.fingerprint = fingerprint(&(machine, tokens, script.len(), pending, claim));
+        let Client { machine, tokens, script, pending, asides, claim, fingerprint: _ } = self;
+        self.fingerprint = fingerprint(&(machine, tokens, script.len(), pending, asides, claim));
     }
 
     /// The next step of the script.
@@ -96,7 +98,8 @@ impl Client {
     pub fn operation(&self, act: Act, wanted: Wanted, fence: bool) -> Operation {
         let lease = self.claim.as_ref().map(|claim| claim.lease).unwrap_or_default();
         match act {
-            Act::Extend => Operation::Extend { lease, ttl_ms: TTL_MS },
+            Act::LockAside => self.operation(Act::Lock, Wanted { names: 1 << self.script.len(), ..wanted }, fence),
+            Act::Extend | Act::ExtendAside => Operation::Extend { lease, ttl_ms: TTL_MS },
             Act::Inspect => Operation::Inspect { key: key_of(0) },
             Act::Unlock => Operation::Unlock { lease },
             Act::Lock | Act::Retry | Act::Wait => Operation::Lock(LockParams {

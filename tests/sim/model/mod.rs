@@ -41,6 +41,9 @@ fn no_interleaving_breaks_a_promise() {
     if std::env::var("MODEL").is_ok_and(|size| size == "full") {
         scenarios.extend(scenario::large());
     }
+    let only = std::env::var("ONLY").unwrap_or_default();
+    scenarios.retain(|scenario| scenario.to_string().contains(&only));
+    assert!(!scenarios.is_empty(), "no scenario is described with {only:?}");
     let (rest, has_failed) = (Mutex::new(VecDeque::from(scenarios)), AtomicBool::new(false));
     let explore_all = |take: fn(&mut VecDeque<Scenario>) -> Option<Scenario>| {
         let next = || take(&mut rest.lock().unwrap());

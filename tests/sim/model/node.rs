@@ -75,6 +75,9 @@ impl Node {
 
     /// Executes a command. Returns the reply, and the keys that it has read.
     pub fn execute(&mut self, now_ns: u64, request: &Request) -> (Reply, Vec<Bytes>) {
+        if let Request::Confirm { replicas, .. } = *request {
+            return (Reply::Count(replicas), Vec::new());
+        }
         // Commands use a cached time, which may be a millisecond old.
         let reply = server::execute(&mut self.data, (clock_ms(now_ns) - 1) * US_PER_MS, request);
         (reply, self.data.take_read())

@@ -20,7 +20,7 @@ const LIMITED: Wanted = Wanted { limit: 2, ..Wanted::PLAIN };
 const RESTING: Wanted = Wanted { min_hold_ms: 100, ..Wanted::PLAIN };
 
 /// The next step of a client. After a failed lock, only a retry is possible.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Act {
     /// One attempt.
     Lock,
@@ -32,6 +32,10 @@ pub enum Act {
     Unlock,
     /// Find out who holds the lock.
     Inspect,
+    /// Another thread begins to lock a name that nobody else wants, and leaves it to expire.
+    LockAside,
+    /// Another thread begins to extend the lease.
+    ExtendAside,
 }
 
 /// The single fault of a run, which may occur at any moment.
@@ -64,6 +68,8 @@ pub struct Scenario {
     pub newcomer: bool,
     /// Somebody else has the lock on the first two nodes for the whole run.
     pub has_third: bool,
+    /// On this many nodes, clients wait for a replica, which always confirms.
+    pub replicated: usize,
 }
 
 impl Scenario {
@@ -80,6 +86,7 @@ impl Scenario {
             held: false,
             newcomer: false,
             has_third: false,
+            replicated: 0,
         }
     }
 
@@ -103,6 +110,10 @@ impl Scenario {
 
     pub const fn fenced(self) -> Scenario {
         Scenario { fence: true, ..self }
+    }
+
+    const fn replicated(self, replicated: usize) -> Scenario {
+        Scenario { replicated, ..self }
     }
 
     const fn pushed(self) -> Scenario {
@@ -133,11 +144,14 @@ impl Scenario {
 
     /// Whether the nodes are equivalent. They are not if a client waits, because it asks one of them first.
     pub fn are_nodes_alike(&self) -> bool {
-        !self.has_third && !self.scripts.iter().any(|script| script.contains(&Act::Wait))
+        !self.has_third
+            && matches!(self.replicated, 0 | NODES)
+            && !self.scripts.iter().any(|script| script.contains(&Act::Wait))
     }
 
     pub fn config(&self) -> Config {
         Config { restart_guard: self.guard, max_ttl_ms: Some(TTL_MS), queue: self.queue, ..Config::new(NODES) }
+            .with_min_replicas(&[1; NODES][..self.replicated])
     }
 }
 
@@ -168,7 +182,7 @@ pub fn small() -> Vec<Scenario> {
 
 /// Scenarios that take longer.
 pub fn large() -> Vec<Scenario> {
-    use Act::{Extend, Lock, Retry, Unlock, Wait};
+    use Act::{Extend, ExtendAside, Lock, LockAside, Retry, Unlock, Wait};
     let mut large = vec![
         Scenario::new(&[Lock, Unlock], &[Lock, Unlock]),
         Scenario::new(&[Lock], &[Lock]).with(Trouble::Restart),
@@ -189,6 +203,10 @@ pub fn large() -> Vec<Scenario> {
         Scenario::held(&[Extend], &[Wait]).of(SHARED, Wanted::PLAIN).jumps(1),
         Scenario::held(&[Unlock], &[Wait]).of(SEVERAL, SECOND),
         Scenario::held(&[Unlock], &[Lock]).of(RESTING, Wanted::PLAIN).jumps(1),
+        Scenario::held(&[LockAside, LockAside, Unlock], &[]).replicated(2),
+        Scenario::held(&[LockAside, ExtendAside, Unlock], &[]).replicated(2),
+        Scenario::held(&[LockAside, LockAside, Unlock], &[]).replicated(1).with(Trouble::Reset),
+        Scenario::held(&[LockAside, LockAside, Unlock], &[Lock]).replicated(1),
     ];
     for trouble in TROUBLES {
         large.extend([
@@ -232,6 +250,7 @@ impl fmt::Display for Scenario {
             (self.pushes && !self.queue, "pushes"),
             (self.queue, "queue"),
             (self.newcomer, "newcomer"),
+            (self.replicated > 0, "replicas"),
         ] {
             if is {
                 write!(f, "; {what}")?;

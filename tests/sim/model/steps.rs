@@ -145,7 +145,7 @@ impl World {
     /// Whether the client has no further operations, no lock and no deadline.
     fn is_done(&self, client: usize) -> bool {
         let of = &self.clients[client];
-        let is_idle = of.script.is_empty() && of.pending.is_none() && of.claim.is_none();
+        let is_idle = of.script.is_empty() && of.pending.is_none() && of.asides.is_empty() && of.claim.is_none();
         is_idle && !of.machine.is_due(at(self.now_ns))
     }
 

@@ -251,7 +251,10 @@ impl World {
         let operation = of.operation(act, wanted, fence);
         let (machine, mut context) = of.context(now_ns);
         let op = machine.submit(&mut context, operation);
-        of.pending = Some((op, act));
+        match act {
+            Act::LockAside | Act::ExtendAside => of.asides.push((op, act)),
+            _ => of.pending = Some((op, act)),
+        }
         self.settle(client);
     }
 
@@ -293,7 +296,15 @@ impl World {
     }
 
     fn completed(&mut self, client: usize, op: OpId, result: Result<Completion, Failure>) {
+        let now = at(self.now_ns);
         let of = self.client(client);
+        if let Some(aside) = of.asides.iter().position(|aside| aside.0 == op) {
+            of.asides.remove(aside);
+            if let Ok(Completion::Locked { lease, .. }) = result {
+                of.machine.forget(|| now, lease);
+            }
+            return;
+        }
         let Some((_, act)) = of.pending.take_if(|pending| pending.0 == op) else {
             return self.fail(ENDING, format!("c{client} has no such operation under way"));
         };
@@ -310,6 +321,7 @@ impl World {
             (Act::Unlock, result) => {
                 if let Some(claim) = of.claim.take() {
                     self.check_success(RELEASE, client, claim.confirmations, result.is_ok());
+                    self.check_unlock_is_final(client);
                     let now_ns = self.now_ns;
                     let (machine, context) = self.client(client).context(now_ns);
                     machine.forget(|| context.now, claim.lease);
@@ -320,7 +332,7 @@ impl World {
                 let confirmations = of.claim.as_mut().map_or(0, |claim| std::mem::take(&mut claim.confirmations));
                 self.check_success(EXTENSION, client, confirmations, result.is_ok());
             }
-            (Act::Inspect, _) => {}
+            (Act::Inspect | Act::LockAside | Act::ExtendAside, _) => {}
         }
     }
 
