@@ -10,6 +10,9 @@ use crate::core::state::ops::{LockOp, Op, Phase};
 use crate::core::state::round::{Answer, Round};
 use crate::core::state::timers::Sleeper;
 
+/// How many node timeouts a distant node may take after the caller's waiting time is over.
+const DISTANT_TIMEOUTS_MAX: u64 = 5;
+
 impl Machine {
     /// Sets the timer of a lock operation that waits for answers to its earliest cutoff, if it has one.
     #[cold]
@@ -80,7 +83,9 @@ impl Machine {
         let (node, limit) = (&self.nodes[at], lock.limit_mono_ns().filter(|_| self.patience != Patience::None)?);
         let due = if node.parked.is_empty() {
             let since = node.silent_since().filter(|_| node.is_slow)?.max(round.asked.mono_ns);
-            since.saturating_add(self.node_timeout_ns().max(node.usual_reply_ns().unwrap_or(0) / 2))
+            let trips_ns = node.usual_reply_ns().filter(|_| node.was_answer_slow).unwrap_or(0) / 2;
+            let timeout_ns = self.node_timeout_ns();
+            since.saturating_add(trips_ns.clamp(timeout_ns, timeout_ns.saturating_mul(DISTANT_TIMEOUTS_MAX)))
         } else {
             node.search.waits_from_ns(round.asked).saturating_add(self.connect_timeout_ns())
         };
