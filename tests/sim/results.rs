@@ -32,7 +32,7 @@ impl World {
             Err(failure) => {
                 self.check_failure(pending, failure);
                 self.check_late_grant(client, failure);
-                self.check_harmless_failure(pending, failure);
+                self.check_harmless_failure(client, pending, failure);
                 self.check_guards(client, pending, failure);
                 self.check_failover_cause(client, pending, failure);
             }

@@ -9,9 +9,10 @@
 use super::Machine;
 use super::repeat::call_of;
 use crate::core::config::{PATIENT_CONNECT_MS, PATIENT_REPLY_MS, Patience};
+use crate::core::quorum::NodeSet;
 use crate::core::request::NodeId;
 use crate::core::state::lease::Stage;
-use crate::core::state::node::ReplyTo;
+use crate::core::state::node::{LinkState, ReplyTo};
 use crate::core::state::ops::Op;
 use crate::core::state::round::Round;
 use crate::core::time::{NS_PER_MS, Now};
@@ -51,6 +52,20 @@ impl Machine {
             Some(Op::Lock(_) | Op::Ready { .. } | Op::WaitLost { .. }) | None => return false,
         };
         round.is_open(self.quorum)
+    }
+
+    /// Returns the suspects among `nodes` that were given up as a minority, and whose patient timeout is not over. An
+    /// extension or release still counts on them, because too few of the other nodes may have the key.
+    pub(super) fn recent_suspects(&self, now: Now, nodes: NodeSet) -> NodeSet {
+        if self.patience == Patience::None {
+            return NodeSet::EMPTY;
+        }
+        let is_recent = |since: u64| now.mono_ns < since.saturating_add(self.longest_reply_ns());
+        nodes.filter(|at| {
+            let node = &self.nodes[at];
+            let has_room = node.link == LinkState::Up && !node.is_full() && node.releases.are_accounted_for();
+            has_room && node.is_suspect() && node.silent_since().is_some_and(is_recent)
+        })
     }
 
     /// Marks the nodes that have missed the node timeout. This precedes all timeouts of a tick, so that no node is
