@@ -23,6 +23,11 @@ impl Machine {
         }
     }
 
+    /// Plans the cutoffs of all lock operations, because a node has become slow or has lost its connection.
+    pub(super) fn plan_cutoffs(&mut self) {
+        self.ops_that(|op| matches!(op, Op::Lock(_))).into_iter().for_each(|op| self.plan_cutoff(op));
+    }
+
     /// Counts the nodes whose cutoff has passed as failed, and continues the operation without them.
     pub(super) fn cut_off(&mut self, cx: &mut Context<'_>, op: OpId) {
         let Some((lock, round)) = self.open_round(op) else { return };
@@ -51,7 +56,7 @@ impl Machine {
         }
     }
 
-    /// Returns the lock operation and the answers that it has so far, if it needs more of them to go on.
+    /// Returns the lock operation and the answers that it has so far, if it is waiting for the nodes.
     fn open_round(&self, op: OpId) -> Option<(&LockOp, &Round)> {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return None };
         match &lock.phase {
@@ -87,7 +92,10 @@ impl Machine {
             let timeout_ns = self.node_timeout_ns();
             since.saturating_add(trips_ns.clamp(timeout_ns, timeout_ns.saturating_mul(DISTANT_TIMEOUTS_MAX)))
         } else {
-            node.search.waits_from_ns(round.asked).saturating_add(self.connect_timeout_ns())
+            // The old connection may still have to be left, which gets no added time either.
+            let left =
+                node.search.waits_from_ns(round.asked).min(round.asked.mono_after_ms(self.config.node_timeout_ms));
+            left.saturating_add(self.connect_timeout_ns())
         };
         Some(due.max(limit))
     }

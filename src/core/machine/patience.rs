@@ -77,7 +77,7 @@ impl Machine {
         let slow = self.all_nodes().filter(is_newly_slow);
         if self.patience != Patience::None && !slow.is_empty() {
             slow.iter().for_each(|at| self.nodes[at].is_slow = true);
-            self.ops_that(|op| matches!(op, Op::Lock(_))).into_iter().for_each(|op| self.plan_cutoff(op));
+            self.plan_cutoffs();
         }
     }
 
