@@ -81,7 +81,8 @@ impl Machine {
             (&ReplyTo::Vote { lease, .. }, _, RequestKind::Grant(_)) => Some(self.leases.get(lease)?.vote_request()),
             (&ReplyTo::Extension { lease, ttl_ms, .. }, ..) => {
                 let limit = self.counter_limit(self.median_time_us(now));
-                Some(self.leases.get(lease)?.extend_request(ttl_ms, limit, None))
+                let lease = self.leases.get(lease).filter(|lease| !lease.stage.is_releasing())?;
+                Some(lease.extend_request(ttl_ms, limit, None))
             }
             (&ReplyTo::TokenExtension { is_plain, .. }, Some(Op::ByToken(call)), _) => {
                 let ttl_ms = call.ttl_ms.filter(|_| call.claim.plain().is_some() == is_plain)?;

@@ -461,3 +461,13 @@ fn an_unlock_overtakes_the_confirmation_of_another_lock_but_not_that_of_an_exten
         assert!(script.asked[0].iter().any(is_repeated));
     }
 }
+
+#[test]
+fn the_extension_of_a_released_lease_is_not_repeated_on_the_new_master() {
+    let mut script = replicated();
+    let lease = script.confirmed_lock(one_attempt(TTL_MS));
+    let extension = script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
+    script.submit(Operation::Unlock { lease });
+    script.answer_all(&Reply::Done, &read_only());
+    assert_eq!(script.failure(extension).status, Status::Lost);
+}
