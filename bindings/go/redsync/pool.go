@@ -111,14 +111,20 @@ func (c *clients) leave() error {
 // maxTimeout is the library's own limit for a connection without replies.
 const maxTimeout = 2 * time.Second
 
+// libraryTimeouts stands for the library's default timeouts.
+const libraryTimeouts time.Duration = -1
+
 // withTimeout returns the client with at least this node timeout. There are few timeouts, because each has connections of its own
-// and a program may compute a new expiry for every lock.
+// and a program may compute a new expiry for every lock. With libraryTimeouts, the client has no timeout of its own.
 func (c *clients) withTimeout(atLeast time.Duration) (*redlock.Client, error) {
 	timeout := time.Millisecond
 	for timeout < min(atLeast, maxTimeout) {
 		timeout *= 2
 	}
 	timeout = min(timeout, maxTimeout)
+	if atLeast == libraryTimeouts {
+		timeout = libraryTimeouts
+	}
 	c.Lock()
 	defer c.Unlock()
 	if client := c.byTimeout[timeout]; client != nil {
@@ -133,8 +139,10 @@ func (c *clients) withTimeout(atLeast time.Duration) (*redlock.Client, error) {
 
 func (c *clients) open(timeout time.Duration) (*redlock.Client, error) {
 	// With a default TTL of its own, the client does not read REDLOCK_TTL.
-	options := []redlock.Option{redlock.WithNodeTimeout(timeout), redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay),
-		redlock.WithDefaultTTL(defaultExpiry)}
+	options := []redlock.Option{redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay), redlock.WithDefaultTTL(defaultExpiry)}
+	if timeout != libraryTimeouts {
+		options = append(options, redlock.WithNodeTimeout(timeout))
+	}
 	if len(c.servers) == 0 {
 		return redlock.New(nil, options...)
 	}

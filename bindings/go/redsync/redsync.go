@@ -39,9 +39,8 @@ const (
 	defaultTimeoutFactor = 0.05
 )
 
-// defaultMinTimeout keeps a slow server from looking like one that is down. In redsync, the timeout factor applies only to locking,
-// and by default go-redis waits seconds for a reply regardless.
-const defaultMinTimeout = time.Second
+// patientTimeout is how long the library waits by default for a node that the quorum needs.
+const patientTimeout = time.Second
 
 var (
 	// ErrFailed is returned by [Mutex.Lock] if the lock was busy or the context has ended. If the servers have failed, the
@@ -108,7 +107,7 @@ func (r *Redsync) Close() error { return r.close() }
 func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 	m := &Mutex{
 		rs: r, name: name, expiry: defaultExpiry, tries: defaultTries,
-		driftFactor: defaultDriftFactor, timeoutFactor: defaultTimeoutFactor, minTimeout: defaultMinTimeout,
+		driftFactor: defaultDriftFactor, timeoutFactor: defaultTimeoutFactor,
 		delay: func(int) time.Duration {
 			return minRetryDelay + mathrand.N(maxRetryDelay-minRetryDelay)
 		},
@@ -169,9 +168,10 @@ func WithDriftFactor(factor float64) Option {
 }
 
 // WithTimeoutFactor sets how long calls wait for a node, as a share of the expiry. The result is rounded up to a power of
-// two in milliseconds, and is at most 2 s. The default is 0.05, but at least a second.
+// two in milliseconds, and is at most 2 s. The default is 0.05. If that gives less than a second, the library's default timeouts
+// apply instead, which wait for a second where the quorum needs a node.
 func WithTimeoutFactor(factor float64) Option {
-	return OptionFunc(func(m *Mutex) { m.timeoutFactor, m.minTimeout = factor, 0 })
+	return OptionFunc(func(m *Mutex) { m.timeoutFactor, m.hasTimeoutFactor = factor, true })
 }
 
 // WithGenValueFunc sets the function that generates the value of the lock.
@@ -192,10 +192,11 @@ func WithShufflePools(bool) Option { return OptionFunc(func(*Mutex) {}) }
 type Mutex struct {
 	rs                         *Redsync
 	name, value                string
-	expiry, minTimeout         time.Duration
+	expiry                     time.Duration
 	tries                      int
 	delay                      DelayFunc
 	driftFactor, timeoutFactor float64
+	hasTimeoutFactor           bool
 	genValue                   func() (string, error)
 	setNXOnExtend              bool
 	until                      time.Time
@@ -249,8 +250,15 @@ func (m *Mutex) TryLock() error { return m.TryLockContext(context.Background()) 
 // TryLockContext acquires the lock with a single attempt.
 func (m *Mutex) TryLockContext(ctx context.Context) error { return m.lock(ctx, 1) }
 
-func (m *Mutex) client() (*redlock.Client, error) {
-	return m.rs.clients.withTimeout(max(time.Duration(float64(m.expiry)*m.timeoutFactor), m.minTimeout))
+func (m *Mutex) client() (*redlock.Client, error) { return m.rs.clients.withTimeout(m.timeout()) }
+
+func (m *Mutex) timeout() time.Duration {
+	timeout := time.Duration(float64(m.expiry) * m.timeoutFactor)
+	if !m.hasTimeoutFactor && timeout < patientTimeout {
+		// A timeout that the program has not chosen must not make a slow server look like one that is down.
+		return libraryTimeouts
+	}
+	return timeout
 }
 
 func (m *Mutex) lock(ctx context.Context, tries int) error {
@@ -272,8 +280,15 @@ func (m *Mutex) lock(ctx context.Context, tries int) error {
 	}
 	// Rounded up, because the client warns of a wait below a millisecond.
 	wait := (m.wait(tries) + time.Millisecond - 1).Truncate(time.Millisecond)
-	lease, err := client.Lock(ctx, m.name, redlock.WithTTL(m.expiry), ownership, redlock.WithWait(wait),
-		redlock.WithoutWatch(), redlock.WithoutReportRemaining())
+	lock := func(wait time.Duration) (*redlock.Lease, error) {
+		return client.Lock(ctx, m.name, redlock.WithTTL(m.expiry), ownership, redlock.WithWait(wait),
+			redlock.WithoutWatch(), redlock.WithoutReportRemaining())
+	}
+	lease, err := lock(wait)
+	if wait > 0 && m.timeout() == libraryTimeouts && errors.Is(err, redlock.ErrNoQuorum) {
+		// The end of a wait cuts a slow attempt short, but the sum of the delays is no time limit.
+		lease, err = lock(0)
+	}
 	if err != nil {
 		return lockFailure(err)
 	}
