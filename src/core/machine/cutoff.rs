@@ -86,16 +86,15 @@ impl Machine {
     /// node still gets two of its round trips, or the last attempt could never tell a busy lock from an outage.
     fn callers_cutoff(&self, lock: &LockOp, round: &Round, at: NodeId) -> Option<u64> {
         let (node, limit) = (&self.nodes[at], lock.limit_mono_ns().filter(|_| self.patience != Patience::None)?);
-        let due = if node.parked.is_empty() {
+        let timeout_ns = self.node_timeout_ns();
+        let due = if let Some(oldest) = node.parked.front() {
+            // The old connection may still have to be left, which gets no added time either.
+            let left = node.search.waits_from_ns(oldest.since).min(oldest.since.mono_ns.saturating_add(timeout_ns));
+            left.saturating_add(self.connect_timeout_ns())
+        } else {
             let since = node.silent_since().filter(|_| node.is_slow)?.max(round.asked.mono_ns);
             let trips_ns = node.usual_reply_ns().filter(|_| node.was_answer_slow).unwrap_or(0) / 2;
-            let timeout_ns = self.node_timeout_ns();
             since.saturating_add(trips_ns.clamp(timeout_ns, timeout_ns.saturating_mul(DISTANT_TIMEOUTS_MAX)))
-        } else {
-            // The old connection may still have to be left, which gets no added time either.
-            let left =
-                node.search.waits_from_ns(round.asked).min(round.asked.mono_after_ms(self.config.node_timeout_ms));
-            left.saturating_add(self.connect_timeout_ns())
         };
         Some(due.max(limit))
     }

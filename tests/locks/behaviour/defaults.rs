@@ -91,8 +91,9 @@ fn a_wait_or_a_chosen_timeout_removes_the_added_time() {
     cluster[0].stop();
     takes_ms(400..900, || handle.lock(&request("limited", 400))).expect_err("no answer");
     takes_ms(100..900, || exact.lock(&request("limited", 0))).expect_err("no answer");
-    let new = || Redlock::new(&cluster.urls(), &Options::default())?.lock(&request("limited", 1));
-    takes_ms(500..950, new).expect_err("no connection");
+    let new = Redlock::new(&cluster.urls(), &Options::default()).expect("valid options");
+    takes_ms(500..950, || new.lock(&request("limited", 1))).expect_err("no connection");
+    takes_ms(0..450, || new.lock(&request("limited", 1))).expect_err("the connection has had its time");
 }
 
 #[test]
