@@ -42,7 +42,7 @@ impl Machine {
         };
         for at in late.iter() {
             let (node, waited_ns) = (&self.nodes[at], cx.now.mono_ns.saturating_sub(round.asked.mono_ns));
-            let fault = if node.has_connection() { Node::timeout(waited_ns) } else { node.why_down() };
+            let fault = if node.has_connection() { Node::timeout(waited_ns) } else { node.connect_timeout(waited_ns) };
             round.answer(at, Answer::Failed(fault.into()), cx.now);
         }
         if is_last && attempt.is_some() {
