@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import sys
 from urllib.parse import urlsplit
 
 import pytest
@@ -21,7 +22,9 @@ class Proxy:
     """Until the end of the test, new clients also keep their timeouts, which the fixture would otherwise raise."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, round_trip_ms: int = 0) -> None:
-        monkeypatch.setattr(sitecustomize, "ROOM_MS", 0)
+        # A worker of xdist has also loaded that file at its start, under another name.
+        for module in sitecustomize, sys.modules.get("sitecustomize", sitecustomize):
+            monkeypatch.setattr(module, "ROOM_MS", 0, raising=False)
         self._port = _ask(f"PROXY {round_trip_ms}")
         self.url = f"redis://127.0.0.1:{self._port}"
 
