@@ -96,11 +96,16 @@ fn a_delayed_set_is_not_executed(is_hung_up: bool) {
     assert!(wait_for(Duration::from_secs(2), is_noticed), "the delayed node is noticed");
     assert!(wait_for(Duration::from_secs(2), is_paid), "a new connection carries the release");
     assert!(Instant::now() < delayed_until, "the machine is too slow for this test");
+    // With `min_replicas`, the new connection sets a dummy key, so that a replica has something to confirm.
+    let (has_replicas, mut dummy_sets) = (replica_allowance_ms(&cluster) > 0, 0);
     while Instant::now() < delayed_until + Duration::from_millis(500) {
+        if has_replicas && Instant::now() + Duration::from_millis(200) < delayed_until {
+            dummy_sets = calls(&cluster[0], "set");
+        }
         assert_eq!(cluster[0].get(&key), None, "the SET ran after its release");
         thread::sleep(Duration::from_millis(20));
     }
-    assert_eq!(calls(&cluster[0], "set"), 0, "its connection was killed");
+    assert_eq!(calls(&cluster[0], "set"), dummy_sets, "its connection was killed");
 }
 
 #[test]
