@@ -43,6 +43,11 @@ impl Notifier {
     /// Waits until no call of `notify` uses the descriptor. Call this before closing it.
     pub fn unregister(&self) {
         self.fd.store(NONE, Ordering::SeqCst);
+        // A thread that was killed in `notify` never finishes it.
+        #[cfg(windows)]
+        if super::are_other_threads_killed() {
+            return;
+        }
         while self.notifying.load(Ordering::SeqCst) > 0 {
             // A yield lets no thread of a lower real-time priority run (sched_yield(2)).
             std::thread::sleep(Duration::from_micros(50));

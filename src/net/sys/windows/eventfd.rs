@@ -40,7 +40,7 @@ impl EventFd {
 
     /// Makes the descriptor readable until it is drained.
     pub fn signal(&self) {
-        let mut is_signalled = self.lock();
+        let Some(mut is_signalled) = self.lock() else { return };
         if !*is_signalled {
             *is_signalled = self.descriptor.socket.send(&[SIGNAL]).is_ok();
         }
@@ -51,7 +51,7 @@ impl EventFd {
     /// Windows may deliver a datagram after `send` has returned. A signal that arrived after this call would keep an event
     /// loop busy, so this waits for it.
     pub fn drain(&self) -> bool {
-        let mut is_signalled = self.lock();
+        let Some(mut is_signalled) = self.lock() else { return false };
         let mut was_signalled = *is_signalled;
         loop {
             let mut byte = [0];
@@ -87,8 +87,12 @@ impl EventFd {
         matches!(poll(&mut [PollFd::new(self.fd(), Interest::READ)], Some(DELIVERY_MAX_NS)), Ok(Polled::Ready(1)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, bool> {
-        self.is_signalled.lock().unwrap_or_else(PoisonError::into_inner)
+    /// `None` if the process is exiting, and Windows has killed the thread that held the mutex.
+    fn lock(&self) -> Option<MutexGuard<'_, bool>> {
+        if super::are_other_threads_killed() {
+            return self.is_signalled.try_lock().ok();
+        }
+        Some(self.is_signalled.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
