@@ -18,18 +18,18 @@ jobs:
       DEBFULLNAME: ${{ vars.DEBFULLNAME }}
       DEBEMAIL: ${{ vars.DEBEMAIL }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 24
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: make test-dist
       - run: make check-release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: target/dist
@@ -39,9 +39,26 @@ jobs:
     permissions:
       contents: read
     uses: ./.github/workflows/windows.yml
+  # `make test-dist` has no Docker in its container, and so no Node.js for musl.
+  alpine:
+    needs: build
+    strategy:
+      matrix:
+        system: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 15
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
+        with:
+          name: dist
+          path: target/dist
+      - run: tests/install/alpine target/dist/libredlock-*.tgz
   publish:
     if: github.event_name == 'push'
-    needs: [build, windows]
+    needs: [build, windows, alpine]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
@@ -49,16 +66,16 @@ jobs:
       contents: write # the release and its files
       id-token: write # the registries trust this workflow, and no token is stored
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 24 # trusted publishing needs npm 11.5.1 or later
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: target/dist
       # This fails before the first upload if RubyGems does not trust the workflow.
-      - uses: rubygems/configure-rubygems-credentials@v1.0.0
+      - uses: rubygems/configure-rubygems-credentials@v2.1.0
       - run: make publish
         env:
           GH_TOKEN: ${{ github.token }}

@@ -15,26 +15,50 @@ jobs:
       options: --init --privileged
     timeout-minutes: 360
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the suites `released` and `semver` need the last release
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 24
-      - uses: actions/setup-java@v4
+      - uses: actions/setup-java@v6
         with:
           distribution: temurin
           java-version: 25
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: rustup component add clippy rustfmt
       - run: rustup toolchain install nightly --profile minimal --component miri,rust-src
       - run: make test-all
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: test-logs
+          path: target/test-logs
+  # The two commands of the README, on a system that has nothing else.
+  bare:
+    strategy:
+      fail-fast: false
+      matrix:
+        debian: [12, 13]
+    runs-on: ubuntu-24.04
+    container:
+      image: debian:${{ matrix.debian }}-slim
+      # Some tests create namespaces.
+      options: --init --privileged
+    timeout-minutes: 120
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends git make ca-certificates
+      - uses: actions/checkout@v7
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make demo
+      - run: make test
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: test-logs-debian-${{ matrix.debian }}
           path: target/test-logs
