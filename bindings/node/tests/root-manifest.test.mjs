@@ -3,11 +3,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { PACKAGE, ROOT } from "./support.mjs";
-
 /** @param {string} folder */
-const manifestIn = (folder) => JSON.parse(readFileSync(`${folder}/package.json`, "utf8"));
-const [root, real] = [manifestIn(ROOT), manifestIn(PACKAGE)];
+const manifestIn = (folder) => JSON.parse(readFileSync(new URL(`${folder}/package.json`, import.meta.url), "utf8"));
+const [root, real] = [manifestIn("../../.."), manifestIn("..")];
 
 test("the_root_manifest_describes_the_same_package", () => {
   const mayDiffer = ["description", "keywords", "repository", "private", "scripts", "devDependencies"];
