@@ -165,13 +165,14 @@
 //!
 //! A signal handler that runs in a thread that waits for a lock, for connections
 //! (redlock_wait_ready()) or for the end of a lease (redlock_lease_wait_lost()) ends the wait with
-//! REDLOCK_E_INTERRUPTED, unless redlock_options_set_interruptible() disables this. No key is left
-//! behind, but the call loses its place in the queue of waiters of this handle. A signal that
-//! arrives in the first milliseconds of a wait is handled up to 5 ms later. A signal that another
-//! thread handles does not end the wait. During an interruptible wait the thread blocks signals
-//! except while it sleeps, so that none is missed. All other calls continue after a signal, but
-//! on an interruptible handle a release, extension or inspection then waits at most one more node
-//! timeout for a reply, even if the quorum depends on it.
+//! REDLOCK_E_INTERRUPTED, unless redlock_options_set_interruptible() disables this for the handle,
+//! or redlock_request_set_ignore_signals() for one request. No key is left behind, but the call
+//! loses its place in the queue of waiters of this handle. A signal that arrives in the first
+//! milliseconds of a wait is handled up to 5 ms later. A signal that another thread handles does
+//! not end the wait. During an interruptible wait the thread blocks signals except while it sleeps,
+//! so that none is missed. All other calls continue after a signal, but on an interruptible handle
+//! a release, extension or inspection then waits at most one more node timeout for a reply, even if
+//! the quorum depends on it.
 //!
 //! Only redlock_canceller_cancel() and redlock_canceller_is_cancelled() are async-signal-safe. To
 //! end operations from a signal handler, call the former. A flag of the program is not sufficient:

@@ -235,6 +235,7 @@ static void submitted_operations_are_checked_like_others(void **state)
     REFUSES(redlock_submit_inspect_bytes, f->rl, NULL, 0, 1);
     INVALID(redlock_request_set_auto_extend(request, 2));
     INVALID(redlock_request_set_auto_extend(request, -1));
+    INVALID(redlock_request_set_ignore_signals(request, 2));
     INVALID(redlock_request_set_fence(request, 2));
     OK(redlock_request_set_max_hold_ms(request, 0));
     redlock_request_free(request);

@@ -107,6 +107,29 @@ static void where_waits_are_not_interruptible_they_go_on(void **state)
     redlock_free(rl);
 }
 
+static void a_request_that_ignores_signals_goes_on_waiting(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("ignoring");
+    redlock_lease_t *held = fixture_take(f->rl, resource, 60000), *lease = NULL;
+    redlock_request_t *request = REQUEST(60000, 500, resource), *copy;
+
+    OK(redlock_request_set_ignore_signals(request, 1));
+    copy = redlock_request_copy(request);
+    OK(redlock_request_set_ignore_signals(request, 0));
+    OK(redlock_request_set_wait_ms(request, -1));
+    handle_alarms(0);
+    alarm_in_ms(20, 20);
+    assert_int_equal(redlock_lock_request(f->rl, copy, &lease, NULL), REDLOCK_E_NOT_ACQUIRED);
+    /* The handler ran during the wait, and not only after it. */
+    assert_true(handled >= 2);
+    assert_int_equal(redlock_lock_request(f->rl, request, &lease, NULL), REDLOCK_E_INTERRUPTED);
+    alarm_in_ms(0, 0);
+    redlock_request_free(request);
+    redlock_request_free(copy);
+    fixture_release(held);
+}
+
 struct follower {
     redlock_t *rl;
     const char *resource;
@@ -319,6 +342,7 @@ int main(void)
         cmocka_unit_test(a_signal_handler_ends_a_wait_also_where_system_calls_are_restarted),
         cmocka_unit_test(a_signal_handler_ends_the_wait_for_the_nodes),
         cmocka_unit_test(where_waits_are_not_interruptible_they_go_on),
+        cmocka_unit_test(a_request_that_ignores_signals_goes_on_waiting),
         cmocka_unit_test(a_signal_ends_the_wait_of_the_thread_it_hits_and_of_no_other),
         cmocka_unit_test(a_thread_that_stays_in_a_signal_handler_stops_no_other),
         cmocka_unit_test(steps_that_do_not_wait_for_others_finish_under_a_rain_of_signals),
