@@ -2,7 +2,9 @@
 #include "support.hpp"
 
 #include <signal.h>
+#include <sys/wait.h>
 
+#include <algorithm>
 #include <thread>
 
 using namespace test;
@@ -110,6 +112,45 @@ TEST_CASE("a signal does not cost a guard its turn")
         work();
         mutex.unlock_shared();
     });
+}
+
+/// Waits under a guard until SIGTERM calls exit(). An exit handler stops the process, and the client and mutex are destroyed after it.
+static void stand_by(const std::string &name)
+{
+    alarm(60);
+    std::atexit([] { _exit(0); });
+    static const redlock::client c = patient();
+    static redlock::mutex mutex(c, redlock::request(name, seconds(600)).auto_extend());
+    std::atexit([] {
+        raise(SIGSTOP);
+        std::this_thread::sleep_for(milliseconds(500));
+    });
+    signal(SIGTERM, [](int) { std::exit(0); });
+    const std::lock_guard<redlock::mutex> guard(mutex);
+    _exit(1);
+}
+
+TEST_CASE("a guard takes no lock while its process exits")
+{
+    const std::string name = fresh("standby");
+    for (const std::string &node : nodes())
+        ask(node, "SET " + name + " leader");
+    const pid_t child = fork();
+    if (child == 0)
+        stand_by(name);
+    const std::vector<std::string> all = nodes();
+    const auto has_queue = [&](const std::string &node) { return has(ask(node, "EXISTS " + name + ":redlock-queue"), ":1"); };
+    await([&] { return std::any_of(all.begin(), all.end(), has_queue); });
+    std::this_thread::sleep_for(milliseconds(300));
+    kill(child, SIGTERM);
+    int status = -1;
+    REQUIRE((waitpid(child, &status, WUNTRACED) == child && WIFSTOPPED(status)));
+    for (const std::string &node : nodes())
+        ask(node, "DEL " + name);
+    kill(child, SIGCONT);
+    CHECK((waitpid(child, &status, 0) == child && status == 0));
+    for (const std::string &node : nodes())
+        CHECK(has(ask(node, "EXISTS " + name), ":0"));
 }
 
 TEST_CASE("objects that were passed to C stay in use")
