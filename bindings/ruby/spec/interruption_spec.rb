@@ -200,6 +200,25 @@ RSpec.describe "Interrupted waits" do
     trap(:USR2, before || "DEFAULT")
   end
 
+  it "leave no thread behind whose signals are blocked" do
+    other = connect.lock(name, ttl: 600)
+    script = <<~RUBY
+      #{WITH_CLIENT}
+      $stdout.sync = true
+      # The watcher starts during the wait, and ends after it. Ruby then reuses the native threads.
+      client.lock!(#{name.dump}, wait: nil) { nil }
+      sleep 0.05 until Thread.list.one?
+      masks = Array.new(4) { Thread.new { sleep(0.1) && File.read("/proc/thread-self/status")[/SigBlk:\\s+(\\h+)/, 1].hex } }
+      puts masks.map(&:value).count { |mask| mask[Signal.list["TERM"] - 1] == 1 }
+    RUBY
+    ruby("-e", script) do |io|
+      await_waiter(name)
+      sleep 0.5
+      other.unlock
+      expect(io.read).to eq "0\n"
+    end
+  end
+
   it "fail with the backtrace of the caller, although another thread has waited" do
     connect.lock(name, ttl: 600) do
       expect { client.synchronize(name, wait: 0.5) { nil } }

@@ -203,6 +203,7 @@ module Redlock
 
       # A signal ends a call, and the next call would start at the end of the queue. Therefore a thread that receives no signals takes
       # over. It does so after a moment for the main thread, which gets the signals of the process, and otherwise after the first one.
+      # The caller cannot simply ignore signals, because it must leave the library to run a `trap` handler or to raise an exception.
       def lock_blocking(wait_ms)
         brief = (wait_ms == C::NO_LIMIT || wait_ms > 2 * BRIEF_MS) && Thread.current.equal?(Thread.main)
         brief ? lock_briefly(wait_ms) : call_lock(wait_ms)
@@ -231,7 +232,7 @@ module Redlock
       # have kept it from ending this thread.
       def lock_for_caller(wait_ms)
         @has_thread = true
-        Signals.blocked { call_lock(rest_of(wait_ms)) }
+        call_lock(rest_of(wait_ms)) { |*arguments| Signals.blocked { C.lock_request(*arguments) } }
       rescue Error => e
         e
       ensure
@@ -241,12 +242,15 @@ module Redlock
       # A limit must not become 0, which stands for one attempt, however long that takes.
       def rest_of(wait_ms) = wait_ms.positive? ? [Seconds.left(wait_ms, @start_ms), 1].max : wait_ms
 
-      # Returns without the lock if the call is interrupted.
+      # Returns without the lock if the call is interrupted. A block replaces the call of the library.
       def call_lock(wait_ms)
         @handle.with_request(@resources, @ttl, @options) do |request|
           announce(request.tag, wait_ms)
           Handle.checked do |error, interrupted|
-            interrupted ? C::OK : C.lock_request(@handle.pointer, request.prepare(wait_ms), @memory, error)
+            next C::OK if interrupted
+
+            prepared = request.prepare(wait_ms)
+            block_given? ? yield(@handle.pointer, prepared, @memory, error) : C.lock_request(@handle.pointer, prepared, @memory, error)
           end
         end
       end

@@ -16,7 +16,8 @@ module Redlock
       # Ruby interrupts a thread with the first, and the others report faults.
       NEEDED = Signal.list.values_at("VTALRM", "SEGV", "BUS", "FPE", "ILL").freeze
 
-      # Ruby reuses native threads, so the mask is restored after the block.
+      # The block must contain nothing but a call of the library. A thread that it started would inherit the mask, and Ruby would later
+      # reuse that native thread for the application. For the same reason, the mask is restored after the block.
       def self.blocked
         mask, before = Array.new(2) { ::FFI::MemoryPointer.new(SET_BYTES) }
         sigfillset(mask)
