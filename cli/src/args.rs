@@ -250,7 +250,7 @@ pub enum OnLost {
 /// See `--kill-mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum KillMode {
-    /// The job's process group, and the groups that its shells have started, which suits scripts
+    /// The job's process group, the groups that its shells have started, and steps under timeout, which suits scripts
     Group,
     /// The first process, and the orphans after it has ended, which suits daemons that stop their own workers
     Mixed,

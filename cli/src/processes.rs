@@ -5,8 +5,9 @@
 //! adopts the job's orphans, so they remain its descendants.
 //!
 //! When a signal is forwarded, a process is left to its parent if that parent can be expected to stop it. A shell cannot,
-//! because it passes nothing on, and an orphan has no such parent. When `redlock` itself stops the job, SIGKILL is near,
-//! so it relies on nobody except the first process in the mode `mixed`.
+//! because it passes nothing on, and an orphan has no such parent. Nor can the parent of `timeout`, because it does not
+//! know that its child has left the group. When `redlock` itself stops the job, SIGKILL is near, so it relies on nobody
+//! except the first process in the mode `mixed`.
 
 mod table;
 
@@ -200,12 +201,17 @@ impl Processes {
         let mut targets = Vec::from_iter((by_group && is_new(first_group)).then_some(first_group));
         for process in &members {
             let target = if by_group { Target::Group(process.group) } else { Target::Process(process.id) };
-            // A shell that got the signal earlier does not count, because its new children are its clean-up.
-            let is_signalled_shell = |parent: &Process| {
-                parent.id == process.parent && targets.iter().any(|target| target.includes(parent)) && parent.is_shell()
+            // A parent that got the signal earlier does not count, because its new children are its clean-up.
+            let is_signalled_parent =
+                |parent: &&Process| parent.id == process.parent && targets.iter().any(|target| target.includes(parent));
+            let neglects_it = |parent: &Process| {
+                parent.is_shell() || (self.mode == KillMode::Group && process.is_timeout() && !parent.is_redlock())
             };
             let is_orphan = self.has_first_ended && process.parent == getpid();
-            if is_new(target) && !targets.contains(&target) && (is_orphan || members.iter().any(is_signalled_shell)) {
+            if is_new(target)
+                && !targets.contains(&target)
+                && (is_orphan || members.iter().find(is_signalled_parent).is_some_and(neglects_it))
+            {
                 targets.push(target);
             }
         }
@@ -223,7 +229,7 @@ impl Processes {
         self.sent_to_all.add(signal);
         // The search comes before the first signal, so that it does not find the steps of the job's own clean-up. A
         // nested `redlock run` forwards the signal to its job, which would otherwise get it twice.
-        for group in self.groups(|process| process.name != b"redlock") {
+        for group in self.groups(|process| !process.is_redlock()) {
             if Some(group) != except {
                 let _ = killpg(group, signal);
             }

@@ -23,6 +23,16 @@ impl Process {
     pub fn is_shell(&self) -> bool {
         fs::read(format!("/proc/{}/cmdline", self.id)).is_ok_and(|line| starts_shell(&String::from_utf8_lossy(&line)))
     }
+
+    /// Whether it is timeout(1) and leads a process group, as it does without `--foreground`.
+    pub fn is_timeout(&self) -> bool {
+        self.name == b"timeout" && self.group == self.id
+    }
+
+    /// Whether it is a nested `redlock`, which forwards signals to its own job.
+    pub fn is_redlock(&self) -> bool {
+        self.name == b"redlock"
+    }
 }
 
 /// Whether these arguments, which NUL separates, are those of a shell. The name of a login shell begins with a dash.

@@ -167,8 +167,25 @@ fn a_forwarded_signal_that_kills_the_first_process_is_a_terminating_one() {
     }
 }
 
-/// Starts a worker in a group of its own and becomes a daemon. It is a shell under another name, so it counts as none.
-const SUPERVISOR: &str = r#"ln -s /bin/sh supervisor; timeout 1h sh -c "$WORKER" worker &
+#[test]
+fn a_step_under_timeout_is_signalled_although_its_parent_is_no_shell() {
+    // The parent survives the signal and waits for the step, like a Python job with a thread pool.
+    let script = r#"ln -s /bin/sh program; timeout 1h sh -c "$WORKER" worker & exec ./program -c "$WORKER" parent"#;
+    let site = Site::new();
+    let job = site.run(&[], script);
+    site.pid("parent");
+    job.signal(libc::SIGTERM);
+    site.await_signal("worker", "TERM");
+    assert!(site.is_running("parent"));
+    site.end_workers();
+    job.finish();
+    assert_eq!(site.cluster.holding("job"), 0);
+}
+
+/// Starts a worker in a group of its own and becomes a daemon. Under other names, `timeout` and the shell count as
+/// neither. The worker has a step under `timeout`, which it must be able to finish.
+const SUPERVISOR: &str = r#"ln -s /bin/sh supervisor; ln -s "$(command -v timeout)" group-timeout
+    ./group-timeout 1h ./supervisor -c 'timeout 1h sh -c "$WORKER" step & eval "$WORKER"' worker &
     exec ./supervisor -c "$WORKER" daemon"#;
 
 #[test]
@@ -177,11 +194,11 @@ fn a_worker_is_left_to_its_supervisor_until_it_is_an_orphan() {
     for (mode, script) in [("group", SUPERVISOR), ("group", &behind_shell), ("mixed", &behind_shell)] {
         let site = Site::new();
         let job = site.run(&[&SHORT_TTL[..], &["--kill-mode", mode]].concat(), script);
-        let daemon = site.pid("daemon");
+        let [daemon, _] = ["daemon", "step"].map(|name| site.pid(name));
         job.signal(libc::SIGTERM);
         site.await_signal("daemon", "TERM");
         await_extension(&site.cluster[0], "job");
-        assert_eq!((site.signals("daemon").len(), site.signals("worker").len()), (1, 0), "{mode}: {script}");
+        assert_eq!(["daemon", "worker", "step"].map(|name| site.signals(name).len()), [1, 0, 0], "{mode}: {script}");
         signal(daemon, libc::SIGKILL);
         site.await_signal("worker", "TERM");
         site.end_workers();
