@@ -110,10 +110,10 @@ pub enum Command {
     ///
     /// With a name, the exit status is 1 if the lock is free.
     ///
-    /// Without a name, the nodes are searched with SCAN for keys that expire and contain an owner token of this library,
-    /// which is a version 4 UUID without dashes, or 16 bytes in Base64 for redsync. Plain locks whose caller chose the
-    /// token are listed only while somebody waits for them. If your application stores such values too, give the locks a
-    /// --prefix of their own.
+    /// Without a name, the nodes are searched with SCAN. With a --prefix, every string key under it counts as a lock.
+    /// Without one, a key must expire and contain an owner token of this library, which is a version 4 UUID without
+    /// dashes, or 16 bytes in Base64 for redsync. Plain locks whose caller chose the token are then listed only while
+    /// somebody waits for them.
     Status(Status),
     /// Wait until nobody holds a lock, without acquiring it
     Wait(Wait),

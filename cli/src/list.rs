@@ -39,10 +39,10 @@ pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
         let node =
             |(node, url)| json!({ "url": url, "answered": !errors.contains_key(&node), "error": errors.get(&node) });
         let nodes: Vec<_> = urls.iter().enumerate().map(node).collect();
-        writeln!(out, "{}", json!({ "locks": locks, "complete": search.is_complete, "nodes": nodes }))?;
+        writeln!(out, "{}", json!({ "locks": locks, "complete": search.is_complete(), "nodes": nodes }))?;
     } else if !locks.is_empty() {
         draw(&mut out, &locks)?;
-    } else if !connection.quiet && search.is_complete {
+    } else if !connection.quiet && search.is_complete() {
         writeln!(out, "no locks are held")?;
     }
     if !connection.quiet {
@@ -50,7 +50,7 @@ pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
             exit::tell(format_args!("node {} {} could not be searched: {error}", node + 1, urls[node]));
         }
     }
-    if !search.is_complete {
+    if !search.is_complete() {
         exit::tell(format_args!(
             "the list may be incomplete, because the search stopped after about {keys_max} keys: raise --max-keys"
         ));
@@ -58,10 +58,11 @@ pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Fails unless a quorum was searched. That is enough, because it shares a node with the quorum of every held lock.
+/// Fails unless a quorum was searched, and lets the user inspect the locks.
 fn errors(search: &Search) -> Result<Errors, Failure> {
     let nodes = search.nodes.iter().enumerate();
-    let errors: Errors = nodes.filter_map(|(at, node)| Some((at, node.values.as_ref().err()?.clone()))).collect();
+    let errors: Errors =
+        nodes.filter_map(|(at, node)| Some((at, node.values.as_ref().err().or(node.refusal())?.clone()))).collect();
     if search.nodes.len() - errors.len() > search.nodes.len() / 2 {
         return Ok(errors);
     }

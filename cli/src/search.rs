@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::nodes;
 use crate::probe::{Answer, Probe};
 pub use keys::without_braces;
-use keys::{Key, token_in};
+use keys::{Key, UNREAD, is_of_holder, token_in};
 pub use scanner::Budget;
 use scanner::{Scanner, Values};
 
@@ -27,7 +27,7 @@ pub struct Search {
     prefix: Vec<u8>,
     pub nodes: Vec<Node>,
     /// The round has examined all keys of the nodes that could be searched.
-    pub is_complete: bool,
+    pub has_seen_all_keys: bool,
 }
 
 /// The search on one node.
@@ -49,7 +49,7 @@ pub struct Usage {
 impl Search {
     pub fn new(node_count: usize, prefix: &[u8]) -> Search {
         let nodes = (0..node_count).map(|_| Node { scanner: None, reconnects: 0, values: Ok(Values::new()) });
-        Search { prefix: prefix.to_vec(), nodes: nodes.collect(), is_complete: false }
+        Search { prefix: prefix.to_vec(), nodes: nodes.collect(), has_seen_all_keys: false }
     }
 
     /// Runs one round. `servers` says where the nodes are now.
@@ -58,10 +58,11 @@ impl Search {
         let prefix = &self.prefix[..];
         let scans = nodes::in_parallel(self.nodes.iter_mut().zip(servers), |(node, server)| {
             let scan = node.follow(client, server).and_then(|scanner| scanner.scan(prefix, budget));
-            node.values = scan.as_ref().map(|_| Values::new()).map_err(String::clone);
+            let unread = |found: &[Vec<u8>]| found.iter().map(|key| (key.clone(), UNREAD.to_vec())).collect();
+            node.values = scan.as_ref().map(|(found, _)| unread(found)).map_err(String::clone);
             scan.ok()
         });
-        self.is_complete = scans.iter().flatten().all(|(_, is_complete)| *is_complete);
+        self.has_seen_all_keys = scans.iter().flatten().all(|(_, is_complete)| *is_complete);
         keys.extend(scans.into_iter().flatten().flat_map(|(found, _)| found));
 
         // A key that somebody waits for is a lock, whatever its value is.
@@ -69,15 +70,22 @@ impl Search {
         let awaited: BTreeSet<_> = waiters.flat_map(|key| key.names).map(|name| [prefix, name].concat()).collect();
         let keys: Vec<Vec<u8>> = keys.union(&awaited).cloned().collect();
         let is_of_lock = |(key, value): &(Vec<u8>, Vec<u8>)| {
-            token_in(value).is_some()
+            is_of_holder(value, prefix)
                 || awaited.contains(key)
                 || Key::parse(key, prefix).is_some_and(|key| key.is_waiter)
         };
         nodes::in_parallel(&mut self.nodes, |node| {
-            if let (Some(scanner), Ok(_)) = (&mut node.scanner, &node.values) {
-                node.values = scanner.read(&keys).map(|values| values.into_iter().filter(is_of_lock).collect());
+            if let (Some(scanner), Ok(_)) = (&mut node.scanner, &node.values)
+                && scanner.can_check_keys()
+            {
+                node.values = scanner.read(&keys, prefix).map(|values| values.into_iter().filter(is_of_lock).collect());
             }
         });
+    }
+
+    /// Whether the round has found every held lock. A quorum is enough, because it shares a node with that of each lock.
+    pub fn is_complete(&self) -> bool {
+        self.has_seen_all_keys && self.nodes.iter().filter(|node| node.values.is_ok()).count() > self.nodes.len() / 2
     }
 
     /// The keys of holders and waiters that any node has.
@@ -95,6 +103,8 @@ impl Search {
     pub fn usage(&self) -> BTreeMap<&[u8], Usage> {
         let (keys, mut waiters) = (self.keys(), BTreeSet::new());
         let mut holders: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
+        // Without the tokens, each key stands for one holder.
+        let has_tokens = self.nodes.iter().flat_map(|node| &node.values).flatten().all(|(_, value)| value != UNREAD);
         for (number, node) in self.nodes.iter().enumerate() {
             for (key, value) in node.values.iter().flatten() {
                 let Some(Key { names, is_waiter }) = Key::parse(key, &self.prefix) else { continue };
@@ -103,7 +113,8 @@ impl Search {
                 if is_waiter {
                     waiters.insert((name, key));
                 } else {
-                    holders.entry((name, token_in(value).unwrap_or(value))).or_default().insert(number);
+                    let holder = if has_tokens { token_in(value).unwrap_or(value) } else { key };
+                    holders.entry((name, holder)).or_default().insert(number);
                 }
             }
         }
@@ -122,6 +133,12 @@ impl Node {
     /// The connection to the node, if there is one.
     pub fn probe(&mut self) -> Option<&mut Probe> {
         self.scanner.as_mut().map(|scanner| &mut scanner.probe)
+    }
+
+    /// The server's answer, if the user may search the node but may not inspect the keys.
+    pub fn refusal(&self) -> Option<&String> {
+        let scanner = self.scanner.as_ref()?;
+        scanner.pttl_refusal.as_ref().or(scanner.getrange_refusal.as_ref())
     }
 
     /// Returns a scanner for the server that is the node now. One slow answer does not restart the scan.

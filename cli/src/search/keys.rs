@@ -3,10 +3,12 @@
 use redlock::core::claim::{RESTING, SHARED};
 use redlock::core::label::label_of;
 use redlock::core::request::{HOLDER_BYTES, TICKET_BYTES};
-use redlock::redis::{claim::MARK, queue};
+use redlock::redis::{claim::MARK, counter, queue};
 
 /// How much of a value is needed to recognise it.
 pub const VALUE_BYTES: usize = HOLDER_BYTES + MARK.len();
+/// Stands for a value that the user may not read. No token is empty.
+pub const UNREAD: &[u8] = b"";
 
 /// What the name of a key says, if the key belongs to a lock at all.
 pub struct Key<'a> {
@@ -21,6 +23,7 @@ impl Key<'_> {
     /// Returns `None` for a key outside the prefix, and for one that stands for neither a holder nor a waiter.
     pub fn parse<'a>(key: &'a [u8], prefix: &[u8]) -> Option<Key<'a>> {
         let (locks, is_waiter) = match in_queue(key) {
+            None if key.ends_with(counter::SUFFIX) => return None,
             None => ([Some(key), None], false),
             Some((lock, ticket)) => {
                 let is_waiter = ticket.iter().all(u8::is_ascii_hexdigit);
@@ -44,6 +47,12 @@ fn in_queue(key: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Returns `x` for `{x}`.
 pub fn without_braces(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(b"{")?.strip_suffix(b"}")
+}
+
+/// Whether a key with this value counts as a holder's. Under a prefix, any value does, because the caller or another
+/// library may have chosen the token.
+pub fn is_of_holder(value: &[u8], prefix: &[u8]) -> bool {
+    !prefix.is_empty() || value == UNREAD || token_in(value).is_some()
 }
 
 /// Returns the owner token in a value, if this library or one of its compatibility layers may have written it.

@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use redis::Value;
+use redis::{FromRedisValue, Value};
 
-use super::keys::{Key, VALUE_BYTES, token_in};
-use crate::probe::{Answer, Probe, code};
+use super::keys::{Key, UNREAD, VALUE_BYTES, is_of_holder};
+use crate::probe::{Answer, Probe, code, is_refusal};
 
 /// How many keys a node examines for one SCAN.
 const PAGE_KEYS: u64 = 1_000;
 /// The values of several pages are read together, which saves round trips. These are the limits of such a batch.
 const BATCH_KEYS: usize = 10_000;
 const BATCH_BYTES: usize = 1 << 20;
+/// What PTTL answers for a key that does not expire.
+const NO_EXPIRY: i64 = -1;
 
 /// The beginnings of the values, by key.
 pub type Values = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -32,11 +34,22 @@ pub struct Scanner {
     page_keys: u64,
     /// The server has not refused `CLIENT NO-TOUCH`, which exists since Redis 7.2.
     has_no_touch: bool,
+    /// The server's answer, if the user may not call PTTL. The search then does without it.
+    pub pttl_refusal: Option<String>,
+    /// The same for GETRANGE.
+    pub getrange_refusal: Option<String>,
 }
 
 impl Scanner {
     pub fn new(probe: Probe) -> Scanner {
-        Scanner { probe, cursor: 0, page_keys: PAGE_KEYS, has_no_touch: true }
+        Scanner {
+            probe,
+            cursor: 0,
+            page_keys: PAGE_KEYS,
+            has_no_touch: true,
+            pttl_refusal: None,
+            getrange_refusal: None,
+        }
     }
 
     /// Continues the scan. Returns the keys of holders and waiters, and whether this call has examined all keys.
@@ -56,8 +69,8 @@ impl Scanner {
             let is_over = self.cursor == 0 || budget.until.is_some_and(|until| until <= Instant::now());
             keys_left = if is_over { 0 } else { keys_left.saturating_sub(self.page_keys) };
             if keys_left == 0 || batch.len() >= BATCH_KEYS || batch.iter().map(Vec::len).sum::<usize>() >= BATCH_BYTES {
-                let values = self.read(&std::mem::take(&mut batch))?;
-                found.extend(values.into_iter().filter_map(|(key, value)| token_in(&value).map(|_| key)));
+                let values = self.read(&std::mem::take(&mut batch), prefix)?;
+                found.extend(values.into_iter().filter_map(|(key, value)| is_of_holder(&value, prefix).then_some(key)));
             }
         }
         Ok((found, is_from_start && self.cursor == 0 && budget.keys > 0))
@@ -81,25 +94,53 @@ impl Scanner {
         }
     }
 
-    /// Reads those keys that expire, as all keys of locks do. Unlike a value, an expiry can be read on every server
-    /// without resetting the key's idle time, on which eviction depends.
-    pub fn read(&mut self, keys: &[Vec<u8>]) -> Answer<Values> {
+    /// Whether [`Scanner::read`] can tell which keys exist. Otherwise it returns all of them.
+    pub fn can_check_keys(&self) -> bool {
+        self.pttl_refusal.is_none() || self.getrange_refusal.is_none()
+    }
+
+    /// Reads the keys that may belong to locks. Without a prefix, these are only the keys that expire. Unlike a value,
+    /// an expiry can be read on every server without resetting the key's idle time, on which eviction depends.
+    pub fn read(&mut self, keys: &[Vec<u8>], prefix: &[u8]) -> Answer<Values> {
         let (mut values, last_byte) = (Values::new(), (VALUE_BYTES - 1).to_string());
+        // redis-py's locks do not expire by default.
+        let may_be_lock = |left_ms: i64| left_ms >= 0 || (left_ms == NO_EXPIRY && !prefix.is_empty());
         for batch in keys.chunks(2 * BATCH_KEYS) {
             // The probe may have connected again since the last batch.
             self.has_no_touch = self.has_no_touch && self.probe.ask::<Value>(&["CLIENT", "NO-TOUCH", "ON"]).is_ok();
-            let expiries: Vec<_> = batch.iter().map(|key| [b"PTTL", &key[..]]).collect();
-            let mut reads = Vec::new();
-            for (key, left_ms) in batch.iter().zip(self.probe.ask_all::<i64, 2>(&expiries)?) {
-                if if_readable(left_ms)?.is_some_and(|left_ms| left_ms >= 0) {
-                    reads.push([b"GETRANGE", &key[..], b"0", last_byte.as_bytes()]);
-                }
+            let mut batch = Vec::from_iter(batch);
+            let queries: Vec<_> = batch.iter().map(|key| [b"PTTL", &key[..]]).collect();
+            if let Some(expiries) = if_permitted(&mut self.probe, &mut self.pttl_refusal, &queries)? {
+                let keys = batch.into_iter().zip(expiries);
+                batch = keys.filter_map(|(key, left_ms)| may_be_lock(left_ms?).then_some(key)).collect();
             }
-            for ([_, key, ..], value) in reads.iter().zip(self.probe.ask_all::<Vec<u8>, 4>(&reads)?) {
-                values.extend(if_readable(value)?.filter(|value| !value.is_empty()).map(|value| (key.to_vec(), value)));
+            let queries: Vec<_> = batch.iter().map(|key| [b"GETRANGE", &key[..], b"0", last_byte.as_bytes()]).collect();
+            let keys = batch.into_iter().cloned();
+            match if_permitted::<Vec<u8>, 4>(&mut self.probe, &mut self.getrange_refusal, &queries)? {
+                Some(read) => values
+                    .extend(keys.zip(read).filter_map(|(key, value)| Some((key, value.filter(|it| !it.is_empty())?)))),
+                None => values.extend(keys.map(|key| (key, UNREAD.to_vec()))),
             }
         }
         Ok(values)
+    }
+}
+
+/// Asks one command about several keys. Returns `None` if the user may not call it, which `refusal` remembers.
+fn if_permitted<T: FromRedisValue, const WORDS: usize>(
+    probe: &mut Probe,
+    refusal: &mut Option<String>,
+    queries: &[[&[u8]; WORDS]],
+) -> Answer<Option<Vec<Option<T>>>> {
+    if refusal.is_some() {
+        return Ok(None);
+    }
+    match probe.ask_all(queries)?.into_iter().map(if_readable).collect::<Answer<_>>() {
+        Err(error) if is_refusal(&error) => {
+            *refusal = Some(error);
+            Ok(None)
+        }
+        answers => answers.map(Some),
     }
 }
 

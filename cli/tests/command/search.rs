@@ -27,6 +27,70 @@ fn locks_of_redsync_and_locks_with_waiters_are_found() {
 }
 
 #[test]
+fn under_a_prefix_a_lock_may_have_any_token() {
+    // With a hash tag, the key of the fencing counter begins with the prefix too.
+    for prefix in ["locks:", "{locks}:"] {
+        let cluster = Cluster::start(1);
+        let run =
+            |arguments: &[&str]| json(&redlock(&cluster, arguments).args(["--json", "-k", prefix]).output().unwrap());
+        run(&["lock", "--fence", "fenced"]);
+        cluster[0].cli(&["SET", &format!("{prefix}chosen"), "task-1", "EX", "600"]);
+        cluster[0].cli(&["SET", &format!("{prefix}permanent"), "task-2"]);
+        cluster[0].cli(&["SET", &format!("cache:{prefix}page"), "html", "EX", "600"]);
+        let listed = run(&["status"]);
+        let names: Vec<_> = listed["locks"].as_array().unwrap().iter().map(|lock| &lock["name"]).collect();
+        assert_eq!(names, ["chosen", "fenced", "permanent"]);
+        assert_eq!(run(&["top", "-c", "1"])["locks"], json!({ format!("{prefix}*"): 3 }));
+    }
+}
+
+#[test]
+fn top_is_complete_only_if_a_quorum_was_searched() {
+    let cluster = Cluster::start(3);
+    let top = |options: &[&str]| redlock(&cluster, &["top", "-c", "1"]).args(options).output().unwrap();
+    cluster[0].kill();
+    assert_eq!(json(&top(&["--json"]))["complete"], true);
+    cluster[1].cli(&["ACL", "SETUSER", "default", "-scan"]);
+    assert_eq!(json(&top(&["--json"]))["complete"], false);
+    cluster[1].kill();
+    cluster[2].kill();
+    assert_eq!(json(&top(&["--json"]))["complete"], false);
+    assert!(stdout(&top(&[])).contains("too few nodes could be searched"));
+}
+
+#[test]
+fn top_counts_locks_and_waiters_for_a_user_who_may_not_read_them() {
+    let cluster = Cluster::start(3);
+    for node in cluster.iter() {
+        for (key, token) in [
+            ("l:plain", TOKEN),
+            ("l:a", "x:redlock-claim:"),
+            ("l:a:redlock-queue:slot-00000000001", "y:redlock-claim:"),
+        ] {
+            node.cli(&["SET", key, token, "EX", "600"]);
+        }
+        node.cli(&["ACL", "SETUSER", "watcher", "on", "nopass", "~*", "+@all"]);
+    }
+    cluster[0].cli(&["SET", "l:minority", TOKEN, "EX", "600"]);
+    let _waiter = Running::start(redlock(&cluster, &["-k", "l:", "run", "plain", "true"]));
+    await_waiter(&cluster, "l:plain");
+    let top =
+        |options: &[&str]| redlock(&cluster, &["top", "-c", "1", "--user", "watcher"]).args(options).output().unwrap();
+    // Each step takes a permission away on one more node.
+    for (refused, node) in
+        ["-getrange", "-pttl"].into_iter().flat_map(|refused| cluster.iter().map(move |node| (refused, node)))
+    {
+        node.cli(&["ACL", "SETUSER", "watcher", refused]);
+        for prefix in ["l:", ""] {
+            let top = json(&top(&["--json", "-k", prefix]));
+            let counts = (&top["locks"], &top["waiting"], &top["complete"]);
+            assert_eq!(counts, (&json!({ "l:*": 3 }), &json!({ "l:*": 1 }), &json!(true)), "{refused}: {top}");
+        }
+    }
+    assert!(stdout(&top(&[])).contains("To name holders"));
+}
+
+#[test]
 fn a_holder_may_have_another_permit_on_each_node() {
     let cluster = Cluster::start(3);
     let second = "a:redlock-queue:slot-00000000001";

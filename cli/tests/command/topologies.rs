@@ -17,13 +17,14 @@ fn run(url: &str, line: &str) -> Output {
     bare(&["-S", url, "-k", PREFIX, "--json"]).args(line.split(' ')).output().unwrap()
 }
 
-/// Gives the server locks, keys of an application, and an eviction policy by which the doctor's answer identifies it.
+/// Gives the server locks, other keys with long names, and an eviction policy by which the doctor's answer identifies it.
 fn fill(server: &Node) {
     for line in ["jobs/report", "--limit 3 video/convert", "--limit 3 video/convert"] {
         assert_eq!(code(&run(&server.url(), &format!("lock -t 10m {line}"))), 0);
     }
-    let cache = "for i = 1, 1200 do redis.call('SET', KEYS[1] .. string.rep('q', 300) .. i, 'html', 'EX', 600) end";
-    server.cli(&["EVAL", cache, "1", &format!("{PREFIX}page/")]);
+    let counters =
+        "for i = 1, 1200 do redis.call('SET', KEYS[1] .. string.rep('q', 300) .. i .. ':redlock-fence', 1) end";
+    server.cli(&["EVAL", counters, "1", &format!("{PREFIX}page/")]);
     assert_eq!(server.cli(&["DBSIZE"]), "1203");
     server.cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
     server.cli(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
