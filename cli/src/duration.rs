@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use redlock::engine::parse_seconds;
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
@@ -46,24 +47,9 @@ impl FromStr for Milliseconds {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Milliseconds, String> {
-        let malformed = || format!("'{text}' is not a duration, such as 30, 2.5s or 1h30m");
-        let mut seconds = 0.0;
-        let mut rest = text.trim();
-        loop {
-            let is_first = rest.len() == text.trim().len();
-            let (number, after) = split_at_end(rest, |c| c.is_ascii_digit() || c == '.');
-            let (unit, after) = split_at_end(after.trim_start(), |c| !c.is_ascii_digit());
-            let number: f64 = number.parse().map_err(|_| malformed())?;
-            if unit.is_empty() && !is_first {
-                // Some read 1h30 as half an hour more, others as half a minute.
-                return Err(malformed());
-            }
-            seconds += number * seconds_per_unit(unit.trim_end())?;
-            rest = after;
-            if rest.is_empty() {
-                break;
-            }
-        }
+        let malformed =
+            || format!("'{text}' is not a duration, such as 30, 2.5s or 1h30m, with the units ms, s, m, h or d");
+        let seconds = parse_seconds(text.trim(), true).ok_or_else(malformed)?;
         if !(0.0..=MOST_SECONDS).contains(&seconds) {
             return Err(format!("'{text}' is out of range: at most ten years"));
         }
@@ -80,22 +66,6 @@ impl FromStr for Milliseconds {
 /// Whether a plain number is one that people write for milliseconds: round thousands, but not whole hours.
 fn looks_like_milliseconds(number: u64) -> bool {
     number >= 5_000 && number.is_multiple_of(1_000) && !number.is_multiple_of(3_600)
-}
-
-/// Splits the text where the first characters that belong together end.
-fn split_at_end(text: &str, belongs: impl Fn(char) -> bool) -> (&str, &str) {
-    text.split_at(text.find(|c| !belongs(c)).unwrap_or(text.len()))
-}
-
-fn seconds_per_unit(unit: &str) -> Result<f64, String> {
-    match unit {
-        "" | "s" => Ok(1.0),
-        "ms" => Ok(0.001),
-        "m" | "min" => Ok(60.0),
-        "h" => Ok(3600.0),
-        "d" => Ok(86_400.0),
-        other => Err(format!("'{other}' is not a unit of time: use ms, s, m, h or d")),
-    }
 }
 
 impl<'de> Deserialize<'de> for Milliseconds {

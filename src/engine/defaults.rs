@@ -8,7 +8,8 @@ use super::error::Error;
 use super::options::{MIN_REPLICAS_RANGE, TTL_MS_RANGE};
 use super::servers::unquoted;
 
-/// The values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. The library does not read the environment itself.
+/// The values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. [`Redlock::new`](super::Redlock::new) does not read the
+/// environment, so the caller parses these values and applies them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Defaults {
@@ -51,7 +52,8 @@ impl Defaults {
             }
             Some(text) => {
                 let wrong = |wanted| wrong(Defaults::TTL, &text, wanted);
-                let seconds = seconds(&text).ok_or_else(|| wrong("a time with a unit, such as 30s or 2m"))?;
+                let seconds =
+                    parse_seconds(&text, false).ok_or_else(|| wrong("a time with a unit, such as 30s or 2m"))?;
                 let ttl_ms = Duration::try_from_secs_f64(seconds).ok().and_then(|ttl| ttl.as_millis().try_into().ok());
                 let ttl_ms = ttl_ms.filter(|ttl_ms| TTL_MS_RANGE.contains(ttl_ms));
                 defaults.ttl_ms = Some(ttl_ms.ok_or_else(|| wrong("between 1ms and ten years"))?);
@@ -81,14 +83,17 @@ fn decimal(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| text.chars().all(is_in_number))
 }
 
-/// Parses a duration such as `2.5s` or `1h 30m` into seconds; `None` if it is malformed. Every number needs a unit, as
-/// in the CLI: `ms`, `s`, `m`, `min`, `h` or `d`.
-fn seconds(mut text: &str) -> Option<f64> {
+/// Parses a duration such as `2.5s` or `1h 30m` into seconds; `None` if it is malformed. The units are `ms`, `s`, `m`,
+/// `min`, `h` and `d`. With `may_omit_unit`, the first number may have none, and then means seconds. A later one never
+/// may, because some read `1h30` as half an hour more, and others as half a minute.
+#[must_use]
+pub fn parse_seconds(mut text: &str, mut may_omit_unit: bool) -> Option<f64> {
     let mut sum = 0.0;
-    while !text.is_empty() {
-        let (number, rest) = text.split_at(text.find(|character| !is_in_number(character))?);
+    loop {
+        let (number, rest) = text.split_at(text.find(|character| !is_in_number(character)).unwrap_or(text.len()));
         let (unit, rest) = rest.split_at(rest.find(is_in_number).unwrap_or(rest.len()));
         let unit_seconds = match unit.trim() {
+            "" if may_omit_unit => 1.0,
             "ms" => 0.001,
             "s" => 1.0,
             "m" | "min" => 60.0,
@@ -97,9 +102,11 @@ fn seconds(mut text: &str) -> Option<f64> {
             _ => return None,
         };
         sum += decimal(number)? * unit_seconds;
-        text = rest;
+        if rest.is_empty() {
+            return Some(sum);
+        }
+        (text, may_omit_unit) = (rest, false);
     }
-    Some(sum)
 }
 
 #[cfg(test)]

@@ -134,6 +134,11 @@ fn redis_url_counts_only_if_nothing_else_names_servers() {
     for name in ["argument", "variable", "file"] {
         assert_eq!((cluster.holding(name), other.holding(name)), (0, 1), "{name}");
     }
+    for servers in ["\"\"", "''", "[]", " "] {
+        let mut command = bare(&["lock", "fallback"]);
+        let output = command.env("REDIS_URL", cluster[0].url()).env("REDLOCK_SERVERS", servers).output().unwrap();
+        assert_eq!((code(&output), cluster.holding("fallback")), (64, 0), "{servers}: {output:?}");
+    }
 }
 
 #[test]
