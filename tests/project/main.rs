@@ -2,5 +2,6 @@
 
 mod documents;
 mod header;
+mod internals;
 mod layers;
 mod rust_api;
