@@ -39,6 +39,17 @@ else:
     with Client().lock(name) as lock:
         work(lock.lost)
 """
+#: Takes the lock with this name, and ends with the default close when the file `finish` exists.
+SCRIPT = """
+import os, sys, time
+from libredlock import Client
+
+client = Client()
+with client.lock(sys.argv[1]):
+    while not os.path.exists("finish"):
+        time.sleep(0.1)
+client.close()
+"""
 
 
 def scripts(heading: str) -> list[str]:
@@ -100,7 +111,7 @@ def start_servers(site: Site, ports: list[int]) -> tuple[Server, list[Server]]:
 
 
 def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: list[int], site: Site) -> None:
-    [recipe], [fail_over, unpause] = scripts("The recipe"), scripts("A planned failover")
+    [recipe], [fail_over, unpause, move_clients] = scripts("The recipe"), scripts("A planned failover")
     ttl_ms = 1000 * int(site.run("sh", "-ec", recipe + 'echo "${REDLOCK_TTL%s}"'))
     old, replicas = start_servers(site, ports)
     site.write("app.py", APPLICATION)
@@ -114,7 +125,7 @@ def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: li
         replica.restart()
     # The worst moment: the extensions are about to be sent to the paused master.
     site.wait_for(lambda: min(map(old.client.pttl, NAMES)) < ttl_ms * 2 / 3 + 1500)
-    assert site.run("sh", "-ec", fail_over) == "OK\nOK\n"
+    assert re.fullmatch(r"OK\nOK\n[1-9]\d*\n", site.run("sh", "-ec", fail_over + move_clients))
     site.wait_for(lambda: old.info().get("role") == "slave")
     assert site.run("sh", "-ec", unpause) == "OK\n"
     old.restart()
@@ -128,3 +139,19 @@ def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: li
     for name in NAMES:
         steps = [line.removeprefix(name) for line in site.lines() if line.startswith(name)]
         assert steps == [" 1 begins", " 1 ends", " 2 begins", " 2 ends"]
+
+
+def test_scripts_that_end_during_the_pause_leave_no_lock(ports: list[int], site: Site) -> None:
+    [recipe], [fail_over, _, move_clients] = scripts("The recipe"), scripts("A planned failover")
+    old, replicas = start_servers(site, ports)
+    site.write("script.py", SCRIPT)
+    names = [f"report/{number}" for number in range(3)]
+    jobs = [site.start("sh", "-ec", recipe + 'exec "$@"', "sh", sys.executable, "script.py", name) for name in names]
+    site.wait_for(lambda: all(replica.client.exists(*names) == len(names) for replica in replicas))
+
+    site.run("sh", "-ec", fail_over + move_clients)
+    site.write("finish", "")
+    for job in jobs:
+        site.join(job)
+    [new] = [replica for replica in replicas if replica.info().get("role") == "master"]
+    assert (new.client.exists(*names), old.client.exists(*names)) == (0, len(names))
