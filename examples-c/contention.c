@@ -33,15 +33,12 @@ static int contend(int number, example_nodes_t nodes)
         work();
         printf("process %d: done\n", number);
         fflush(stdout);
-        if (redlock_unlock(lease, &error) == REDLOCK_OK)
-            result = 0;
-        else
-            example_complain("unlock", error);
+        result = example_unlock(lease) ? 0 : 1;
         redlock_lease_free(lease);
     } else {
         example_complain("lock", error);
     }
-    redlock_free(rl);
+    example_close(rl);
     return result;
 }
 

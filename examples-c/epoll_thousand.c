@@ -16,7 +16,7 @@
 
 /* The tag of lock i is i + 1. */
 static redlock_lease_t *leases[LOCKS];
-static int answered, taken, extended, lost, released, failed;
+static int answered, taken, extended, lost, releasing, released, failed;
 
 static int64_t now_ms(void)
 {
@@ -47,9 +47,12 @@ static void begin(redlock_t *rl)
 
 static void give_back(void)
 {
-    for (uint64_t i = 0; i < LOCKS; i++)
-        if (leases[i] != NULL && redlock_submit_unlock(leases[i], i + 1, NULL) != REDLOCK_OK)
+    for (uint64_t i = 0; i < LOCKS; i++) {
+        if (leases[i] != NULL && redlock_submit_unlock(leases[i], i + 1, NULL) == REDLOCK_OK)
+            releasing++;
+        else
             failed++;
+    }
 }
 
 static void react(redlock_event_t *event)
@@ -64,23 +67,23 @@ static void react(redlock_event_t *event)
     case REDLOCK_EVENT_LEASE_LOST:
         printf("lock %" PRIu64 " is lost: stop the work that it protects\n", tag - 1);
         fflush(stdout);
-        lost++;
         break;
     case REDLOCK_EVENT_DONE:
         if (redlock_event_operation(event) == REDLOCK_OPERATION_LOCK) {
             leases[tag - 1] = redlock_event_take_lease(event);
             answered++;
             taken += is_good;
+            failed += !is_good;
         } else {
+            /* After the work, only a lost lock is a failure. The library keeps trying an unconfirmed release. */
+            releasing--;
             released += is_good;
+            lost += redlock_event_status(event) == REDLOCK_E_LOST;
             redlock_lease_free(leases[tag - 1]);
             leases[tag - 1] = NULL;
         }
-        /* Unlocking a lost lease returns REDLOCK_E_LOST, which is not a failure here. */
-        if (!is_good && redlock_event_status(event) != REDLOCK_E_LOST) {
+        if (!is_good)
             fprintf(stderr, "lock %" PRIu64 ": %s\n", tag - 1, redlock_error_message(redlock_event_error(event)));
-            failed++;
-        }
         break;
     }
 }
@@ -98,7 +101,7 @@ int main(int argc, char **argv)
         return 1;
     }
     begin(rl);
-    while (failed == 0 && !(is_ending && released + lost >= taken)) {
+    while (failed == 0 && !(is_ending && releasing == 0)) {
         int64_t left = end - now_ms();
         redlock_event_t *event;
 
@@ -120,6 +123,6 @@ int main(int argc, char **argv)
     for (int i = 0; i < LOCKS; i++)
         redlock_lease_free(leases[i]);
     close(loop);
-    redlock_free(rl);
-    return taken != LOCKS || failed > 0;
+    example_close(rl);
+    return taken != LOCKS || lost > 0 || failed > 0;
 }

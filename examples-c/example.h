@@ -1,4 +1,4 @@
-/* Functions that all examples share: they read the list of nodes and print errors in full.
+/* Functions that all examples share: they read the list of nodes, print errors in full, and end a job.
  *
  * The nodes are the URLs on the command line, else those in REDLOCK_NODES (separated by commas), else three local
  * ports. */
@@ -78,6 +78,28 @@ static inline redlock_t *example_connect(example_nodes_t nodes)
         exit(1);
     }
     return rl;
+}
+
+/* Releases the lock, and returns whether the work under it counts as done. A lost lock is a failure. An unconfirmed
+ * release is only a warning: the library keeps trying, and a retry of the job would do the work twice. */
+static inline int example_unlock(const redlock_lease_t *lease)
+{
+    redlock_error_t *error = NULL;
+    redlock_status_t status = redlock_unlock(lease, &error);
+
+    if (status != REDLOCK_OK)
+        example_complain(status == REDLOCK_E_LOST ? "unlock" : "warning", error);
+    return status != REDLOCK_E_LOST;
+}
+
+/* Closes and frees the handle. The timeout lets the last releases outlast a restart or a failover. */
+static inline void example_close(redlock_t *rl)
+{
+    redlock_error_t *error = NULL;
+
+    if (redlock_close(rl, 0, 15000 /* timeout_ms */, &error) != REDLOCK_OK)
+        example_complain("warning", error);
+    redlock_free(rl);
 }
 
 #endif

@@ -38,18 +38,18 @@ int main(int argc, char **argv)
     redlock_t *rl = example_connect(example_nodes(argc > 0 ? argv + 1 : argv));
     redlock_lease_t *lease = NULL;
     redlock_error_t *error = NULL;
-    int done = 0;
+    int done = 0, result = 1;
 
     if (redlock_lock(rl, "examples/extend", TTL_MS, 5000, &lease, &error) == REDLOCK_OK) {
         while (done < STEPS && has_time(lease))
             step(++done, lease);
         printf(done == STEPS ? "done\n" : "stopped: too little time is left\n");
-        if (redlock_unlock(lease, &error) != REDLOCK_OK)
-            example_complain("unlock", error);
+        if (example_unlock(lease) && done == STEPS)
+            result = 0;
         redlock_lease_free(lease);
     } else {
         example_complain("lock", error);
     }
-    redlock_free(rl);
-    return done == STEPS ? 0 : 1;
+    example_close(rl);
+    return result;
 }

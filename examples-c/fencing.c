@@ -64,7 +64,7 @@ static int slow_holder(example_nodes_t nodes, store_t *store)
         fflush(stdout);
         redlock_lease_free(lease);
     }
-    redlock_free(rl);
+    example_close(rl);
     return was_accepted == 0 ? 0 : 1;
 }
 
@@ -94,10 +94,10 @@ int main(int argc, char **argv)
         is_right = store_write(store, 2, redlock_lease_fence(lease));
         printf("other holder: fence %" PRIu64 ", its write is %s\n", redlock_lease_fence(lease),
                is_right ? "accepted" : "REJECTED");
-        redlock_unlock(lease, NULL);
+        is_right &= example_unlock(lease);
         redlock_lease_free(lease);
     }
-    redlock_free(rl);
+    example_close(rl);
     fflush(stdout);
 
     kill(slow, SIGCONT);

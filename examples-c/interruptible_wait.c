@@ -24,7 +24,6 @@ int main(int argc, char **argv)
     redlock_t *rl = example_connect(example_nodes(argc > 0 ? argv + 1 : argv));
     redlock_request_t *request = redlock_request_new();
     redlock_lease_t *lease = NULL;
-    redlock_error_t *error = NULL;
     redlock_status_t status;
     int result = 1;
 
@@ -43,9 +42,7 @@ int main(int argc, char **argv)
     while (status == REDLOCK_E_INTERRUPTED);
     if (status == REDLOCK_OK) {
         printf("locked\n");
-        result = 0;
-        if (redlock_unlock(lease, &error) != REDLOCK_OK)
-            example_complain("unlock", error);
+        result = example_unlock(lease) ? 0 : 1;
         redlock_lease_free(lease);
     } else if (status == REDLOCK_E_CANCELLED) {
         printf("interrupted\n");
@@ -54,6 +51,6 @@ int main(int argc, char **argv)
         fprintf(stderr, "lock: %s\n", redlock_status_text(status));
     }
     redlock_request_free(request);
-    redlock_free(rl);
+    example_close(rl);
     return result;
 }

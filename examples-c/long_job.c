@@ -77,9 +77,7 @@ int main(int argc, char **argv)
         fflush(stdout);
         if (pthread_create(&thread, NULL, watch, &guard) == 0) {
             done = work(&guard);
-            result = done == STEPS ? 0 : 3;
-            if (redlock_unlock(lease, &error) != REDLOCK_OK)
-                example_complain("unlock", error);
+            result = example_unlock(lease) && done == STEPS ? 0 : 3;
             pthread_join(thread, NULL);
         }
         printf(result == 0 ? "done: %d steps\n" : "stopped after %d steps: the lock is lost\n", done);
@@ -88,6 +86,6 @@ int main(int argc, char **argv)
         example_complain("lock", error);
     }
     redlock_request_free(request);
-    redlock_free(rl);
+    example_close(rl);
     return result;
 }

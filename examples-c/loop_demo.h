@@ -45,10 +45,14 @@ static inline void demo_on_done(demo_t *demo, redlock_event_t *event)
     uint64_t tag = redlock_event_tag(event);
     redlock_lease_t **lease = &demo->leases[tag - 1];
     int32_t work = redlock_event_operation(event);
+    redlock_status_t status = redlock_event_status(event);
+    /* After the work, only a lost lock is a failure. The library keeps trying an unconfirmed release. */
+    int is_warning = work == REDLOCK_OPERATION_UNLOCK && status != REDLOCK_E_LOST;
 
-    if (redlock_event_status(event) != REDLOCK_OK) {
-        fprintf(stderr, "lock %" PRIu64 ": %s\n", tag, redlock_error_message(redlock_event_error(event)));
-        demo->failures++;
+    if (status != REDLOCK_OK) {
+        fprintf(stderr, "%slock %" PRIu64 ": %s\n", is_warning ? "warning: " : "", tag,
+                redlock_error_message(redlock_event_error(event)));
+        demo->failures += !is_warning;
     }
     switch (work) {
     case REDLOCK_OPERATION_LOCK:
@@ -62,7 +66,8 @@ static inline void demo_on_done(demo_t *demo, redlock_event_t *event)
             return;
         break;
     case REDLOCK_OPERATION_UNLOCK:
-        printf("lock %" PRIu64 ": released\n", tag);
+        if (status == REDLOCK_OK)
+            printf("lock %" PRIu64 ": released\n", tag);
         break;
     default:
         return;

@@ -23,7 +23,7 @@ int main(int argc, char **argv)
     g_main_loop_run(loop);
 
     redlock_glib_stop(&watch);
-    redlock_free(demo.rl);
+    example_close(demo.rl);
     g_main_loop_unref(loop);
     return demo.failures > 0;
 }

@@ -23,7 +23,7 @@ int main(int argc, char **argv)
     demo_begin(&demo);
     event_base_dispatch(base);
 
-    redlock_free(demo.rl);
+    example_close(demo.rl);
     event_base_free(base);
     return demo.failures > 0;
 }

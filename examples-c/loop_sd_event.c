@@ -24,7 +24,7 @@ int main(int argc, char **argv)
     sd_event_loop(loop);
 
     redlock_sd_event_stop(&watch);
-    redlock_free(demo.rl);
+    example_close(demo.rl);
     sd_event_unref(loop);
     return demo.failures > 0;
 }

@@ -24,6 +24,6 @@ int main(int argc, char **argv)
     uv_run(loop, UV_RUN_DEFAULT);
 
     uv_loop_close(loop);
-    redlock_free(demo.rl);
+    example_close(demo.rl);
     return demo.failures > 0;
 }

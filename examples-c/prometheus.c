@@ -253,9 +253,9 @@ int main(int argc, char **argv)
         }
     }
     if (lease != NULL && !is_over)
-        result = redlock_unlock(lease, NULL) != REDLOCK_OK;
+        result = example_unlock(lease) ? 0 : 1;
     redlock_lease_free(lease);
-    redlock_free(rl);
+    example_close(rl);
     close(fds[1].fd);
     return result;
 }

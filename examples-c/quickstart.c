@@ -20,14 +20,11 @@ int main(int argc, char **argv)
         printf("locked for %" PRId64 " ms, on %zu of %zu nodes\n", redlock_lease_remaining_ms(lease),
                redlock_lease_node_count_held(lease), redlock_node_count(rl));
         ship_order(42);
-        if (redlock_unlock(lease, &error) == REDLOCK_OK)
-            result = 0;
-        else
-            example_complain("unlock", error);
+        result = example_unlock(lease) ? 0 : 1;
         redlock_lease_free(lease);
     } else {
         example_complain("lock", error);
     }
-    redlock_free(rl);
+    example_close(rl);
     return result;
 }

@@ -27,13 +27,15 @@ static int lock(redlock_t *rl)
 static int unlock(redlock_t *rl, const char *token)
 {
     redlock_error_t *error = NULL;
+    redlock_status_t status = redlock_unlock_token(rl, RESOURCE, token, &error);
+    /* The work is done, so an unconfirmed release is only a warning. */
+    int has_failed = status == REDLOCK_E_LOST || status == REDLOCK_E_INVALID;
 
-    if (redlock_unlock_token(rl, RESOURCE, token, &error) != REDLOCK_OK) {
-        example_complain("unlock", error);
-        return 1;
-    }
-    printf("released\n");
-    return 0;
+    if (status == REDLOCK_OK)
+        printf("released\n");
+    else
+        example_complain(has_failed ? "unlock" : "warning", error);
+    return has_failed;
 }
 
 int main(int argc, char **argv)
@@ -49,6 +51,6 @@ int main(int argc, char **argv)
     }
     rl = example_connect(example_nodes(argv + (is_lock ? 2 : 3)));
     result = is_lock ? lock(rl) : unlock(rl, argv[2]);
-    redlock_free(rl);
+    example_close(rl);
     return result;
 }

@@ -19,7 +19,7 @@ typedef struct {
     int failures;
 } worker_t;
 
-/* Does the work while it holds the lock on the resource. Counts a failure if it cannot acquire the lock. */
+/* Does the work while it holds the lock on the resource. Counts a failure if it cannot acquire the lock, or loses it. */
 static void locked(worker_t *worker, const char *resource, void (*work)(void))
 {
     redlock_lease_t *lease = NULL;
@@ -31,10 +31,8 @@ static void locked(worker_t *worker, const char *resource, void (*work)(void))
         return;
     }
     work();
-    if (redlock_unlock(lease, &error) != REDLOCK_OK) {
-        example_complain(resource, error);
+    if (!example_unlock(lease))
         worker->failures++;
-    }
     redlock_lease_free(lease);
 }
 
@@ -83,6 +81,6 @@ int main(int argc, char **argv)
         failures += workers[number].failures;
     }
     printf("%d jobs by %d workers, %d in the report, %d failures\n", started * JOBS, started, report, failures);
-    redlock_free(rl);
+    example_close(rl);
     return failures > 0 || started < WORKERS || report != WORKERS * JOBS;
 }

@@ -19,6 +19,9 @@ import java.util.concurrent.Executors;
 public final class Redlock implements AutoCloseable {
     private static final long TTL_MS = 10_000;
     private static final long NO_LIMIT = -1;
+    /** Lets the last releases outlast a restart or a failover. */
+    private static final long CLOSE_TIMEOUT_MS = 15_000;
+    private static final int E_LOST = -3;
     private static final Executor PLATFORM_THREADS = Executors.newCachedThreadPool(Thread.ofPlatform().daemon().factory());
 
     private final MemorySegment handle;
@@ -77,7 +80,9 @@ public final class Redlock implements AutoCloseable {
     /** Frees the client. Call this once, after all threads have finished using it. */
     @Override
     public void close() {
-        C.CLOSE.call(handle, 0, 1_000L, NULL);
+        if ((int) C.CLOSE.call(handle, 0, CLOSE_TIMEOUT_MS, NULL) != 0) {
+            warn("a lock may stay taken until its TTL expires");
+        }
         C.FREE.call(handle);
     }
 
@@ -94,7 +99,7 @@ public final class Redlock implements AutoCloseable {
             return (long) C.REMAINING_MS.call(lease) > 0;
         }
 
-        /** Releases the lock, and throws if it was lost in the meantime. */
+        /** Releases the lock, and throws if it was lost in the meantime. An unconfirmed release only causes a warning. */
         @Override
         public void close() {
             if (lease.equals(NULL)) {
@@ -102,7 +107,12 @@ public final class Redlock implements AutoCloseable {
             }
             try (Arena arena = Arena.ofConfined()) {
                 MemorySegment error = arena.allocate(ADDRESS);
-                check(C.UNLOCK.call(lease, error), error);
+                int status = (int) C.UNLOCK.call(lease, error);
+                if (status == E_LOST) {
+                    throw new IllegalStateException(takeMessage(error));
+                } else if (status != 0) {
+                    warn(takeMessage(error));
+                }
             } finally {
                 C.LEASE_FREE.call(lease);
                 lease = NULL;
@@ -113,11 +123,20 @@ public final class Redlock implements AutoCloseable {
     /** Turns a failed status into an exception with the library's message. */
     private static void check(Object status, MemorySegment errorPointer) {
         if ((int) status != 0) {
-            MemorySegment error = errorPointer.get(ADDRESS, 0);
-            String message = ((MemorySegment) C.ERROR_MESSAGE.call(error)).reinterpret(Long.MAX_VALUE).getString(0);
-            C.ERROR_FREE.call(error);
-            throw new IllegalStateException(message);
+            throw new IllegalStateException(takeMessage(errorPointer));
         }
+    }
+
+    /** Returns the message of an error, and frees the error. */
+    private static String takeMessage(MemorySegment errorPointer) {
+        MemorySegment error = errorPointer.get(ADDRESS, 0);
+        String message = ((MemorySegment) C.ERROR_MESSAGE.call(error)).reinterpret(Long.MAX_VALUE).getString(0);
+        C.ERROR_FREE.call(error);
+        return message;
+    }
+
+    private static void warn(String message) {
+        System.getLogger("redlock").log(System.Logger.Level.WARNING, message);
     }
 
     /** The functions of redlock.h that this class uses: name, result (null for void) and parameters. */

@@ -7,7 +7,11 @@ final class Redlock
 {
     private const TTL_MS = 10_000;
     private const NO_LIMIT = -1;
+    /** Lets the last releases outlast a restart or a failover. */
+    private const CLOSE_TIMEOUT_MS = 15_000;
+    private const E_LOST = -3;
     private const E_INTERRUPTED = -5;
+    private const E_UNKNOWN = -9;
 
     /** The parts of redlock.h that this class uses. Handles and leases are numbers, because close() may outlive FFI's pointer types. */
     private const DECLARATIONS = <<<'C'
@@ -70,7 +74,7 @@ final class Redlock
             $result = $work(function () use (&$lease): bool {
                 return $this->c->redlock_lease_remaining_ms($lease) > 0;
             });
-            $this->call('redlock_unlock', $lease);
+            $this->unlock($lease);
             return $result;
         } catch (Throwable $failure) {
             $this->c->redlock_unlock($lease, null);
@@ -97,10 +101,25 @@ final class Redlock
         }
     }
 
+    /** Throws only if the lock was lost. After an unconfirmed release the work is still done, and the library keeps trying. */
+    private function unlock(int $lease): void
+    {
+        try {
+            $this->call('redlock_unlock', $lease);
+        } catch (RuntimeException $failure) {
+            if ($failure->getCode() === self::E_LOST) {
+                throw $failure;
+            }
+            error_log("redlock: warning: {$failure->getMessage()}");
+        }
+    }
+
     /** Releases the locks that are still held, and frees the client. */
     private function close(): void
     {
-        $this->c->redlock_close($this->handle, 1, 1000, null);
+        if ($this->c->redlock_close($this->handle, 1, self::CLOSE_TIMEOUT_MS, null) === self::E_UNKNOWN) {
+            error_log('redlock: warning: a lock may stay taken until its TTL expires');
+        }
         foreach ($this->leases as $lease) {
             $this->c->redlock_lease_free($lease);
         }

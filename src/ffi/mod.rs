@@ -18,9 +18,12 @@
 //!     return 1;
 //! }
 //! ship_order(42); /* check redlock_lease_remaining_ms(lease) in long work */
-//! redlock_unlock(lease, NULL);
+//! redlock_status_t status = redlock_unlock(lease, NULL);
+//! if (redlock_close(rl, 0, 15000 /* timeout_ms */, NULL) != REDLOCK_OK)
+//!     fputs("warning: the lock may stay taken until its TTL expires\n", stderr);
 //! redlock_lease_free(lease);
 //! redlock_free(rl);
+//! return status == REDLOCK_E_LOST; /* an unconfirmed release is no failure */
 //! ```
 //!
 //! With one server the lock is as available, and as safe, as that server. With three independent

@@ -1,6 +1,9 @@
 import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.logging.Level;
+import java.util.logging.Logger;
 
 /** Tests examples/java/Redlock.java on the server in REDIS_URL. */
 class Checks {
@@ -11,6 +14,7 @@ class Checks {
             virtualThreadsTakeTurns(redlock);
             anInterruptEndsAWait(redlock);
             aLostLockIsReported(redlock);
+            anUnconfirmedReleaseIsOnlyAWarning(redlock);
         }
     }
 
@@ -63,5 +67,17 @@ class Checks {
             return;
         }
         throw new AssertionError("closing a lost lease did not throw");
+    }
+
+    static void anUnconfirmedReleaseIsOnlyAWarning(Redlock redlock) throws Exception {
+        var levels = new ArrayList<Level>();
+        Logger log = Logger.getLogger("redlock");
+        log.setFilter(record -> !levels.add(record.getLevel()));
+        try (var _ = redlock.lock("java/unconfirmed")) {
+            new ProcessBuilder("redis-cli", "-u", URL, "CLIENT", "PAUSE", "3000").start().waitFor();
+        }
+        log.setFilter(null);
+        assert levels.equals(List.of(Level.WARNING)) : levels;
+        redlock.lock("java/unconfirmed").close();
     }
 }

@@ -45,6 +45,12 @@ $lose = function (callable $isHeld): void {
 };
 expect(str_contains(failure(fn () => $redlock->synchronize('php/lost', $lose)), 'lost'), true);
 
+$log = tempnam('.', 'log');
+ini_set('error_log', $log);
+expect($redlock->synchronize('php/unconfirmed', fn () => redis('CLIENT PAUSE 3000')), 'OK');
+expect(str_contains(file_get_contents($log), 'redlock: warning: '), true);
+expect(redis('PING'), 'PONG');
+
 $errorPage = <<<'PHP'
     require 'Redlock.php';
     register_shutdown_function(fn () => exit('error page'));

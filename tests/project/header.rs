@@ -134,19 +134,20 @@ fn the_header_is_silent_under_the_strictest_warnings_of_cpp() {
     }
 }
 
-/// Compiles a program without a warning, links it to the library and runs it. Returns what it prints.
+/// Compiles a program without a warning, links it to the library and runs it. It must succeed. Returns what it prints.
 pub fn output_of(compiler_name: &str, standard: &str, source: &Path, redis_url: &str) -> String {
-    let folder = TempDir::new();
+    stdout(&mut built(compiler_name, standard, source, redis_url, &TempDir::new()))
+}
+
+/// Compiles a program into the folder without a warning, and links it to the library. Returns the command that runs it.
+pub fn built(compiler_name: &str, standard: &str, source: &Path, redis_url: &str, folder: &TempDir) -> Command {
     let program = folder.path().join("program");
     run(compiler(compiler_name, standard).arg(source).arg("-o").arg(&program).arg(shared_library()));
     // The program loads the soname, which is a link created by the installation.
     std::os::unix::fs::symlink(shared_library(), folder.path().join("libredlock.so.0")).expect("a writable folder");
-    stdout(
-        Command::new(program)
-            .env("LD_LIBRARY_PATH", folder.path())
-            .env_remove("REDLOCK_SERVERS")
-            .env("REDIS_URL", redis_url),
-    )
+    let mut command = Command::new(program);
+    command.env("LD_LIBRARY_PATH", folder.path()).env_remove("REDLOCK_SERVERS").env("REDIS_URL", redis_url);
+    command
 }
 
 #[test]
