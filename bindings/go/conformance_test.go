@@ -1,10 +1,11 @@
 package redlock_test
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -42,7 +43,9 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 			When  map[string]any
 			Steps []map[string]any
 
-			RoundTrip json.Number `json:"round_trip_ms"`
+			RoundTrip  json.Number `json:"round_trip_ms"`
+			URLQuery   string      `json:"url_query"`
+			RetryCount *int        `json:"retry_count"`
 		}
 	}
 	readTable(t, "scenarios.json", &table)
@@ -58,35 +61,43 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 		t.Run(scenario.ID, func(t *testing.T) {
 			t.Parallel()
 			s := &stage{t: t, name: scenario.ID, language: language, patience: table.Patience * time.Millisecond, calls: map[string]*call{}}
+			if s.urlQuery = scenario.URLQuery; scenario.RetryCount != nil {
+				s.options = append(s.options, redlock.WithRetryCount(*scenario.RetryCount))
+			}
 			if scenario.RoundTrip != "" {
 				s.proxyPort = s.network("PROXY", scenario.RoundTrip.String())
 			}
 			s.connect(redlock.TestOff)
 			for i, fields := range scenario.Steps {
 				t.Logf("step %d: %v", i+1, fields)
-				s.run(parseStep(t, fields))
+				s.run(parseStep(t, s.name, fields))
 			}
 		})
 	}
 }
 
 type step struct {
-	Do, Call, Form, Client, By, Is, Message, Action, Default, Mode, Why string
+	Do, Call, Form, Client, By, Is, Message, Action, Default, Mode, Name, Why string
 
-	Times         int
-	Pause         time.Duration `json:"ms"`
-	Release, Held bool
-	Events        []string
-	Options       map[string]any
+	Times          *int
+	Count, Holders int
+	Pause          time.Duration `json:"ms"`
+	Block          time.Duration `json:"block_ms"`
+	Min            time.Duration `json:"min_ms"`
+	Max            time.Duration `json:"max_ms"`
+	Left           time.Duration `json:"left_ms"` // The function of a leader cannot see its lease.
+	Release, Held  bool
+	Events         []string
+	Options        map[string]any
 }
 
-func parseStep(t *testing.T, fields map[string]any) (parsed step) {
+func parseStep(t *testing.T, id string, fields map[string]any) (parsed step) {
 	exceptions, _ := fields["except"].(map[string]any)
 	own, _ := exceptions["go"].(map[string]any)
 	delete(fields, "except")
 	maps.Copy(fields, own)
 	text, err := json.Marshal(fields)
-	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder := json.NewDecoder(strings.NewReader(strings.ReplaceAll(string(text), "$id", id)))
 	decoder.DisallowUnknownFields()
 	is(t, errors.Join(err, decoder.Decode(&parsed)), nil)
 	return parsed
@@ -99,6 +110,8 @@ type stage struct {
 	language    map[string]any
 	patience    time.Duration
 	proxyPort   string
+	urlQuery    string
+	options     []redlock.Option
 	main, other *redlock.Client
 	lease       *redlock.Lease
 	calls       map[string]*call
@@ -107,10 +120,13 @@ type stage struct {
 	// mu guards what follows, and the fields of the calls.
 	mu               sync.Mutex
 	observed         []string
+	history          []string
+	fences           []uint64
 	isObserverBroken bool
 }
 
 type call struct {
+	started  time.Time
 	finish   chan error
 	entered  int
 	block    context.Context
@@ -135,7 +151,7 @@ func (s *stage) connect(mode redlock.TestMode) {
 			s.t.Cleanup(func() { c.Close() })
 			return c
 		}
-		c, err := connect(s.t, nodes()[:1], append(options, redlock.WithTestMode(mode))...)
+		c, err := connect(s.t, []string{nodes()[0] + s.urlQuery}, append(append(options, s.options...), redlock.WithTestMode(mode))...)
 		is(s.t, err, nil)
 		return c
 	}
@@ -145,12 +161,12 @@ func (s *stage) connect(mode redlock.TestMode) {
 		Released: func(name string, _ time.Duration) { hear("released", name) },
 		Lost:     func(name string, _ error) { hear("lost", name) },
 	}), redlock.WithOnNotAcquired(func(name string, _ time.Duration, _ error) { hear("not_acquired", name) }), warningsTo(&s.log))
-	s.t.Cleanup(func() { s.ask("DEL") })
+	s.t.Cleanup(func() { s.ask("DEL", "") })
 }
 
-// ask sends a command with the key of the scenario, and returns the number in the reply.
-func (s *stage) ask(command string) float64 {
-	number, err := strconv.ParseFloat(commandTo(s.t, nodes()[0], command, s.name)[1:], 64)
+// ask sends a command with a key, by default that of the scenario, and returns the number in the reply.
+func (s *stage) ask(command, key string) float64 {
+	number, err := strconv.ParseFloat(commandTo(s.t, nodes()[0], command, cmp.Or(key, s.name))[1:], 64)
 	is(s.t, err, nil)
 	return number
 }
@@ -181,14 +197,24 @@ func (s *stage) require(holds bool, seen ...any) {
 	}
 }
 
-func (s *stage) request(given map[string]any) (name string, options []redlock.LockOption) {
-	name = s.name
+func (s *stage) request(given map[string]any) (names []string, options []redlock.LockOption) {
+	names = []string{s.name}
 	times := map[string]func(time.Duration) redlock.LockOption{"ttl_ms": redlock.WithTTL, "wait_ms": redlock.WithWait, "min_hold_ms": redlock.WithMinHold}
 	flags := map[string]func() redlock.LockOption{"shared": redlock.WithShared, "fence": redlock.WithFence}
 	for field, value := range given {
 		switch {
 		case field == "name":
-			name = value.(string)
+			list, isList := value.([]any)
+			if names = nil; !isList {
+				list = []any{value}
+			}
+			for _, name := range list {
+				names = append(names, name.(string))
+			}
+		case field == "on_change" && value == "record":
+			options = append(options, redlock.WithOnChange(func(leads bool) { s.record(fmt.Sprint(leads)) }))
+		case field == "on_change" && value == "throw":
+			options = append(options, redlock.WithOnChange(func(bool) { panic(errOfBlock) }))
 		case field == "limit":
 			options = append(options, redlock.WithLimit(int(value.(float64))))
 		case field == "auto_extend" && value == false:
@@ -200,27 +226,69 @@ func (s *stage) request(given map[string]any) (name string, options []redlock.Lo
 			options = append(options, flags[field]())
 		}
 	}
-	return name, options
+	return names, options
+}
+
+func (s *stage) record(event string) {
+	s.holds(func() bool { s.history = append(s.history, event); return true })
 }
 
 func (s *stage) start(step step) {
 	client := map[string]*redlock.Client{"": s.main, "main": s.main, "other": s.other}[step.Client]
 	form := map[string]func(context.Context, string, func(context.Context) error, ...redlock.LockOption) error{
 		"block": client.Do, "skip": client.Do, "lead": client.Lead}[step.Form]
-	name, options := s.request(step.Options)
+	names, options := s.request(step.Options)
+	if len(names) > 1 {
+		options = append(options, redlock.WithAlso(names[1:]...))
+	}
 	if step.Form == "skip" {
 		options = append(options, redlock.WithWait(0))
 	}
-	c := &call{finish: make(chan error, 1)}
+	c := &call{started: time.Now(), finish: make(chan error, 1)}
 	s.calls[step.Call] = c
 	s.t.Cleanup(func() { close(c.finish) })
+	block := func(ctx context.Context) error {
+		s.record("entered")
+		defer s.record("ended")
+		s.holds(func() bool {
+			c.entered, c.block, s.fences = c.entered+1, ctx, append(s.fences, redlock.FenceFromContext(ctx))
+			return true
+		})
+		if step.Block > 0 {
+			time.Sleep(step.Block * time.Millisecond)
+			return nil
+		}
+		return <-c.finish
+	}
 	go func() {
-		err := form(context.Background(), name, func(ctx context.Context) error {
-			s.holds(func() bool { c.entered, c.block = c.entered+1, ctx; return true })
-			return <-c.finish
-		}, options...)
-		s.holds(func() bool { c.hasEnded, c.err = true, err; return true })
+		var err error
+		defer func() {
+			if step.Options["on_change"] == "throw" {
+				err, _ = recover().(error)
+			}
+			s.holds(func() bool { c.hasEnded, c.err = true, err; return true })
+		}()
+		err = form(context.Background(), names[0], block, options...)
 	}()
+}
+
+// checkTerms fails unless there were this many terms, one after the other.
+func (s *stage) checkTerms(count int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.require(strings.Join(s.history, " ")+" " == strings.Repeat("true entered ended false ", count), s.history)
+	s.require(s.fences[0] > 0 && slices.IsSorted(s.fences) && len(slices.Compact(slices.Clone(s.fences))) == count, s.fences)
+}
+
+// warnings counts the lines of the log that contain the lock name and the message.
+func (s *stage) warnings(message string) (count int) {
+	for _, line := range strings.Split(s.log.String(), "\n") {
+		s.require(!strings.Contains(line, "<nil>"), line)
+		if strings.Contains(line, s.name) && strings.Contains(line, message) {
+			count++
+		}
+	}
+	return count
 }
 
 func (s *stage) close(releases bool) {
@@ -242,38 +310,51 @@ func (s *stage) run(step step) {
 	case "start":
 		s.start(step)
 	case "entered":
-		s.await(func() bool { return c.entered == step.Times })
+		s.await(func() bool { return c.entered == *step.Times })
 	case "pending":
 		time.Sleep(step.Pause * time.Millisecond)
 		s.require(s.holds(func() bool { return c.entered == 0 && !c.hasEnded }), "the call does not wait")
 	case "told":
 		s.await(func() bool { return c.block.Err() != nil })
+		s.require(step.Is == "" || step.Is == "lost" && context.Cause(c.block) == redlock.ErrLost, context.Cause(c.block))
 	case "finish":
-		c.finish <- map[string]error{"throw": errOfBlock}[step.By]
+		c.finish <- map[string]error{"throw": errOfBlock, "stop": context.Canceled}[step.By]
 	case "result":
 		s.await(func() bool { return c.hasEnded })
 		want, isKnown := map[string]error{"value": nil, "thrown": errOfBlock, "skipped": redlock.ErrNotAcquired,
 			"not_acquired": redlock.ErrNotAcquired, "lost": redlock.ErrLost, "closed": redlock.ErrClosed, "invalid": redlock.ErrInvalid}[step.Is]
 		s.require(isKnown && errors.Is(c.err, want) && (want != errOfBlock || c.err == want), c.err)
 		s.require(step.Message == "" || strings.Contains(c.err.Error(), step.Message), c.err)
+	case "elapsed":
+		passed := time.Since(c.started)
+		s.require(passed >= step.Min*time.Millisecond && passed <= step.Max*time.Millisecond, passed)
+	case "terms":
+		s.checkTerms(step.Count)
 	case "acquire":
-		name, options := s.request(step.Options)
-		s.lease = lock(s.t, s.main, name, options...)
+		if names, options := s.request(step.Options); len(names) == 1 {
+			s.lease = lock(s.t, s.main, names[0], options...)
+		} else {
+			lease, err := s.main.LockAll(ctx, names, options...)
+			s.require(err == nil, err)
+			s.lease = lease
+		}
 	case "lease":
-		map[string]func(){"release": func() { is(s.t, s.lease.Unlock(), nil) }, "detach": s.lease.Detach, "drop_min_hold": s.lease.DropMinHold}[step.Action]()
+		map[string]func(){"release": func() { is(s.t, s.lease.Unlock(), nil) }, "detach": s.lease.Detach, "drop_min_hold": s.lease.DropMinHold,
+			"unlock_token": func() { is(s.t, s.other.UnlockToken(ctx, step.Name, s.lease.Token()), nil) }}[step.Action]()
 	case "close":
 		s.close(step.Release)
 	case "inspect":
 		found, err := s.main.Inspect(ctx, s.name)
-		s.require(err == nil && found.Held == step.Held, found, err)
+		s.require(err == nil && found.Held == step.Held && (step.Holders == 0 || len(found.Holders) == step.Holders), found, err)
 	case "key":
-		s.require(step.Is == "free" || s.ask("EXISTS") == 1, "the key does not exist")
-		s.await(func() bool { return step.Is == "held" || s.ask("EXISTS") == 0 })
+		s.require(step.Is == "free" || s.ask("EXISTS", step.Name) == 1, "the key does not exist")
+		s.await(func() bool { return step.Is == "held" || s.ask("EXISTS", step.Name) == 0 })
 	case "key_ttl":
-		left, ttl := s.ask("PTTL"), s.language[step.Default].(float64)
-		s.require(left > ttl/3 && left <= ttl, left)
+		ttl, _ := s.language[step.Default].(float64)
+		left := s.ask("PTTL", "")
+		s.require(left > ttl/3 && left <= cmp.Or(ttl, float64(step.Max)), left)
 	case "delete_key":
-		s.ask("DEL")
+		s.ask("DEL", step.Name)
 	case "pause":
 		s.network("PAUSE", s.proxyPort, strconv.Itoa(int(step.Pause)))
 	case "sleep":
@@ -283,9 +364,8 @@ func (s *stage) run(step step) {
 		isSame := func(heard, event string) bool { return heard == event+" "+s.name }
 		s.require(s.holds(func() bool { return slices.EqualFunc(s.observed, step.Events, isSame) }), "the observer has heard something else")
 	case "logged":
-		s.await(func() bool {
-			return strings.Contains(s.log.String(), step.Message) && strings.Contains(s.log.String(), s.name)
-		})
+		s.await(func() bool { return step.Times != nil && *step.Times == 0 || s.warnings(step.Message) > 0 })
+		s.require(step.Times == nil || s.warnings(step.Message) == *step.Times, s.log.String())
 	case "break_observer":
 		s.holds(func() bool { s.isObserverBroken = true; return true })
 	case "test_mode":

@@ -15,6 +15,7 @@ struct error_of_block {};
 
 /// A block in a thread of its own.
 struct call {
+    const std::chrono::steady_clock::time_point started = std::chrono::steady_clock::now();
     std::thread thread;
     std::atomic<int> entered{ 0 };
     std::atomic<bool> is_told{ false }, may_finish{ false }, throws{ false }, has_ended{ false };
@@ -86,7 +87,8 @@ public:
         told.not_acquired = [this](const std::string &name, redlock::observer::seconds, const char *) { hear("not_acquired", name); };
         if (first.count("round_trip_ms"))
             proxy_port_ = network("PROXY " + first.at("round_trip_ms"));
-        setenv("REDLOCK_SERVERS", (proxy_port_.empty() ? nodes()[0] : "redis://127.0.0.1:" + proxy_port_).c_str(), 1);
+        const std::string query = first.count("url_query") ? first.at("url_query") : "";
+        setenv("REDLOCK_SERVERS", (proxy_port_.empty() ? nodes()[0] + query : "redis://127.0.0.1:" + proxy_port_).c_str(), 1);
         main_ = redlock::client::from_environment(timeouts().observed_by(told));
         other_ = redlock::client::from_environment(timeouts().label("web-3:812"));
         key("DEL");
@@ -121,6 +123,9 @@ public:
             await([&] { return c->has_ended.load(); });
             CHECK_MESSAGE(c->result == fields["is"], c->message);
             CHECK_MESSAGE(c->message.find(fields["message"]) != std::string::npos, c->message);
+        } else if (action == "elapsed") {
+            const auto passed = std::chrono::duration_cast<milliseconds>(std::chrono::steady_clock::now() - c->started);
+            CHECK_MESSAGE((passed >= time(fields, "min_ms") && passed <= time(fields, "max_ms")), passed.count());
         } else if (action == "acquire") {
             lease_ = main_.lock(request(fields));
         } else if (action == "lease" && fields["action"] == "release") {
@@ -129,19 +134,23 @@ public:
             lease_.detach();
         } else if (action == "lease" && fields["action"] == "drop_min_hold") {
             lease_.drop_min_hold();
+        } else if (action == "lease" && fields["action"] == "unlock_token") {
+            other_.unlock_token(fields["name"], lease_.token());
         } else if (action == "close") {
             main_.close(fields["release"] == "true", patience_);
         } else if (action == "inspect") {
-            CHECK(main_.inspect(name_).is_held() == (fields["held"] == "true"));
+            const redlock::inspection found = main_.inspect(name_);
+            CHECK(found.is_held() == (fields["held"] == "true"));
+            CHECK((!fields.count("holders") || std::to_string(found.holder_count()) == fields["holders"]));
         } else if (action == "key" && fields["is"] == "held") {
-            CHECK(key("EXISTS") == 1);
+            CHECK(key("EXISTS", fields["name"]) == 1);
         } else if (action == "key") {
-            await([&] { return key("EXISTS") == 0; });
+            await([&] { return key("EXISTS", fields["name"]) == 0; });
         } else if (action == "key_ttl") {
             const milliseconds left(key("PTTL"));
             CHECK((left > time(fields, "ms") / 3 && left <= time(fields, "ms")));
         } else if (action == "delete_key") {
-            key("DEL");
+            key("DEL", fields["name"]);
         } else if (action == "observed") {
             await([&] { return observed() == fields["events"]; });
         } else if (action == "logged") {
@@ -173,7 +182,10 @@ private:
         return how;
     }
 
-    long long key(const std::string &command) const { return std::stoll(ask(nodes()[0], command + " " + name_).substr(1)); }
+    long long key(const std::string &command, const std::string &name = "") const
+    {
+        return std::stoll(ask(nodes()[0], command + " " + (name.empty() ? name_ : name)).substr(1));
+    }
 
     template <class Condition>
     void await(Condition holds) const
@@ -189,7 +201,7 @@ private:
     void hear(const std::string &event, const std::string &name)
     {
         const std::lock_guard<std::mutex> hold(gate_);
-        observed_ += (observed_.empty() ? "" : " ") + event + (name == name_ ? "" : " of another lock");
+        observed_ += event + (name == name_ ? "," : " of another lock,");
         if (is_observer_broken_)
             throw std::runtime_error("a bug in the observer");
     }
@@ -201,8 +213,12 @@ private:
 
     redlock::request request(const step &fields) const
     {
-        const std::string name = fields.count("options.name") ? fields.at("options.name") : name_;
+        std::istringstream names(fields.count("options.name") ? fields.at("options.name") : name_);
+        std::string name;
+        std::getline(names, name, ',');
         redlock::request what = fields.count("options.ttl_ms") ? redlock::request(name, time(fields, "options.ttl_ms")) : redlock::request(name);
+        while (std::getline(names, name, ','))
+            what.add_resource(name);
         for (const auto &field : fields) {
             if (field.first == "options.wait_ms")
                 what.wait(time(fields, field.first));

@@ -10,9 +10,10 @@ import { newProxy } from "./network.mjs";
 import { newName, patient, sharedTable, until, urls } from "./support.mjs";
 
 /** @typedef {Record<string, any>} Step */
-/** @typedef {{ id: string, when?: object, round_trip_ms?: number, steps: Step[] }} Scenario */
+/** @typedef {{ id: string, when?: object, round_trip_ms?: number, url_query?: string, retry_count?: number, steps: Step[] }} Scenario */
 /**
  * @typedef {object} Call
+ * @property {number} started
  * @property {AbortSignal[]} signals one for each time that the block was entered
  * @property {(by: string) => void} [finish]
  * @property {{ is: string, message?: string }} [result]
@@ -37,7 +38,7 @@ const eventually = (condition) => until(condition, table.patience_ms);
 
 /** @param {Record<string, unknown>} given */
 function optionsOf(given) {
-  const entries = Object.entries(given).filter(([name]) => name !== "name");
+  const entries = Object.entries(given).filter(([name]) => name !== "name" && name !== "on_change");
   return Object.fromEntries(entries.map(([name, value]) => [OPTIONS[name] ?? assert.fail(`unknown option ${name}`), value]));
 }
 
@@ -48,6 +49,10 @@ class Adapter {
   /** @type {string[][]} */
   #observed = [];
   #isObserverBroken = false;
+  /** @type {(string | boolean)[]} */
+  #history = [];
+  /** @type {number[]} */
+  #fences = [];
   /** @type {Record<string, Client>} */
   #clients;
   /** @type {Map<string, Call>} */
@@ -58,14 +63,15 @@ class Adapter {
   /**
    * @param {string} name
    * @param {import("./network.mjs").SlowProxy | undefined} proxy
+   * @param {Scenario} scenario
    */
-  constructor(name, proxy) {
+  constructor(name, proxy, { url_query = "", retry_count }) {
     const record = (/** @type {string} */ event) => (/** @type {string} */ lock) => {
       this.#observed.push([event, lock]);
       assert.ok(!this.#isObserverBroken, "the observer is broken on purpose");
     };
     const observer = { acquired: record("acquired"), notAcquired: record("not_acquired"), released: record("released"), lost: record("lost") };
-    const [url, timeouts] = proxy ? [proxy.url, {}] : [String(urls[0]), patient];
+    const [url, timeouts] = proxy ? [proxy.url, {}] : [urls[0] + url_query, { ...patient, retryCount: retry_count }];
     this.#name = name;
     this.#proxy = proxy;
     this.#clients = {
@@ -84,20 +90,30 @@ class Adapter {
   }
 
   /** @param {Step} step */
-  start({ call: id, form, client, options = {} }) {
+  start({ call: id, form, client, block_ms, options = {} }) {
     /** @type {Call} */
-    const call = { signals: [] };
+    const call = { started: performance.now(), signals: [] };
     const block = (/** @type {AbortSignal} */ signal) =>
       new Promise((resolve, reject) => {
         call.signals.push(signal);
-        call.finish = (by) => (by === "throw" ? reject(THROWN) : resolve(VALUE));
-      });
+        this.#history.push("entered");
+        call.finish = (by) => (by === "return" ? resolve(VALUE) : reject(by === "stop" ? signal.reason : THROWN));
+        if (block_ms) {
+          setTimeout(call.finish, block_ms, "return");
+        }
+      }).finally(() => this.#history.push("ended"));
+    /** @type {Record<string, (leads: boolean) => void>} */
+    const callbacks = { record: (leads) => void this.#history.push(leads), throw: () => assert.fail(THROWN) };
     const [locks, name, given] = [this.#client(client), options.name ?? this.#name, optionsOf(options)];
     /** @type {Record<string, () => Promise<unknown>>} */
     const forms = {
       block: () => locks.using(name, given, block),
       skip: () => locks.using(name, { ...given, skip: true }, block),
-      lead: () => locks.lead(name, given, ({ signal }) => block(signal)),
+      lead: () =>
+        locks.lead(name, { ...given, onChange: callbacks[options.on_change] }, ({ signal, fence = 0 }) => {
+          this.#fences.push(fence);
+          return block(signal);
+        }),
     };
     this.#calls.set(id, call);
     (forms[form] ?? assert.fail(`unknown form ${form}`))().then(
@@ -117,12 +133,14 @@ class Adapter {
   /** @param {Step} step */
   async pending({ call, ms }) {
     await sleep(ms);
-    assert.deepEqual(this.#call(call), { signals: [] });
+    assert.deepEqual([this.#call(call).signals, this.#call(call).result], [[], undefined]);
   }
 
   /** @param {Step} step */
-  told({ call }) {
-    return eventually(() => this.#call(call).signals.at(-1)?.aborted);
+  async told({ call, is }) {
+    const signal = this.#call(call).signals.at(-1);
+    await eventually(() => signal?.aborted);
+    assert.ok(is === undefined || signal?.reason.code === is.toUpperCase(), signal?.reason);
   }
 
   /** @param {Step} step */
@@ -138,15 +156,32 @@ class Adapter {
   }
 
   /** @param {Step} step */
+  elapsed({ call, min_ms, max_ms }) {
+    const passed = performance.now() - this.#call(call).started;
+    assert.ok(passed >= min_ms && passed <= max_ms, `${passed} ms`);
+  }
+
+  /** @param {Step} step */
+  terms({ count }) {
+    assert.deepEqual(this.#history, Array(count).fill([true, "entered", "ended", false]).flat());
+    assert.ok(this.#fences.every((fence, term) => fence > (this.#fences[term - 1] ?? 0)), this.#fences.join());
+  }
+
+  /** @param {Step} step */
   async acquire({ options = {} }) {
     this.#lease = await this.#client().lock(options.name ?? this.#name, optionsOf(options));
   }
 
   /** @param {Step} step */
-  lease({ action }) {
+  lease({ action, name }) {
     const lease = this.#lease ?? assert.fail("there is no lease");
     /** @type {Record<string, () => unknown>} */
-    const actions = { release: () => lease.release(), detach: () => lease.detach(), drop_min_hold: () => lease.dropMinHold() };
+    const actions = {
+      release: () => lease.release(),
+      detach: () => lease.detach(),
+      drop_min_hold: () => lease.dropMinHold(),
+      unlock_token: () => this.#client("other").unlock(name, lease.token),
+    };
     return (actions[action] ?? assert.fail(`unknown action ${action}`))();
   }
 
@@ -155,27 +190,29 @@ class Adapter {
   }
 
   /** @param {Step} step */
-  async inspect({ held }) {
-    assert.equal((await this.#client().inspect(this.#name)).held, held);
+  async inspect({ held, holders }) {
+    const found = await this.#client().inspect(this.#name);
+    assert.deepEqual([found.held, holders && found.holders.length], [held, holders]);
   }
 
   /** @param {Step} step */
-  async key({ is }) {
+  async key({ is, name = this.#name }) {
     if (is === "held") {
-      assert.equal(await admin.exists(this.#name), 1);
+      assert.equal(await admin.exists(name), 1);
     } else {
-      await eventually(async () => (await admin.exists(this.#name)) === 0);
+      await eventually(async () => (await admin.exists(name)) === 0);
     }
   }
 
   /** @param {Step} step */
-  async key_ttl(step) {
-    const [left, ttl] = [await admin.pttl(this.#name), language[step["default"]]];
-    assert.ok(left > ttl / 3 && left <= ttl, `${left} of ${ttl} ms`);
+  async key_ttl({ default: field, max_ms }) {
+    const [left, ttl] = [await admin.pttl(this.#name), language[field] ?? 0];
+    assert.ok(left > ttl / 3 && left <= (max_ms ?? ttl), `${left} ms`);
   }
 
-  delete_key() {
-    return admin.del(this.#name);
+  /** @param {Step} step */
+  delete_key({ name = this.#name }) {
+    return admin.del(name);
   }
 
   /** @param {Step} step */
@@ -195,8 +232,10 @@ class Adapter {
   }
 
   /** @param {Step} step */
-  logged({ message }) {
-    return eventually(() => warnings.some((warning) => warning.includes(this.#name) && warning.includes(message)));
+  async logged({ message, times }) {
+    const found = () => warnings.filter((warning) => warning.includes(this.#name) && warning.includes(message));
+    await eventually(() => found().length >= (times ?? 1));
+    assert.ok(times === undefined || found().length === times, found().join("\n"));
   }
 
   break_observer() {
@@ -213,10 +252,12 @@ class Adapter {
   }
 
   /** @param {Scenario} scenario */
-  static async run({ id, round_trip_ms, steps }) {
-    const adapter = new Adapter(`${newName()}-${id}`, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms));
+  static async run(scenario) {
+    const { id, round_trip_ms, steps } = scenario;
+    const name = `${newName()}-${id}`;
+    const adapter = new Adapter(name, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms), scenario);
     try {
-      for (const step of steps) {
+      for (const step of JSON.parse(JSON.stringify(steps).replaceAll("$id", name))) {
         await Reflect.apply(Reflect.get(adapter, step["do"]), adapter, [{ ...step, ...step["except"]?.node }]);
       }
     } finally {

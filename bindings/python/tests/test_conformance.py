@@ -68,22 +68,39 @@ class Recorder(Observer):
 class Call:
     """A call whose block waits until it is told how to end."""
 
-    def __init__(self) -> None:
+    def __init__(self, history: list[object], fences: list[int], block_ms: int | None) -> None:
         self.entered, self.outcome, self.endings = 0, Future(), []
+        self.history, self.fences, self.block_ms = history, fences, block_ms
         self.is_told: Callable[[], bool] = lambda: False
         self.is_abandoned = False
+        self.started = time.monotonic()
+
+    def lead(self, name: str, term: Any) -> Callable[[], bool]:
+        assert term.name == name
+        self.term = term
+        self.fences.append(term.fence)
+        return term.stop.is_set
 
     def begin(self, is_told: Callable[[], bool]) -> None:
         self.is_told = is_told
+        self.history.append("entered")
         self.entered += 1
+        if self.block_ms:
+            threading.Timer(self.block_ms / 1000, self.endings.append, ["return"]).start()
 
     def may_end(self) -> bool:
         return self.is_abandoned or bool(self.endings)
 
     def end(self) -> str:
-        if self.is_abandoned or self.endings.pop() == "throw":
-            raise Thrown
+        self.history.append("ended")
+        by = "throw" if self.is_abandoned else self.endings.pop()
+        if by != "return":
+            raise {"throw": Thrown(), "stop": LockLostError("told to stop")}[by]
         return "value"
+
+
+def throw(leads: bool) -> None:
+    raise Thrown
 
 
 class Threads:
@@ -102,7 +119,7 @@ class Threads:
 
         def run() -> Any:
             if form == "lead":
-                return client.lead(name, lambda term: body(term.stop.is_set), **options)
+                return client.lead(name, lambda term: body(call.lead(name, term)), **options)
             if form == "skip":
                 return client.locked(name, skip=True, **options)(body)(bool)
             with client.lock(name, **options) as lock:
@@ -147,7 +164,7 @@ class Tasks:
             return call.end()
 
         async def lead(term: Any) -> str:
-            return await body(term.stop.is_set)
+            return await body(call.lead(name, term))
 
         async def run() -> Any:
             if form == "lead":
@@ -169,14 +186,18 @@ class Adapter:
     """Has one method for each kind of step."""
 
     def __init__(
-        self, api: Threads | Tasks, url: str, proxy: Proxy | None, name: str, stack: contextlib.ExitStack, log: Any
+        self, api: Threads | Tasks, url: str, proxy: Proxy | None, name: str, stack: contextlib.ExitStack, log: Any, scenario: Any
     ) -> None:
         self.api, self.name, self.stack, self.observer, self.log = api, name, stack, Recorder(), log
         self.server = stack.enter_context(redis.Redis.from_url(url))
         self.proxy = proxy
-        url, timeouts = (proxy.url, {}) if proxy else (url, {"node_timeout": 2})
-        self.main = api.kind(url, **timeouts, observer=self.observer)
-        self.other = api.kind(url, **timeouts, label="web-3:812")
+        url, options = (proxy.url, {}) if proxy else (url + scenario.get("url_query", ""), {"node_timeout": 2})
+        if "retry_count" in scenario:
+            options["retry_count"] = scenario["retry_count"]
+        self.main = api.kind(url, **options, observer=self.observer)
+        self.other = api.kind(url, **options, label="web-3:812")
+        self.history: list[object] = []
+        self.fences: list[int] = []
         self.calls: dict[str, Call] = {}
         stack.callback(self.end)
 
@@ -192,11 +213,14 @@ class Adapter:
         options = {key.removesuffix("_ms"): value / 1000 if key.endswith("_ms") else value for key, value in given.items()}
         return options.pop("name", self.name), options
 
-    def do_start(self, call: str, form: str, client: str = "main", options: Any = None) -> None:
+    def do_start(self, call: str, form: str, client: str = "main", options: Any = None, block_ms: int | None = None) -> None:
         name, options = self.options(options or {})
         if "ttl" in options and form != "lead":
             options.setdefault("auto_extend", True)
-        self.api.start(self.calls.setdefault(call, Call()), getattr(self, client), form, name, options)
+        if "on_change" in options:
+            options["on_change"] = {"record": self.history.append, "throw": throw}[options["on_change"]]
+        self.calls[call] = Call(self.history, self.fences, block_ms)
+        self.api.start(self.calls[call], getattr(self, client), form, name, options)
 
     def do_entered(self, call: str, times: int) -> None:
         eventually(lambda: self.calls[call].entered == times)
@@ -205,8 +229,11 @@ class Adapter:
         self.do_sleep(ms)
         assert self.calls[call].entered == 0 and not self.calls[call].outcome.done()
 
-    def do_told(self, call: str) -> None:
+    def do_told(self, call: str, left_ms: int | None = None, **reason: str) -> None:
+        # A term does not say why it must end.
+        assert reason.keys() <= {"is"}
         eventually(self.calls[call].is_told)
+        assert left_ms is None or 0 < self.calls[call].term._lock.remaining <= left_ms / 1000
 
     def do_finish(self, call: str, by: str) -> None:
         self.calls[call].endings.append(by)
@@ -220,31 +247,42 @@ class Adapter:
         else:
             assert outcome.result(PATIENCE) == {"value": "value", "skipped": None}[kind]
 
+    def do_elapsed(self, call: str, min_ms: int, max_ms: int) -> None:
+        assert min_ms <= (time.monotonic() - self.calls[call].started) * 1000 <= max_ms
+
+    def do_terms(self, count: int) -> None:
+        assert self.history == [True, "entered", "ended", False] * count
+        assert self.fences == sorted(set(self.fences)) and self.fences[0] > 0
+
     def do_acquire(self, options: dict[str, Any]) -> None:
         name, options = self.options(options)
         self.lock = self.main.lock(name, **options)
         assert self.api.run(self.lock.acquire)
 
-    def do_lease(self, action: str) -> None:
-        self.api.run(getattr(self.lock, action))
+    def do_lease(self, action: str, name: str = "") -> None:
+        if action == "unlock_token":
+            self.api.run(self.other.unlock, name, self.lock.token)
+        else:
+            self.api.run(getattr(self.lock, action))
 
     def do_close(self, **options: bool) -> None:
         self.api.run(self.main.close, **options)
 
-    def do_inspect(self, held: bool) -> None:
-        assert self.api.run(self.main.inspect, self.name).held == held
+    def do_inspect(self, held: bool, holders: int | None = None) -> None:
+        found = self.api.run(self.main.inspect, self.name)
+        assert found.held == held and holders in (None, len(found.holders))
 
-    def do_key(self, **expected: str) -> None:
+    def do_key(self, name: str = "", **expected: str) -> None:
         if {"held": True, "free": False}[expected["is"]]:
-            assert self.server.exists(self.name)
+            assert self.server.exists(name or self.name)
         else:
-            eventually(lambda: not self.server.exists(self.name))
+            eventually(lambda: not self.server.exists(name or self.name))
 
-    def do_key_ttl(self, default: str) -> None:
-        assert LANGUAGE[default] / 3 < self.server.pttl(self.name) <= LANGUAGE[default]
+    def do_key_ttl(self, default: str = "", max_ms: int = 0) -> None:
+        assert LANGUAGE.get(default, 0) / 3 < self.server.pttl(self.name) <= (max_ms or LANGUAGE[default])
 
-    def do_delete_key(self) -> None:
-        assert self.server.delete(self.name)
+    def do_delete_key(self, name: str = "") -> None:
+        assert self.server.delete(name or self.name)
 
     def do_pause(self, ms: int) -> None:
         assert self.proxy is not None
@@ -257,12 +295,13 @@ class Adapter:
         eventually(lambda: len(self.observer.calls) >= len(events))
         assert self.observer.calls == [(event, self.name) for event in events]
 
-    def do_logged(self, message: str) -> None:
-        def is_logged() -> bool:
+    def do_logged(self, message: str, times: int | None = None) -> None:
+        def found() -> list[str]:
             warnings = [record.getMessage() for record in self.log.records if record.levelname == "WARNING"]
-            return any(self.name in text and message in text for text in warnings)
+            return [text for text in warnings if self.name in text and message in text]
 
-        eventually(is_logged)
+        eventually(lambda: times == 0 or found())
+        assert times in (None, len(found()))
 
     def do_break_observer(self) -> None:
         self.observer.is_broken = True
@@ -281,7 +320,7 @@ def test_a_scenario_has_the_shared_result(
 ) -> None:
     proxy = Proxy(monkeypatch, scenario["round_trip_ms"]) if "round_trip_ms" in scenario else None
     with contextlib.closing(kind()) as api, contextlib.ExitStack() as stack:
-        adapter = Adapter(api, urls[0], proxy, f"{name}-{scenario['id']}", stack, caplog)
-        for step in scenario["steps"]:
+        adapter = Adapter(api, urls[0], proxy, f"{name}-{scenario['id']}", stack, caplog, scenario)
+        for step in json.loads(json.dumps(scenario["steps"]).replace("$id", adapter.name)):
             fields = {**step, **step.get("except", {}).get("python", {})}
             getattr(adapter, f"do_{step['do']}")(**{key: fields[key] for key in fields.keys() - {"do", "except", "why"}})

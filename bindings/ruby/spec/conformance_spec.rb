@@ -16,7 +16,7 @@ class Scenario
 
   Thrown = Class.new(StandardError)
   # entered_with: the lease or term of each time that the block was entered. orders: how the block is to end.
-  Call = Struct.new(:entered_with, :orders, :thread)
+  Call = Struct.new(:entered_with, :orders, :started, :thread)
 
   class Observer
     attr_reader :calls
@@ -32,17 +32,20 @@ class Scenario
     end
   end
 
-  def initialize(name, round_trip_ms)
-    @proxy = round_trip_ms && SlowProxy.new(round_trip_ms)
-    @name = name
+  def initialize(scenario)
+    @scenario = scenario
+    @proxy = scenario[:round_trip_ms] && SlowProxy.new(scenario[:round_trip_ms])
+    @name = scenario[:id]
     @observer = Observer.new
     @log = capture_log
     @clients = { "main" => new_client(observer: @observer), "other" => new_client(label: "web-3:812") }
     @calls = {}
+    @history = []
+    @fences = []
   end
 
-  def run(steps)
-    steps.each do |step|
+  def run
+    JSON.parse(JSON.generate(@scenario[:steps]).gsub("$id", @name), symbolize_names: true).each do |step|
       fields = step.merge(step.dig(:except, :ruby).to_h).except(:do, :except, :why)
       send(:"step_#{step[:do]}", **fields)
     rescue StandardError, RSpec::Expectations::ExpectationNotMetError => e
@@ -55,38 +58,54 @@ class Scenario
 
   private
 
-  def new_client(**options) = @proxy ? Redlock::FFI::Client.new(@proxy.url, **options) : connect(URLS.first, **options)
   def main = @clients.fetch("main")
   def patiently(&block) = eventually(TABLE[:patience_ms] / 1000, &block)
-  def ask(command) = Integer(Helpers.ask(URLS.first, command, @name).delete_prefix(":"))
+  def ask(command, name = @name) = Integer(Helpers.ask(URLS.first, command, name).delete_prefix(":"))
+  def now_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC, :millisecond)
 
-  def request(options)
-    options.except(:name).to_h { |name, value| name.end_with?("_ms") ? [name[..-4].to_sym, value / 1000r] : [name, value] }
+  def new_client(**options)
+    return Redlock::FFI::Client.new(@proxy.url, **options) if @proxy
+
+    connect("#{URLS.first}#{@scenario[:url_query]}", **@scenario.slice(:retry_count), **options)
   end
 
-  def step_start(call:, form:, client: "main", options: {})
+  def request(options)
+    given = options.except(:name).to_h { |name, value| name.end_with?("_ms") ? [name[..-4].to_sym, value / 1000r] : [name, value] }
+    given[:on_change] &&= { "record" => @history.method(:<<), "throw" => ->(_) { raise Thrown } }.fetch(given[:on_change])
+    given
+  end
+
+  def step_start(call:, form:, client: "main", block_ms: nil, options: {})
     method, fixed = { "block" => [:synchronize, {}], "skip" => [:try_lock, { auto_extend: true }], "lead" => [:lead, {}] }.fetch(form)
-    state = @calls[call] = Call.new([], Thread::Queue.new)
+    state = @calls[call] = Call.new([], Thread::Queue.new, now_ms)
     state.thread = Thread.new do
       @clients.fetch(client).public_send(method, options.fetch(:name, @name), **fixed.merge(request(options))) do |lease_or_term|
-        state.entered_with << lease_or_term
-        state.orders.pop == "throw" ? raise(Thrown) : :value
+        expect(lease_or_term.name).to eq @name if form == "lead"
+        run_block(state, lease_or_term, block_ms)
       end
     rescue StandardError => e
       e
     end
   end
 
+  def run_block(call, lease_or_term, block_ms)
+    @history << :entered
+    @fences << lease_or_term.fence
+    call.entered_with << lease_or_term
+    order = block_ms ? step_sleep(ms: block_ms) : call.orders.pop
+    @history << :ended
+    error = { "throw" => Thrown, "stop" => Redlock::FFI::LostError }[order]
+    error ? raise(error) : :value
+  end
+
   def step_entered(call:, times:) = patiently { @calls.fetch(call).entered_with.size == times }
   def step_finish(call:, by:) = @calls.fetch(call).orders << by
   def step_pause(ms:) = @proxy.pause(ms)
   def step_sleep(ms:) = sleep(ms / 1000.0)
-  def step_acquire(options:) = @lease = main.lock!(@name, **request(options))
-  def step_lease(action:) = @lease.public_send(action == "release" ? :unlock : action)
+  def step_acquire(options:) = @lease = main.lock!(options.fetch(:name, @name), **request(options))
+  def step_elapsed(call:, min_ms:, max_ms:) = expect(now_ms - @calls.fetch(call).started).to(be_between(min_ms, max_ms))
   def step_close(**release) = main.close(**release, timeout: 10)
-  def step_inspect(held:) = expect(main.inspect_lock(@name).held?).to(be(held))
-  def step_delete_key = ask("DEL")
-  def step_logged(message:) = patiently { @log.string.lines.any? { |line| ["WARN", @name, message].all? { |part| line.include?(part) } } }
+  def step_delete_key(name: @name) = ask("DEL", name)
   def step_break_observer = @observer.broken = true
   def step_test_mode(mode:) = Redlock::FFI.testing_mode = mode.to_sym
   def step_lose = Redlock::FFI.lose_lock(@name)
@@ -96,10 +115,12 @@ class Scenario
     expect(@calls.fetch(call)).to have_attributes(entered_with: [], thread: be_alive)
   end
 
-  def step_told(call:)
+  # A term does not say why it must end.
+  def step_told(call:, left_ms: nil, is: nil) # rubocop:disable Lint/UnusedMethodArgument
     latest = @calls.fetch(call).entered_with.last
     patience = TABLE[:patience_ms] / 1000
     expect(latest.respond_to?(:stop?) ? latest.wait(patience) && latest.stop? : latest.wait_lost(patience) && latest.lost?).to be true
+    expect(latest.instance_variable_get(:@lease).remaining * 1000).to be_between(1, left_ms) if left_ms
   end
 
   def step_result(call:, is:, message: nil)
@@ -110,13 +131,35 @@ class Scenario
     expect(result.message).to include(message) if message
   end
 
-  def step_key(is:)
-    { "held" => true, "free" => false }.fetch(is) ? expect(ask("EXISTS")).to(eq(1)) : patiently { ask("EXISTS").zero? }
+  def step_terms(count:)
+    expect(@history).to eq [true, :entered, :ended, false] * count
+    expect(@fences).to eq(@fences.uniq.sort).and all(be_positive)
   end
 
-  def step_key_ttl(default:)
-    ttl_ms = LANGUAGE.fetch(default.to_sym)
-    expect(ask("PTTL")).to be_between((ttl_ms / 3) + 1, ttl_ms)
+  def step_lease(action:, name: nil)
+    return @clients.fetch("other").unlock_token(name, @lease.token) if action == "unlock_token"
+
+    @lease.public_send(action == "release" ? :unlock : action)
+  end
+
+  def step_inspect(held:, holders: nil)
+    found = main.inspect_lock(@name)
+    expect([found.held?, holders && found.holders.size]).to eq [held, holders]
+  end
+
+  def step_key(is:, name: @name)
+    { "held" => true, "free" => false }.fetch(is) ? expect(ask("EXISTS", name)).to(eq(1)) : patiently { ask("EXISTS", name).zero? }
+  end
+
+  def step_key_ttl(default: nil, max_ms: nil)
+    ttl_ms = default ? LANGUAGE.fetch(default.to_sym) : 0
+    expect(ask("PTTL")).to be_between((ttl_ms / 3) + 1, max_ms || ttl_ms)
+  end
+
+  def step_logged(message:, times: nil)
+    found = -> { @log.string.lines.select { |line| ["WARN", @name, message].all? { |part| line.include?(part) } } }
+    patiently { found.call.size >= (times || 1) }
+    expect(found.call).to have_attributes(size: times) if times
   end
 
   def step_observed(events:)
@@ -129,6 +172,6 @@ RSpec.describe "The shared scenario" do
   Scenario::TABLE.fetch(:scenarios).each do |scenario|
     next unless scenario.fetch(:when, {}) <= Scenario::LANGUAGE
 
-    it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario[:id], scenario[:round_trip_ms]).run(scenario[:steps]) }
+    it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario).run }
   end
 end

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libredlock::{Client, ClientBuilder, Error, ErrorKind, Guard, Lease, Lock, Observer, TestMode};
 use serde_json::Value;
@@ -34,7 +34,7 @@ async fn the_crate_passes_the_shared_scenarios() {
     for scenario in scenarios {
         let mut stage = Stage::new(scenario, node, language);
         for step in list(&scenario["steps"]) {
-            let mut step = step.clone();
+            let mut step: Value = serde_json::from_str(&step.to_string().replace("$id", stage.name)).expect("JSON");
             fields(&step["except"]["rust"].clone()).for_each(|(field, value)| step[field] = value.clone());
             println!("{}: {step}", stage.name);
             stage.perform(&step).await;
@@ -94,8 +94,12 @@ impl Observer for Recorder {
     }
 }
 
+/// The fencing token of each block of a scenario, once for its beginning and once for its end.
+type History = Arc<Mutex<Vec<Option<u64>>>>;
+
 /// A call in a task of its own. Its block returns the name of the expected result, `value` or `thrown`.
 struct Call {
+    started: Instant,
     /// The lease of each block that was entered.
     entered: Arc<Mutex<Vec<Lease>>>,
     finish: mpsc::UnboundedSender<&'static str>,
@@ -103,15 +107,26 @@ struct Call {
 }
 
 impl Call {
-    fn start(lock: Lock, form: &str) -> Call {
+    fn start(lock: Lock, step: &Value, history: History) -> Call {
         let (entered, (finish, finishing)) = (Arc::<Mutex<Vec<Lease>>>::default(), mpsc::unbounded_channel());
         let (leases, finishing) = (Arc::clone(&entered), Arc::new(tokio::sync::Mutex::new(finishing)));
-        let block = move |lease| {
+        let (started, block_ms) = (Instant::now(), step["block_ms"].as_u64());
+        let block = move |lease: Lease| {
+            let (fence, finishing, history) = (lease.fence(), Arc::clone(&finishing), Arc::clone(&history));
+            history.lock().unwrap().push(fence);
             leases.lock().unwrap().push(lease);
-            let finishing = Arc::clone(&finishing);
-            async move { finishing.lock().await.recv().await.unwrap_or("abandoned") }
+            async move {
+                let output = if let Some(ms) = block_ms {
+                    tokio::time::sleep(Duration::from_millis(ms)).await;
+                    "value"
+                } else {
+                    finishing.lock().await.recv().await.unwrap_or("abandoned")
+                };
+                history.lock().unwrap().push(fence);
+                output
+            }
         };
-        let task = match form {
+        let task = match text(&step["form"]) {
             "block" => tokio::spawn(lock.run_with(block)),
             "lead" => tokio::spawn(lock.lead_with(block)),
             "skip" => tokio::spawn(async move {
@@ -121,7 +136,7 @@ impl Call {
             }),
             other => panic!("unknown form {other}"),
         };
-        Call { entered, finish, task: Some(task) }
+        Call { started, entered, finish, task: Some(task) }
     }
 
     fn times(&self) -> u64 {
@@ -139,23 +154,35 @@ impl Call {
                 let lease = self.entered.lock().unwrap().last().cloned().expect("a block");
                 let why = soon(lease.lost()).await;
                 assert_eq!(lease.check().map_err(|error| error.kind()), Err(why.kind()));
+                assert!(step["is"].is_null() || step["is"] == result_of(&why), "{why}");
+                if let Some(left_ms) = step["left_ms"].as_u64() {
+                    assert!((1..=left_ms.into()).contains(&lease.remaining().as_millis()), "{lease:?}");
+                }
+            }
+            "elapsed" => {
+                let passed = self.started.elapsed();
+                assert!((duration(&step["min_ms"])..=duration(&step["max_ms"])).contains(&passed), "{passed:?}");
             }
             "finish" => self.finish.send(if step["by"] == "return" { "value" } else { "thrown" }).expect("a block"),
             "result" => {
                 let result = soon(self.task.take().expect("a call")).await.expect("no panic");
                 let message = result.as_ref().err().map(Error::to_string).unwrap_or_default();
-                let found = result.unwrap_or_else(|error| match error.kind() {
-                    ErrorKind::NotAcquired => "not_acquired",
-                    ErrorKind::Lost => "lost",
-                    ErrorKind::Closed => "closed",
-                    ErrorKind::Invalid => "invalid",
-                    _ => "another error",
-                });
+                let found = result.unwrap_or_else(|error| result_of(&error));
                 assert_eq!(found, step["is"], "{message}");
                 assert!(message.contains(step["message"].as_str().unwrap_or_default()), "{message}");
             }
             other => panic!("unknown step {other}"),
         }
+    }
+}
+
+fn result_of(error: &Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::NotAcquired => "not_acquired",
+        ErrorKind::Lost => "lost",
+        ErrorKind::Closed => "closed",
+        ErrorKind::Invalid => "invalid",
+        _ => "another error",
     }
 }
 
@@ -174,6 +201,7 @@ struct Stage<'a> {
     other: Client,
     recorder: Recorder,
     calls: HashMap<String, Call>,
+    history: History,
     guard: Option<Guard>,
 }
 
@@ -187,18 +215,33 @@ impl<'a> Stage<'a> {
         });
         let builder = match &proxy {
             Some(proxy) => Client::builder().server(proxy.url()),
-            None => patient().server(node.url()),
+            None => patient().server(node.url() + scenario["url_query"].as_str().unwrap_or_default()),
         };
         let name = text(&scenario["id"]);
         let [main, other] = clients(builder.defaults_from_env(), &recorder);
-        Stage { name, node, proxy, language, main, other, recorder, calls: HashMap::new(), guard: None }
+        Stage {
+            name,
+            node,
+            proxy,
+            language,
+            main,
+            other,
+            recorder,
+            calls: HashMap::new(),
+            history: History::default(),
+            guard: None,
+        }
     }
 
     fn lock(&self, step: &Value) -> Lock {
         let client = if step["client"] == "other" { &self.other } else { &self.main };
-        let lock = client.lock(step["options"]["name"].as_str().unwrap_or(self.name));
+        let lock = match &step["options"]["name"] {
+            Value::Array(names) => names[1..].iter().map(text).fold(client.lock(text(&names[0])), Lock::and),
+            name => client.lock(name.as_str().unwrap_or(self.name)),
+        };
         fields(&step["options"]).fold(lock, |lock, (option, value)| match &**option {
             "name" => lock,
+            "on_change" if value == "record" => lock,
             "ttl_ms" => lock.ttl(duration(value)),
             "wait_ms" => lock.wait(duration(value)),
             "min_hold_ms" => lock.min_hold(duration(value)),
@@ -211,27 +254,43 @@ impl<'a> Stage<'a> {
     }
 
     async fn perform(&mut self, step: &Value) {
+        let key = step["name"].as_str().unwrap_or(self.name);
         match text(&step["do"]) {
             "start" => {
-                let call = Call::start(self.lock(step), text(&step["form"]));
+                let call = Call::start(self.lock(step), step, Arc::clone(&self.history));
                 self.calls.insert(text(&step["call"]).to_owned(), call);
+            }
+            "terms" => {
+                let history = self.history.lock().unwrap();
+                let terms: Vec<_> = history.chunk_by(PartialEq::eq).collect();
+                assert_eq!(terms.len() as u64, number(&step["count"]), "{history:?}");
+                assert!(terms.iter().all(|term| term.len() == 2), "{history:?}");
+                assert!(history.is_sorted() && history[0] > Some(0), "{history:?}");
             }
             "acquire" => self.guard = Some(soon(self.lock(step)).await.expect("a lock")),
             "lease" => match (text(&step["action"]), self.guard.take().expect("a guard")) {
                 ("release", guard) => guard.unlock().await.expect("a release"),
                 ("detach", guard) => drop(guard.detach()),
                 ("drop_min_hold", guard) => self.guard.insert(guard).drop_min_hold(),
+                ("unlock_token", guard) => {
+                    self.other.unlock_token(key, self.guard.insert(guard).token()).await.expect("a release");
+                }
                 (other, _) => panic!("unknown action {other}"),
             },
             "close" => soon(self.main.close()).await.expect("a close"),
-            "inspect" => assert_eq!(self.main.inspect(self.name).await.expect("answers").is_held(), step["held"]),
-            "key" if step["is"] == "held" => assert_eq!(self.node.cli(&["EXISTS", self.name]), "1"),
-            "key" => until("the key is gone", || self.node.cli(&["EXISTS", self.name]) == "0").await,
-            "key_ttl" => {
-                let ttl_ms = number(&self.language[text(&step["default"])]).cast_signed();
-                assert!((ttl_ms / 3 + 1..=ttl_ms).contains(&self.node.pttl_ms(self.name)));
+            "inspect" => {
+                let found = self.main.inspect(self.name).await.expect("answers");
+                assert_eq!(found.is_held(), step["held"]);
+                assert!(step["holders"].is_null() || step["holders"] == found.holders().len(), "{found:?}");
             }
-            "delete_key" => assert_eq!(self.node.cli(&["DEL", self.name]), "1"),
+            "key" if step["is"] == "held" => assert_eq!(self.node.cli(&["EXISTS", key]), "1"),
+            "key" => until("the key is gone", || self.node.cli(&["EXISTS", key]) == "0").await,
+            "key_ttl" => {
+                let ttl_ms = step["default"].as_str().map_or(0, |field| number(&self.language[field]).cast_signed());
+                let left_ms = self.node.pttl_ms(key);
+                assert!((ttl_ms / 3 + 1..=step["max_ms"].as_i64().unwrap_or(ttl_ms)).contains(&left_ms), "{left_ms}");
+            }
+            "delete_key" => assert_eq!(self.node.cli(&["DEL", key]), "1"),
             "pause" => self.proxy.as_ref().expect("a proxy").pause(number(&step["ms"])),
             "sleep" => tokio::time::sleep(duration(&step["ms"])).await,
             "test_mode" => {
@@ -242,7 +301,9 @@ impl<'a> Stage<'a> {
             #[cfg(feature = "tracing")]
             "logged" => {
                 let texts = ["WARN", &format!("lock={:?}", self.name), text(&step["message"])];
-                until("the warning is logged", || crate::logging::count(&texts) > 0).await;
+                let count = || crate::logging::count(&texts) as u64;
+                until("the warning is logged", || count() >= step["times"].as_u64().unwrap_or(1)).await;
+                assert!(step["times"].is_null() || step["times"] == count());
             }
             "break_observer" => self.recorder.is_broken.store(true, Ordering::SeqCst),
             "observed" => {
