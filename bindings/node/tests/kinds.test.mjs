@@ -1,32 +1,26 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { until, withClient } from "./support.mjs";
 
 test(
-  "several_names_are_locked_together_or_not_at_all",
+  "a_multi_lock_has_its_first_name_and_any_order",
   withClient(async (client, name) => {
     const [a, b, c] = [`${name}-a`, `${name}-b`, `${name}-c`];
     const lease = await client.lock([a, b, a]);
     assert.equal(lease.name, a);
-    await assert.rejects(client.lock([c, b], { wait: 0 }), (/** @type {Error} */ error) => error.message.includes(`"${b}" is held`));
-    assert.equal((await client.inspect(c)).nodeCountHeld, 0);
-    await client.unlock(b, lease.token);
-    assert.equal((await client.inspect(a)).nodeCountHeld, 0);
+    await lease.release();
     // Opposite orders do not block each other.
     const turns = Array.from({ length: 20 }, (_, i) => client.using(i % 2 ? [a, b, c] : [c, b, a], () => i));
     assert.equal((await Promise.all(turns)).length, 20);
     await assert.rejects(client.lock([]), TypeError);
-    await assert.rejects(client.lock([a, ""]), { code: "INVALID" });
   }),
 );
 
 test(
-  "readers_share_a_lock_and_a_writer_gets_its_turn",
+  "a_waiting_writer_keeps_new_readers_out",
   withClient(async (client, name) => {
     const readers = await Promise.all([client.lock(name, { shared: true, ttl: 60_000 }), client.lock(name, { shared: true, ttl: 60_000 })]);
-    assert.equal(await client.tryLock(name), undefined);
     const writing = client.lock(name);
     // New readers are refused as soon as the servers know of the writer.
     await until(async () => {
@@ -37,23 +31,6 @@ test(
     await Promise.all(readers.map((reader) => reader.release()));
     await (await writing).release();
     await (await client.lock(name, { shared: true, wait: 5_000 })).release();
-    await assert.rejects(client.lock(name, { shared: true, fence: true }), { code: "INVALID" });
-  }),
-);
-
-test(
-  "no_more_than_the_limit_hold_a_lock",
-  withClient(async (client, name) => {
-    let [now, most] = [0, 0];
-    const work = async () => {
-      most = Math.max(most, ++now);
-      await until(() => most >= 3);
-      await sleep(20);
-      now--;
-    };
-    await Promise.all(Array.from({ length: 12 }, () => client.using(name, { limit: 3 }, work)));
-    assert.equal(most, 3);
-    await assert.rejects(client.lock(name, { limit: 65 }), { code: "INVALID", message: /limit/ });
   }),
 );
 

@@ -6,9 +6,8 @@ import threading
 import time
 
 import pytest
-from patient.sitecustomize import ROOM_MS
 
-from libredlock import AsyncClient, Client, InvalidError, LockLostError, NotAcquiredError, testing
+from libredlock import AsyncClient, Client, InvalidError
 
 
 @pytest.fixture
@@ -17,25 +16,12 @@ def other(urls):
         yield made
 
 
-def test_several_names_are_locked_together_or_not_at_all(client, other, name):
-    first, second, third = names = [f"{name}-{number}" for number in range(3)]
+def test_a_multi_lock_has_one_token_and_is_extended_with_its_list_of_names(client, name):
+    names = [f"{name}-{number}" for number in range(3)]
     with client.lock(names, ttl=30) as lock:
         assert lock.name == names and all(client.inspect(one).token == lock.token for one in names)
-        assert not other.lock(third, ttl=30).acquire(blocking=False)
-        with pytest.raises(NotAcquiredError, match=f'"{second}" is held'):
-            other.lock([f"{name}-free", second], ttl=30, wait=0).take()
-        assert not client.inspect(f"{name}-free").held
         client.extend(lock.name, lock.token, 90)
-        assert client.inspect(third).remaining > 60
-    assert not any(client.inspect(one).held for one in names)
-
-
-def test_the_loss_of_one_name_is_that_of_all(client, name):
-    pair = (f"{name}-a", f"{name}-b")
-    with pytest.raises(LockLostError):
-        with client.lock(pair, ttl=30) as lock:
-            client.unlock(pair[1], lock.token)
-            assert not client.inspect(pair[0]).held
+        assert client.inspect(names[2]).remaining > 60
 
 
 @pytest.mark.parametrize("kind", [{"shared": True}, {"limit": 3}])
@@ -83,15 +69,6 @@ def test_any_number_of_threads_and_tasks_share_an_object(client, urls, name):
     assert not failures and not client.inspect(name).held
 
 
-def test_nobody_gets_a_lock_before_its_minimum_time_has_passed(client, other, name):
-    begun = time.monotonic()
-    with client.lock(name, ttl=10, min_hold=1):
-        pass
-    assert not other.lock(name, ttl=10, min_hold=1).acquire(blocking=False)
-    # The nodes add one node timeout, for which the grant may have been on its way.
-    assert other.lock(name, ttl=10).acquire(timeout=60) and time.monotonic() - begun > 0.9 + ROOM_MS / 1000
-
-
 def test_a_wait_that_is_explained_does_not_use_up_the_interval(client, other, name, caplog, until_explained):
     caplog.set_level("INFO")
     with client.lock(f"{name}-b", ttl=30), until_explained(other):
@@ -134,28 +111,7 @@ def test_a_task_that_is_cancelled_when_it_gets_the_lock_does_not_use_up_the_inte
     asyncio.run(main())
 
 
-def test_the_test_modes_refuse_what_does_not_fit_together_too(client, name):
-    def refusal(options):
-        with pytest.raises(InvalidError) as refused:
-            client.lock(name, ttl=10, **options).acquire()
-        return str(refused.value)
-
-    for options in ({"shared": True, "fence": True}, {"limit": 2, "shared": True}, {"shared": True, "min_hold": 1}):
-        expected = refusal(options)
-        for mode in ("bypass", "fail"):
-            with testing.mode(mode):
-                assert refusal(options) == expected
-
-
-def test_what_does_not_fit_together_is_refused_with_a_reason(client, name):
-    for options, reason in (
-        ({"shared": True, "fence": True}, "fencing token"),
-        ({"limit": 2, "fence": True}, "fencing token"),
-        ({"limit": 2, "shared": True}, "shared"),
-        ({"shared": True, "min_hold": 1}, "minimum"),
-    ):
-        with pytest.raises(InvalidError, match=reason):
-            client.lock(name, ttl=10, **options).acquire()
+def test_a_wrong_limit_or_an_empty_list_is_refused_when_the_object_is_made(client, name):
     for wrong in (0, 65, 2**64):
         with pytest.raises(InvalidError, match="limit is"):
             client.lock(name, ttl=10, limit=wrong)

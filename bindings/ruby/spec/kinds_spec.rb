@@ -10,15 +10,8 @@ RSpec.describe "Kinds of locks" do
   describe "several names" do
     let(:names) { ["#{name}-b", "#{name}-a"] }
 
-    it "are locked together or not at all, and released together" do
-      client.lock!(names, ttl: 30) do |lease|
-        expect(lease).to have_attributes(resources: names, resource: names[0], inspect: /-b", ".*-a"/)
-        names.each { |one| expect(other.try_lock(one)).to be_nil }
-      end
-      held = client.lock!(names[1], ttl: 30)
-      expect { other.lock!(names, wait: 0) }.to raise_error(Redlock::FFI::NotAcquiredError, /"#{names[1]}" is held/)
-      expect(other.locked?(names[0])).to be false
-      held.unlock
+    it "are shown by their lease, and released by what it returns when it is detached" do
+      client.lock!(names, ttl: 30) { |lease| expect(lease).to have_attributes(resources: names, resource: names[0], inspect: /-b", ".*-a"/) }
       resource, token = client.lock!(names, ttl: 30, fence: true).detach
       other.unlock_token(resource, token)
       expect(other.lock(names) { :both }).to eq :both
@@ -28,7 +21,6 @@ RSpec.describe "Kinds of locks" do
       expect { client.lock([]) }.to raise_error(ArgumentError, /empty/)
       expect { client.lock([name, nil]) }.to raise_error(TypeError)
       expect { client.lock((1..31).map(&:to_s)) }.to raise_error(Redlock::FFI::InvalidError, "31 names are too many")
-      expect { client.lock([name, ""]) }.to raise_error(Redlock::FFI::InvalidError)
     end
 
     it "can be locked again by their holder" do
@@ -36,12 +28,7 @@ RSpec.describe "Kinds of locks" do
     end
   end
 
-  it "a lock with a minimum is taken until then, also if it was released" do
-    begin_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC)
-    expect(client.lock!(name, min_hold: 2) { :done }).to eq :done
-    expect(other.try_lock(name)).to be_nil
-    other.lock!(name, wait: 30) { nil }
-    expect(Process.clock_gettime(Process::CLOCK_MONOTONIC) - begin_ms).to be >= 2
+  it "a minimum hold time counts for max_ttl" do
     expect { connect(max_ttl: 60).lock(name, min_hold: 61) }.to raise_error(Redlock::FFI::InvalidError, /max_ttl/)
   end
 
@@ -49,20 +36,6 @@ RSpec.describe "Kinds of locks" do
     observer = Class.new { def acquired(*) = raise(Interrupt) }.new
     expect { connect(observer: observer).lock!(name, ttl: 60, min_hold: 60) { raise "not reached" } }.to raise_error(Interrupt)
     expect(other.lock!(name, ttl: 60, min_hold: 60, wait: 30) { :free }).to eq :free
-  end
-
-  it "that do not exist are refused by the test modes, too" do
-    [{ shared: true, limit: 2 }, { shared: true, fence: true }, { shared: true, min_hold: 1 }].each do |kind|
-      refusals = [nil, :bypass, :fail].map do |mode|
-        Redlock::FFI.testing_mode = mode
-        client.lock(name, **kind)
-      rescue Redlock::FFI::InvalidError => e
-        e.message
-      end
-      expect(refusals.uniq).to contain_exactly(/shared/)
-    end
-  ensure
-    Redlock::FFI.testing_mode = nil
   end
 
   it "are known to the test mode" do

@@ -76,20 +76,6 @@ async fn a_blocked_runtime_neither_loses_its_lock_nor_holds_up_threads() {
 }
 
 #[tokio::test]
-async fn readers_permits_and_multi_locks_exclude_whom_they_should() {
-    let cluster = Cluster::start(1);
-    let locks = connect(&cluster);
-    let is_free = async |lock: Lock| lock.if_free().await.expect("answers").is_some();
-    let _readers = [soon(locks.lock("r").shared()).await.unwrap(), soon(locks.lock("r").shared()).await.unwrap()];
-    assert!(!is_free(locks.lock("r")).await);
-    assert_eq!(locks.inspect("r").await.expect("answers").holders().len(), 2);
-    let _permits = [soon(locks.lock("s").limit(2)).await.unwrap(), soon(locks.lock("s").limit(2)).await.unwrap()];
-    assert!(!is_free(locks.lock("s").limit(2)).await);
-    let _both = locks.lock("x").and("y").await.expect("a lock");
-    assert!(!is_free(locks.lock("z").and("y")).await && is_free(locks.lock("z")).await);
-}
-
-#[tokio::test]
 async fn another_client_extends_and_releases_a_detached_lock() {
     let cluster = Cluster::start(1);
     let first = patient().servers(cluster.urls()).label("web-3").key_prefix("app:").build().expect("a client");

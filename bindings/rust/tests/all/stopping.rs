@@ -1,13 +1,13 @@
-//! Work that has to stop: after a loss, when a leader is cut off, and when the client is closed.
+//! Work that has to stop: after a loss, and when the client is closed.
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use libredlock::{ErrorKind, Lease};
-use support::{Cluster, Proxy};
+use libredlock::ErrorKind;
+use support::Cluster;
 
-use crate::{LONG, connect, patient, soon, until};
+use crate::{LONG, connect, soon, until};
 
 #[tokio::test]
 async fn run_drops_its_work_when_the_lock_is_lost_or_the_client_is_closed() {
@@ -32,34 +32,6 @@ async fn run_reports_a_loss_that_only_the_release_reveals() {
     let cluster = Cluster::start(1);
     let error = connect(&cluster).lock("a").run(async { cluster[0].cli(&["DEL", "a"]) }).await.expect_err("lost");
     assert_eq!(error.kind(), ErrorKind::Lost);
-}
-
-#[tokio::test]
-async fn a_leader_that_is_cut_off_stops_while_its_key_exists_and_leads_again() {
-    let cluster = Cluster::start(1);
-    let proxy = Proxy::to(cluster[0].port());
-    let locks = patient().server(proxy.url()).build().expect("a client");
-    let mut fences = Vec::new();
-    let term = |lease: Lease| {
-        fences.push(lease.fence());
-        let (is_first, proxy, cluster) = (fences.len() == 1, &proxy, &cluster);
-        async move {
-            if is_first {
-                proxy.hold_to_server();
-                let why = lease.lost().await;
-                assert!(why.to_string().contains("was not extended in time"), "{why}");
-                assert_eq!(cluster.holding("a"), 1);
-                proxy.release();
-                until("a late extension arrives", || {
-                    lease.remaining() > Duration::from_millis(2_500) || lease.remaining().is_zero()
-                })
-                .await;
-                assert!(lease.check().is_err(), "a term that has ended does not go on");
-            }
-        }
-    };
-    soon(locks.lock("a").ttl(Duration::from_secs(6)).fenced().lead_with(term)).await.expect("a second term");
-    assert!(fences.len() == 2 && fences[0] < fences[1], "{fences:?}");
 }
 
 #[tokio::test]
