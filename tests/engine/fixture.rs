@@ -16,6 +16,8 @@ pub use std::thread::drivers as library_threads;
 
 pub use crate::net::sys::open_files as open_descriptors;
 
+pub const IS_TIME_VIRTUAL: bool = true;
+
 /// Every schedule has a kernel of its own, so no test needs another process.
 pub fn ran_in_own_process() -> bool {
     false

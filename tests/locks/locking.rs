@@ -3,27 +3,39 @@
 
 use std::time::{Duration, Instant};
 
+use redlock::core::config;
 use redlock::engine::{ExtraOptions, Lease, LockRequest, Options, Redlock, RestartGuard};
 
-use support::{Cluster, Node, resource, wait_for};
+use support::{Cluster, IS_TIME_VIRTUAL, Node, resource, wait_for};
 
 /// Longer than any test, so that nothing expires by itself.
 pub const TTL_MS: u64 = 60_000;
 
-/// Far more than a busy machine needs for an answer. A call that takes less did not wait for a silent node.
-pub const NODE_TIMEOUT_MS: u64 = 3_000;
+/// In virtual time, the default. In real time, far more than a busy machine needs for an answer. A call that takes less did
+/// not wait for a silent node.
+pub const NODE_TIMEOUT_MS: u64 = if IS_TIME_VIRTUAL { config::NODE_TIMEOUT_MS } else { 3_000 };
 
-/// Options for tests that do not concern timeouts.
-pub fn options() -> Options {
+/// The default options, as users run them. Only in real time are the timeouts longer, so that a busy machine fails no test.
+pub fn usual_options() -> Options {
+    if IS_TIME_VIRTUAL {
+        return Options::default();
+    }
     Options {
         node_timeout_ms: NODE_TIMEOUT_MS,
         stall_timeout_ms: 4 * NODE_TIMEOUT_MS,
         connect_timeout_ms: NODE_TIMEOUT_MS,
+        ..Options::default()
+    }
+}
+
+/// Options for tests that do not concern timeouts.
+pub fn options() -> Options {
+    Options {
         retry_delay_ms: 20,
         retry_jitter_ms: 20,
         // Tests restart servers and need their votes before a TTL has passed.
         restart_guard: RestartGuard::Off,
-        ..Options::default()
+        ..usual_options()
     }
 }
 

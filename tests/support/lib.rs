@@ -40,7 +40,7 @@ pub use process::{is_readable, is_stopped, library_threads, open_descriptors, ra
 pub use proxy::Proxy;
 pub use resp::{Conn, Reply};
 pub use scratch::{SOON, TempDir, resource, wait_for};
-pub use selection::{is_thorough, lacks, missing, skipped};
+pub use selection::{IS_TIME_VIRTUAL, is_thorough, lacks, missing, skipped};
 pub use sentinel::Sentinel;
 pub use tls::Certificates;
 pub use toxiproxy::{ToxicProxy, Toxiproxy};

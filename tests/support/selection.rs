@@ -5,6 +5,9 @@ use std::env;
 use std::io::{self, Write as _};
 use std::sync::{Mutex, PoisonError};
 
+/// False here, and true in the model that replaces this crate for the tests in virtual time.
+pub const IS_TIME_VIRTUAL: bool = false;
+
 /// Whether `THOROUGH=1` asks for more repetitions.
 pub fn is_thorough() -> bool {
     env::var_os("THOROUGH").is_some_and(|value| !value.is_empty())

@@ -144,7 +144,7 @@ fn a_node_that_lost_the_key_gets_it_again_after_a_confirmed_extension() {
 fn a_node_that_comes_back_after_the_extension_gets_the_key_too() {
     let cluster = Cluster::start(3);
     let proxy = Proxy::to(cluster[0].port());
-    let handle = connect_with(&[proxy.url(), cluster[1].url(), cluster[2].url()], &options());
+    let handle = connect_with(&[proxy.url(), cluster[1].url(), cluster[2].url()], &short_options(3_000, 12_000));
     let key = resource("comes-back");
     let lease = lock(&handle, &key);
     assert!(wait_for(Duration::from_secs(5), || up_count(&handle) == 3 && lease.node_count_held() == 3));

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::locking::{calls, up_count};
+use crate::locking::{calls, up_count, usual_options};
 use crate::test;
 use redlock::core::report::{Outcome, Status};
 use redlock::engine::{Error, Lease, LockRequest, Options, Redlock, RestartGuard};
@@ -12,13 +12,7 @@ use support::{Cluster, Node, resource, wait_for};
 pub const MAX_TTL_MS: u64 = 5_000;
 
 pub fn options() -> Options {
-    Options {
-        node_timeout_ms: 3_000,
-        stall_timeout_ms: 12_000,
-        connect_timeout_ms: 3_000,
-        max_ttl_ms: Some(MAX_TTL_MS),
-        ..Options::default()
-    }
+    Options { max_ttl_ms: Some(MAX_TTL_MS), ..usual_options() }
 }
 
 pub fn connect_with(cluster: &Cluster, options: &Options) -> Redlock {

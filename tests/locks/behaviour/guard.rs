@@ -4,7 +4,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::locking::{has_lost, up_count};
+use crate::locking::{has_lost, up_count, usual_options};
 use crate::test;
 use redlock::core::report::{Outcome, Status};
 use redlock::engine::{Error, Lease, LeaseState, LockRequest, Options, Redlock, RestartGuard};
@@ -13,14 +13,7 @@ use support::{Cluster, Node, resource, wait_for};
 pub const MAX_TTL_MS: u64 = 3_000;
 
 pub fn options(restart_guard: RestartGuard) -> Options {
-    Options {
-        node_timeout_ms: 3_000,
-        stall_timeout_ms: 12_000,
-        connect_timeout_ms: 3_000,
-        max_ttl_ms: Some(MAX_TTL_MS),
-        restart_guard,
-        ..Options::default()
-    }
+    Options { max_ttl_ms: Some(MAX_TTL_MS), restart_guard, ..usual_options() }
 }
 
 pub fn connect(cluster: &Cluster, options: &Options) -> Redlock {

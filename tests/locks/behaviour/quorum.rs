@@ -52,7 +52,7 @@ fn a_grant_that_comes_too_late_is_refused_and_given_back() {
     let cluster = Cluster::start(3);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
     let urls: Vec<String> = proxies.iter().map(Proxy::url).collect();
-    let handle = connect_with(&urls, &options());
+    let handle = connect_with(&urls, &short_options(3_000, 12_000));
     let key = resource("slow");
     // Only the replies are late: the keys are set at once and would continue to exist for a while.
     proxies.iter().for_each(|proxy| proxy.delay_to_client(600));
@@ -130,7 +130,7 @@ fn the_lock_of_a_dead_holder_is_taken_when_it_expires_although_no_server_announc
 fn retries_end_before_the_wait_when_they_are_used_up() {
     let cluster = Cluster::start(3);
     // A handle that is woken by releases makes no attempts while it waits.
-    let options = Options { wake: false, ..options() };
+    let options = Options { wake: false, retry_delay_ms: 10, retry_jitter_ms: 10, ..options() };
     let (holder, other) = (connect(&cluster), connect_with(&cluster.urls(), &options));
     let key = resource("retries");
     let _lease = lock(&holder, &key);

@@ -132,7 +132,7 @@ fn a_caller_that_does_not_wait_never_queues() {
             let error = at_the_speed_of_the_others(|| handle.lock(&request("queue", 0))).expect_err("held");
             assert_eq!(error.status, Status::NotAcquired, "{error}");
         }
-        let error = at_the_speed_of_the_others(|| handle.lock(&request("queue", 100))).expect_err("held for long");
+        let error = at_the_speed_of_the_others(|| handle.lock(&request("queue", 50))).expect_err("held for long");
         assert_eq!(error.status, Status::NotAcquired, "{error}");
         lease.unlock().expect("ours");
         waiting.join().expect("no panic").expect("its turn").unlock().expect("ours");
@@ -193,7 +193,7 @@ fn a_node_that_is_still_being_connected_gets_the_key_after_the_call() {
         let slow = Proxy::to(cluster.iter().last().expect("three").port());
         slow.delay_to_client(100);
         let urls: Vec<String> = cluster.urls().into_iter().take(2).chain([slow.url()]).collect();
-        let handle = Redlock::new(&urls, &options()).expect("valid options");
+        let handle = Redlock::new(&urls, &short_options(3_000, 12_000)).expect("valid options");
         let lease = lock(&handle, "first");
         match ending {
             "the handle lives on" => {
