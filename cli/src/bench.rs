@@ -56,7 +56,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     let samples = Samples::new(workers.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
     let _ = redlock.close();
     let pings =
-        servers.into_iter().map(|server| Probe::open(&server?.contact, redlock.timeouts)?.pings(PINGS).map(Samples));
+        servers.into_iter().map(|server| Probe::open(&server?.contact, redlock.timeouts())?.pings(PINGS).map(Samples));
     let nodes: Vec<_> = redlock.urls().into_iter().zip(pings).collect();
     print(connection.json, options, took, &samples, &nodes).map_err(Failure::from)?;
     Ok(ExitCode::SUCCESS)

@@ -7,7 +7,6 @@ use redlock::engine::{Error, ExtraOptions, Options, Redlock};
 use redlock::redis::url;
 
 use crate::exit;
-use crate::timeouts::Timeouts;
 
 /// The shortest time that the nodes get to confirm the last releases.
 const CLOSE_MS_MIN: u64 = 1_000;
@@ -16,7 +15,6 @@ const CLOSE_MS_MIN: u64 = 1_000;
 /// key of a failed attempt could outlive the process.
 pub struct Client {
     redlock: Redlock,
-    pub timeouts: Timeouts,
     /// Some node has `min_replicas`.
     pub needs_replicas: bool,
     is_quiet: bool,
@@ -27,7 +25,7 @@ impl Client {
         let redlock = Redlock::with_extra(urls, options, extra)?;
         let urls: Vec<_> = urls.iter().flat_map(|url| url::parse(url)).collect();
         let needs_replicas = urls.iter().any(|url| url.min_replicas.unwrap_or(extra.min_replicas) > 0);
-        Ok(Client { redlock, timeouts: Timeouts::new(&urls, options, extra), needs_replicas, is_quiet })
+        Ok(Client { redlock, needs_replicas, is_quiet })
     }
 
     /// The URLs of the nodes, without credentials.
@@ -38,7 +36,8 @@ impl Client {
     /// Waits until the nodes have confirmed all releases, and closes the connections. Held locks stay held.
     pub fn close(&self) -> Result<(), Error> {
         // A release may have to wait for the reply before it, for a new connection, and for its own reply.
-        let needed_ms = self.timeouts.needed_connect_ms.saturating_add(self.timeouts.node_ms.saturating_mul(2));
+        let timeouts = self.timeouts();
+        let needed_ms = timeouts.needed_dial_ms.saturating_add(timeouts.node_ms.saturating_mul(2));
         self.redlock.close(false, i64::try_from(needed_ms.max(CLOSE_MS_MIN)).unwrap_or(i64::MAX))
     }
 }

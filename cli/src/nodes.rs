@@ -42,7 +42,7 @@ pub fn await_quorum(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
     if found.iter().flatten().count() > found.len() / 2 {
         return Ok(found);
     }
-    client.wait_ready(i64::try_from(client.timeouts.connect_ms).unwrap_or(i64::MAX), None)?;
+    client.wait_ready(i64::try_from(client.timeouts().dial_ms).unwrap_or(i64::MAX), None)?;
     servers(client)
 }
 

@@ -146,7 +146,7 @@ impl Node {
         let server = server?;
         let scanner = match self.scanner.take().filter(|_| self.reconnects == server.reconnects) {
             Some(scanner) => scanner,
-            None => Scanner::new(Probe::open(&server.contact, client.timeouts)?),
+            None => Scanner::new(Probe::open(&server.contact, client.timeouts())?),
         };
         self.reconnects = server.reconnects;
         Ok(self.scanner.insert(scanner))

@@ -120,7 +120,7 @@ pub enum Patience {
 /// The time that is added to the node timeout if replicas must confirm grants. A request may have to sit through two
 /// `WAIT` commands: an earlier request's and its own. Their timeouts add up to the configured node timeout, and each
 /// can end up to 100 ms late, because an idle server checks timeouts only ten times a second (`hz 10`).
-const REPLICA_ALLOWANCE_MS: u64 = 200;
+pub(super) const REPLICA_ALLOWANCE_MS: u64 = 200;
 
 /// Returns the stall timeout (how long a request may stay unanswered before the connection is abandoned), raised to
 /// at least the node timeout. A connection must not be abandoned while calls still wait for its replies.

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use redis::Value;
+use redlock::core::timeouts::Timeouts;
 use redlock::engine::Contact;
 use redlock::redis::url;
 
 use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
-use crate::timeouts::Timeouts;
 
 const PINGS: usize = 20;
 /// Time between the two readings of the node's clock that determine its rate.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use redlock::core::timeouts::Timeouts;
 use redlock::engine::{Options, RestartGuard};
 
 use super::exam::{Exam, Persistence};
@@ -11,7 +12,6 @@ use super::proxy::{USE_HASH_TAG, has_hash_tag, proxy};
 use super::refusals::{permissions, refusals, unreachable};
 use super::replicas::{connected, extend_acl_cures, replicas};
 use crate::duration::Milliseconds;
-use crate::timeouts::Timeouts;
 
 /// Under the strict guard, nodes whose clocks differ by more than this do not vote.
 const CLOCK_OFFSET_US: i64 = 500_000;
@@ -28,7 +28,7 @@ pub fn findings(
     timeouts: Timeouts,
 ) -> Vec<Finding> {
     let prompt = exams.iter().flatten().filter(|exam| !is_slow(exam, timeouts.node_ms)).count();
-    let node_timeout_ms = if prompt > exams.len() / 2 { timeouts.node_ms } else { timeouts.needed_node_ms };
+    let node_timeout_ms = if prompt > exams.len() / 2 { timeouts.node_ms } else { timeouts.query_ms() };
     let mut found = Vec::new();
     for (node, exam) in exams.iter().enumerate() {
         match exam {
@@ -329,7 +329,7 @@ mod tests {
     use std::collections::HashMap;
     use std::time::Duration;
 
-    use redlock::engine::ExtraOptions;
+    use redlock::core::config::{Config, Patience};
 
     use super::super::exam::Clock;
     use super::*;
@@ -364,7 +364,7 @@ mod tests {
         let mut exams: Vec<_> = (0..3).map(healthy).collect();
         change(&mut exams[1]);
         let exams: Vec<_> = exams.into_iter().map(Ok).collect();
-        let found = findings(&exams, TTL, options, Timeouts::new(&[], options, &ExtraOptions::default()));
+        let found = findings(&exams, TTL, options, Timeouts::new(&Config::new(1), Patience::Full));
         assert!(found.iter().all(|finding| finding.nodes == [1] && finding.cure.is_some()), "{found:?}");
         found.iter().map(|finding| (finding.severity, finding.check)).collect()
     }

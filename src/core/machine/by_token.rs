@@ -66,7 +66,7 @@ impl Machine {
             // `RESTING` is not the token of one holder, but the value of every key that was released within its minimum
             // hold time. So this release is retried only briefly: a late retry could end the minimum hold time of the
             // next holder.
-            _ if *token == *RESTING => self.config.connect_timeout_ms,
+            _ if *token == *RESTING => self.timeouts.connection_ms,
             max_ttl_ms => max_ttl_ms.unwrap_or(self.largest_ttl_ms.max(UNKNOWN_TTL_MS)),
         };
         let release = PendingRelease {
@@ -182,7 +182,7 @@ impl Machine {
     /// the call returns.
     fn repairs(&mut self, cx: &mut Context<'_>, op: OpId, ttl_ms: u64) -> bool {
         let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
-        let due = call.round.asked.mono_after_ms(self.config.node_timeout_ms);
+        let due = call.round.asked.mono_after_ms(self.timeouts.reply_ms);
         if due <= cx.now.mono_ns {
             return false;
         }

@@ -2,7 +2,6 @@
 //! node's *cutoff*. It affects only this operation: the node stays usable, and other calls go on waiting for it.
 
 use super::{Context, Machine};
-use crate::core::config::Patience;
 use crate::core::operation::OpId;
 use crate::core::request::NodeId;
 use crate::core::state::node::Node;
@@ -79,18 +78,18 @@ impl Machine {
     fn rivals_cutoff(&self, round: &Round, at: NodeId) -> Option<u64> {
         let has_quorum = || self.nodes.iter().filter(|node| node.is_up()).count() >= self.quorum;
         (!round.not.is_empty() && !self.is_connected(at) && has_quorum())
-            .then(|| round.asked.mono_after_ms(self.config.node_timeout_ms))
+            .then(|| round.asked.mono_after_ms(self.timeouts.reply_ms))
     }
 
     /// Once the caller's waiting time is over, a node gets only the usual timeouts, and not the patient ones. A distant
     /// node still gets two of its round trips, or the last attempt could never tell a busy lock from an outage.
     fn callers_cutoff(&self, lock: &LockOp, round: &Round, at: NodeId) -> Option<u64> {
-        let (node, limit) = (&self.nodes[at], lock.limit_mono_ns().filter(|_| self.patience != Patience::None)?);
-        let timeout_ns = self.node_timeout_ns();
+        let (node, limit) = (&self.nodes[at], lock.limit_mono_ns().filter(|_| !self.timeouts.is_exact())?);
+        let timeout_ns = self.timeouts.reply_ns();
         let due = if let Some(oldest) = node.parked.front() {
             // The old connection may still have to be left, which gets no added time either.
             let left = node.search.waits_from_ns(oldest.since).min(oldest.since.mono_ns.saturating_add(timeout_ns));
-            left.saturating_add(self.connect_timeout_ns())
+            left.saturating_add(self.timeouts.connection_ns())
         } else {
             let since = node.silent_since().filter(|_| node.is_slow)?.max(round.asked.mono_ns);
             let trips_ns = node.usual_reply_ns().filter(|_| node.was_answer_slow).unwrap_or(0) / 2;

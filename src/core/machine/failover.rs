@@ -42,7 +42,7 @@ impl Machine {
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
         let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
-        let (reply_ns, connect_timeout_ns) = (self.longest_reply_ns(), self.connect_timeout_ns());
+        let (reply_ns, connect_timeout_ns) = (self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
         let node = &mut self.nodes[from];
         // Reconnections in search of the master are rate-limited unless they are urgent. A READONLY error is urgent if
         // a call waits for the request, or if the request sets or extends a key. A background release is not urgent,

@@ -80,7 +80,7 @@ impl Machine {
     /// unknown, it is `COUNTER_MAX`.
     pub(super) fn counter_limit(&self, median_us: Option<u64>) -> u64 {
         median_us.map_or(COUNTER_MAX, |median_us| {
-            let under_way_us = self.config.stall_timeout_ms.saturating_mul(US_PER_MS);
+            let under_way_us = self.timeouts.stall_ms.saturating_mul(US_PER_MS);
             median_us.saturating_add(self.ahead_max_us().saturating_mul(2)).saturating_add(under_way_us)
         })
     }

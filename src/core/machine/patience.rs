@@ -4,30 +4,32 @@
 //! clients may wait for the keys of an undecided attempt. The second should not happen because of a lost packet. So a
 //! node that misses the node timeout is first only marked as *slow*. Its requests time out as soon as they are not
 //! needed, and otherwise when the longer, *patient* timeout has passed. Validity is always counted from the request, so
-//! waiting longer never makes a lease longer. `cutoff.rs` keeps a lock call within its caller's own limit.
+//! waiting longer never makes a lease longer. `timeouts.rs` has the values, and `cutoff.rs` keeps a lock call within its
+//! caller's own limit.
 
 use super::Machine;
 use super::repeat::call_of;
-use crate::core::config::{PATIENT_CONNECT_MS, PATIENT_REPLY_MS, Patience};
+use crate::core::config::Patience;
 use crate::core::quorum::NodeSet;
 use crate::core::request::NodeId;
 use crate::core::state::lease::Stage;
 use crate::core::state::node::{LinkState, ReplyTo};
 use crate::core::state::ops::Op;
 use crate::core::state::round::Round;
-use crate::core::time::{NS_PER_MS, Now};
+use crate::core::time::Now;
+use crate::core::timeouts::Timeouts;
 
 impl Machine {
     /// Sets which timeouts may be exceeded when a quorum depends on it. In a new machine, all are exact.
     pub fn set_patience(&mut self, patience: Patience) {
-        self.patience = patience;
+        self.timeouts = Timeouts::new(&self.config, patience);
     }
 
     /// How long a request could take now without the patient timeouts. `None` if the timeouts are exact anyway.
     pub(crate) fn impatient_wait_ns(&self) -> Option<u64> {
         let has_quorum = self.all_nodes().filter(|node| self.is_connected(node)).len() >= self.quorum;
-        let connect_ns = if has_quorum { 0 } else { self.connect_timeout_ns() };
-        (self.patience != Patience::None).then(|| self.node_timeout_ns().saturating_add(connect_ns))
+        let connect_ns = if has_quorum { 0 } else { self.timeouts.connection_ns() };
+        (!self.timeouts.is_exact()).then(|| self.timeouts.reply_ns().saturating_add(connect_ns))
     }
 
     /// Whether the other nodes that are connected and answer in time are too few for a quorum.
@@ -57,10 +59,10 @@ impl Machine {
     /// Returns the suspects among `nodes` that were given up as a minority, and whose patient timeout is not over. An
     /// extension or release still counts on them, because too few of the other nodes may have the key.
     pub(super) fn recent_suspects(&self, now: Now, nodes: NodeSet) -> NodeSet {
-        if self.patience == Patience::None {
+        if self.timeouts.is_exact() {
             return NodeSet::EMPTY;
         }
-        let is_recent = |since: u64| now.mono_ns < since.saturating_add(self.longest_reply_ns());
+        let is_recent = |since: u64| now.mono_ns < since.saturating_add(self.timeouts.needed_reply_ns());
         nodes.filter(|at| {
             let node = &self.nodes[at];
             let has_room = node.link == LinkState::Up && !node.is_full() && node.releases.are_accounted_for();
@@ -71,11 +73,11 @@ impl Machine {
     /// Marks the nodes that have missed the node timeout. This precedes all timeouts of a tick, so that no node is
     /// given up in favour of one that is just as late.
     pub(super) fn mark_slow_nodes(&mut self, now: Now) {
-        let is_overdue = |since: u64| now.mono_ns >= since.saturating_add(self.node_timeout_ns());
+        let is_overdue = |since: u64| now.mono_ns >= since.saturating_add(self.timeouts.reply_ns());
         let is_newly_slow =
             |at: NodeId| !self.nodes[at].is_slow && self.nodes[at].silent_since().is_some_and(is_overdue);
         let slow = self.all_nodes().filter(is_newly_slow);
-        if self.patience != Patience::None && !slow.is_empty() {
+        if !self.timeouts.is_exact() && !slow.is_empty() {
             slow.iter().for_each(|at| self.nodes[at].is_slow = true);
             self.plan_cutoffs();
         }
@@ -84,12 +86,16 @@ impl Machine {
     /// Whether the node has requests in flight that may stay unanswered for longer than the node timeout.
     pub(super) fn is_patient_with(&self, at: NodeId) -> bool {
         let node = &self.nodes[at];
-        self.patience != Patience::None && !node.in_flight.is_empty() && !node.is_suspect() && self.depends_on(at)
+        !self.timeouts.is_exact() && !node.in_flight.is_empty() && !node.is_suspect() && self.depends_on(at)
     }
 
     /// The timeout, as things stand, of the node's oldest request that has not timed out yet.
     pub(super) fn reply_timeout_ns(&self, at: NodeId) -> u64 {
-        if self.nodes[at].is_slow && self.needs_reply(at) { self.longest_reply_ns() } else { self.node_timeout_ns() }
+        if self.nodes[at].is_slow && self.needs_reply(at) {
+            self.timeouts.needed_reply_ns()
+        } else {
+            self.timeouts.reply_ns()
+        }
     }
 
     fn needs_reply(&self, at: NodeId) -> bool {
@@ -97,43 +103,28 @@ impl Machine {
         self.depends_on(at) || next.is_some_and(|next| self.lacks_answers(&next.reply_to))
     }
 
-    /// The longest time for which a call may wait for a reply.
-    pub(crate) fn longest_reply_ns(&self) -> u64 {
-        let patient_ms = if self.patience == Patience::None { 0 } else { PATIENT_REPLY_MS };
-        self.node_timeout_ns().max(patient_ms.min(self.config.stall_timeout_ms) * NS_PER_MS)
-    }
-
-    /// Whether an attempt to connect to this node may take up to [`PATIENT_CONNECT_MS`], because the connect timeout is
-    /// the default and there is no quorum without the node.
+    /// Whether an attempt to connect to this node may take longer than usual, because the connect timeout is the
+    /// default and there is no quorum without the node.
     #[must_use]
     pub fn needs_connection(&self, at: NodeId) -> bool {
-        self.patience == Patience::Full && !self.nodes[at].has_connection() && self.depends_on(at)
+        self.timeouts.patience == Patience::Full && !self.nodes[at].has_connection() && self.depends_on(at)
     }
 
     /// How long requests wait for the node's connection, unless the connection attempt fails earlier.
     pub(super) fn parking_timeout_ns(&self, at: NodeId) -> u64 {
-        if self.depends_on(at) { self.longest_connect_ns() } else { self.connect_timeout_ns() }
+        if self.depends_on(at) { self.timeouts.needed_connection_ns() } else { self.timeouts.connection_ns() }
     }
 
-    /// The longest time for which a call may wait for a connection. The patient timeout is added to the usual one,
-    /// because the client may first have to ask Sentinels or other members of a cluster.
-    pub(super) fn longest_connect_ns(&self) -> u64 {
-        let patient_ms = if self.patience == Patience::Full { PATIENT_CONNECT_MS } else { 0 };
-        self.connect_timeout_ns().saturating_add(patient_ms * NS_PER_MS)
-    }
-
-    /// The timeout for the node's next `WAIT`. It gets half of the added time, because a request may have to sit through
-    /// two. A `WAIT` blocks the connection and delays the search for a new master, so it stays short while the replicas
-    /// are known to be missing.
+    /// The timeout for the node's next `WAIT`. A `WAIT` blocks the connection and delays the search for a new master,
+    /// so it stays short while the replicas are known to be missing.
     pub(super) fn replica_timeout_ms(&self, now: Now, at: NodeId) -> u64 {
-        let added_ms = (self.longest_reply_ns() - self.node_timeout_ns()) / NS_PER_MS;
         let is_patient = self.nodes[at].brief_waits_until_mono_ns <= now.mono_ns;
-        self.config.replica_timeout_ms + if is_patient { added_ms / 2 } else { 0 }
+        if is_patient { self.timeouts.replicas_ms } else { self.timeouts.brief_replicas_ms }
     }
 
     /// If a quorum has granted an attempt, but only after the default node timeout: how long that took.
     pub(super) fn late_grant_ms(&self, votes: &Round) -> Option<u64> {
         let took_ms = votes.done_after_ms(self.quorum)?;
-        (self.patience != Patience::None && took_ms >= self.config.node_timeout_ms).then_some(took_ms)
+        (!self.timeouts.is_exact() && took_ms >= self.timeouts.reply_ms).then_some(took_ms)
     }
 }

@@ -42,7 +42,7 @@ impl Machine {
     /// Whether a call waits for this answer, and still has time to repeat its request on another master. A call follows
     /// redirections for at most one connect timeout, because servers may redirect a client to each other in a loop.
     pub(super) fn is_awaited(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
-        let patience_ns = self.connect_timeout_ns();
+        let patience_ns = self.timeouts.connection_ns();
         let round = call_of(reply_to).and_then(|op| self.ops.get_mut(op)?.round());
         round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns))
     }

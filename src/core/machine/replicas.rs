@@ -107,7 +107,7 @@ impl Machine {
         node.process.shortfall = shortfall.as_ref().map(|fault| fault.text.clone());
         if shortfall.is_none() {
             node.brief_waits_until_mono_ns = 0;
-        } else if node.confirmations.timeout_ms > self.config.replica_timeout_ms {
+        } else if node.confirmations.timeout_ms > self.timeouts.brief_replicas_ms {
             node.brief_waits_until_mono_ns = cx.now.mono_after_ms(BRIEF_WAITS_MS);
         }
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use crate::core::config::PATIENT_CONNECT_MS;
 use crate::core::redial::Redial;
 use crate::core::request::{Fault, FaultKind, Lineage, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
+use crate::core::timeouts::Timeouts;
 use crate::net::Fd;
 use crate::net::stream::{Endpoint, Progress, Stream};
 use crate::net::sys::Interest;
@@ -98,8 +98,7 @@ pub(super) struct Dialer {
     answered: Answered,
     pub(super) login: Login,
     pub(super) renewal: Renewal,
-    /// The configured connect timeout.
-    usual_timeout_ns: u64,
+    timeouts: Timeouts,
     /// The timeout of the current connection attempt.
     connect_timeout_ns: u64,
     /// The connect timeout is the default, and there is no quorum without this node.
@@ -119,15 +118,15 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
-    pub(super) fn new(mut route: Route, login: Login, connect_timeout_ms: u64) -> Dialer {
+    pub(super) fn new(mut route: Route, login: Login, timeouts: Timeouts) -> Dialer {
         Dialer {
             endpoint: route.depart(),
             route,
             answered: Answered::default(),
             login,
             renewal: Renewal::default(),
-            usual_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
-            connect_timeout_ns: connect_timeout_ms.saturating_mul(NS_PER_MS),
+            timeouts,
+            connect_timeout_ns: timeouts.dial_ns(),
             is_needed: false,
             failed_mono_ns: None,
             phase: Phase::Resting { until_mono_ns: 0 },
@@ -193,7 +192,7 @@ impl Dialer {
             }
             Phase::Resting { .. } => {
                 self.endpoint = self.route.depart();
-                self.connect_timeout_ns = self.usual_timeout_ns;
+                self.connect_timeout_ns = self.timeouts.dial_ns();
                 let stream = Stream::dial(&self.endpoint);
                 self.redial.dialled(now);
                 let (since_mono_ns, timeout_ns) = (now.mono_ns, self.connect_timeout_ns);
@@ -260,7 +259,7 @@ impl Dialer {
     /// Gives an overdue connection attempt more time, once, if a quorum depends on it and there is nothing better to
     /// try. Returns false if the attempt has failed.
     fn prolongs(&mut self) -> bool {
-        let patient_ns = PATIENT_CONNECT_MS * NS_PER_MS;
+        let patient_ns = self.timeouts.needed_dial_ns();
         let may_help = self.is_needed && self.connect_timeout_ns < patient_ns && !self.route.has_another();
         let prolongs = may_help && self.redial.prolongs();
         if prolongs {
@@ -430,8 +429,7 @@ impl Dialer {
     /// redirection points. The new dialer logs in with the same credentials as this one.
     pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
         let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
-        let connect_timeout_ms = self.usual_timeout_ns / NS_PER_MS;
-        let dialer = Dialer::new(self.route.for_importer(place.clone()), login, connect_timeout_ms);
+        let dialer = Dialer::new(self.route.for_importer(place.clone()), login, self.timeouts);
         Dialer { renewal: self.renewal.for_importer(), abandoned_importer: self.abandoned_importer.clone(), ..dialer }
     }
 
