@@ -36,7 +36,7 @@ impl Machine {
             callers_tokens: self.callers_tokens.len(),
             timers: self.timers.len(),
             parked: self.nodes.iter().map(|node| node.parked.len()).sum(),
-            in_flight: self.nodes.iter().map(|node| node.in_flight.len()).sum(),
+            in_flight: self.nodes.iter().map(|node| node.connection.in_flight.len()).sum(),
             pending_releases: self
                 .nodes
                 .iter()

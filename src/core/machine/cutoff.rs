@@ -91,8 +91,8 @@ impl Machine {
             let left = node.search.waits_from_ns(oldest.since).min(oldest.since.mono_ns.saturating_add(timeout_ns));
             left.saturating_add(self.timeouts.connection_ns())
         } else {
-            let since = node.silent_since().filter(|_| node.is_slow)?.max(round.asked.mono_ns);
-            let trips_ns = node.usual_reply_ns().filter(|_| node.was_answer_slow).unwrap_or(0) / 2;
+            let since = node.silent_since().filter(|_| node.is_slow())?.max(round.asked.mono_ns);
+            let trips_ns = node.usual_reply_ns().filter(|_| node.is_distant()).unwrap_or(0) / 2;
             since.saturating_add(trips_ns.clamp(timeout_ns, timeout_ns.saturating_mul(DISTANT_TIMEOUTS_MAX)))
         };
         Some(due.max(limit))

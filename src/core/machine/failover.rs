@@ -17,7 +17,8 @@ use super::{Context, Machine};
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply};
 use crate::core::state::lease::Trace;
-use crate::core::state::node::{LinkState, Pending, ReplyTo};
+use crate::core::state::node::LinkState;
+use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::time::Now;
 
 impl Machine {
@@ -48,10 +49,10 @@ impl Machine {
         // a call waits for the request, or if the request sets or extends a key. A background release is not urgent,
         // because it could be refused on each new connection and so cause endless reconnections.
         let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
-        if node.link == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
+        if node.link() == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
             node.leave(cx.now, reply_ns);
         }
-        if !is_replica || node.link != LinkState::Leaving {
+        if !is_replica || node.link() != LinkState::Leaving {
             return false;
         }
         node.search.insist(cx.now, connect_timeout_ns);
@@ -81,13 +82,9 @@ impl Machine {
     /// Fails the requests that wait for a connection, because no master was found within the connect timeout.
     #[cold]
     pub(super) fn end_search(&mut self, cx: &mut Context<'_>, at: NodeId) {
-        let node = &mut self.nodes[at];
-        if node.link == LinkState::Connecting {
-            node.link = LinkState::BackingOff;
-            let fault = node.why_down();
-            for parked in std::mem::take(&mut node.parked) {
-                self.deliver_unasked(cx, at, parked, fault.clone());
-            }
+        let fault = self.nodes[at].why_down();
+        for parked in self.nodes[at].end_search() {
+            self.deliver_unasked(cx, at, parked, fault.clone());
         }
     }
 
@@ -95,9 +92,9 @@ impl Machine {
     /// searching for the node's new master. The unsent requests then wait for the next connection instead of failing.
     pub(super) fn goes_on_searching(&mut self, now: Now, node: NodeId, fault: &Fault) -> bool {
         let node = &mut self.nodes[node];
-        match node.link {
+        match node.link() {
             LinkState::Leaving => true,
-            LinkState::Connecting => fault.kind != FaultKind::Permanent && node.search.insists(now),
+            LinkState::Connecting => fault.kind != FaultKind::Permanent && node.insists(now),
             LinkState::Up | LinkState::Down | LinkState::BackingOff => false,
         }
     }

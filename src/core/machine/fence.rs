@@ -23,7 +23,7 @@ use crate::core::operation::LeaseId;
 use crate::core::report::Milliseconds;
 use crate::core::request::{Fault, FaultKind, NodeId};
 use crate::core::state::fencing::Fencing;
-use crate::core::state::node::ReplyTo;
+use crate::core::state::pending::ReplyTo;
 use crate::core::state::round::Answer;
 use crate::core::time::Now;
 

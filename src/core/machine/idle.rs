@@ -7,8 +7,8 @@
 use super::{Context, Machine};
 use crate::core::operation::OpId;
 use crate::core::request::{Fault, FaultKind, NodeId};
-use crate::core::state::node::ReplyTo;
 use crate::core::state::ops::Op;
+use crate::core::state::pending::ReplyTo;
 use crate::core::time::NS_PER_MS;
 
 /// After this time without traffic, a gateway may have forgotten a connection.
@@ -18,7 +18,10 @@ impl Machine {
     /// Whether the node's oldest unanswered request was the first after a long time without traffic.
     pub(super) fn was_idle(&self, at: NodeId) -> bool {
         let node = &self.nodes[at];
-        node.in_flight.front().is_some_and(|first| first.queued.mono_ns.saturating_sub(node.alive_mono_ns) >= IDLE_NS)
+        node.connection
+            .in_flight
+            .front()
+            .is_some_and(|first| first.queued.mono_ns.saturating_sub(node.alive_mono_ns) >= IDLE_NS)
     }
 
     /// Drops the node's connection. A lock call makes another attempt, as after any lost connection. Extensions and
@@ -27,7 +30,7 @@ impl Machine {
     #[cold]
     pub(super) fn replace_idle_connection(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let (node, mut repeated) = (&mut self.nodes[at], Vec::new());
-        for pending in node.in_flight.range_mut(node.judged..) {
+        for pending in node.connection.in_flight.range_mut(node.connection.judged..) {
             let original = pending.clone();
             if let ReplyTo::Extension { op, .. } | ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) =
                 &mut pending.reply_to

@@ -13,8 +13,9 @@ use crate::core::config::Patience;
 use crate::core::quorum::NodeSet;
 use crate::core::request::NodeId;
 use crate::core::state::lease::Stage;
-use crate::core::state::node::{LinkState, ReplyTo};
+use crate::core::state::node::LinkState;
 use crate::core::state::ops::Op;
+use crate::core::state::pending::ReplyTo;
 use crate::core::state::round::Round;
 use crate::core::time::Now;
 use crate::core::timeouts::Timeouts;
@@ -34,7 +35,7 @@ impl Machine {
 
     /// Whether the other nodes that are connected and answer in time are too few for a quorum.
     fn depends_on(&self, node: NodeId) -> bool {
-        let is_prompt = |other: NodeId| other != node && self.nodes[other].is_up() && !self.nodes[other].is_slow;
+        let is_prompt = |other: NodeId| other != node && self.nodes[other].is_up() && !self.nodes[other].is_slow();
         self.all_nodes().filter(is_prompt).len() < self.quorum
     }
 
@@ -65,7 +66,7 @@ impl Machine {
         let is_recent = |since: u64| now.mono_ns < since.saturating_add(self.timeouts.needed_reply_ns());
         nodes.filter(|at| {
             let node = &self.nodes[at];
-            let has_room = node.link == LinkState::Up && !node.is_full() && node.releases.are_accounted_for();
+            let has_room = node.link() == LinkState::Up && !node.is_full() && node.releases.are_accounted_for();
             has_room && node.is_suspect() && node.silent_since().is_some_and(is_recent)
         })
     }
@@ -75,10 +76,10 @@ impl Machine {
     pub(super) fn mark_slow_nodes(&mut self, now: Now) {
         let is_overdue = |since: u64| now.mono_ns >= since.saturating_add(self.timeouts.reply_ns());
         let is_newly_slow =
-            |at: NodeId| !self.nodes[at].is_slow && self.nodes[at].silent_since().is_some_and(is_overdue);
+            |at: NodeId| !self.nodes[at].is_slow() && self.nodes[at].silent_since().is_some_and(is_overdue);
         let slow = self.all_nodes().filter(is_newly_slow);
         if !self.timeouts.is_exact() && !slow.is_empty() {
-            slow.iter().for_each(|at| self.nodes[at].is_slow = true);
+            slow.iter().for_each(|at| self.nodes[at].became_slow());
             self.plan_cutoffs();
         }
     }
@@ -86,12 +87,12 @@ impl Machine {
     /// Whether the node has requests in flight that may stay unanswered for longer than the node timeout.
     pub(super) fn is_patient_with(&self, at: NodeId) -> bool {
         let node = &self.nodes[at];
-        !self.timeouts.is_exact() && !node.in_flight.is_empty() && !node.is_suspect() && self.depends_on(at)
+        !self.timeouts.is_exact() && !node.connection.in_flight.is_empty() && !node.is_suspect() && self.depends_on(at)
     }
 
     /// The timeout, as things stand, of the node's oldest request that has not timed out yet.
     pub(super) fn reply_timeout_ns(&self, at: NodeId) -> u64 {
-        if self.nodes[at].is_slow && self.needs_reply(at) {
+        if self.nodes[at].is_slow() && self.needs_reply(at) {
             self.timeouts.needed_reply_ns()
         } else {
             self.timeouts.reply_ns()
@@ -99,7 +100,7 @@ impl Machine {
     }
 
     fn needs_reply(&self, at: NodeId) -> bool {
-        let next = self.nodes[at].in_flight.get(self.nodes[at].judged);
+        let next = self.nodes[at].connection.in_flight.get(self.nodes[at].connection.judged);
         self.depends_on(at) || next.is_some_and(|next| self.lacks_answers(&next.reply_to))
     }
 
@@ -118,7 +119,7 @@ impl Machine {
     /// The timeout for the node's next `WAIT`. A `WAIT` blocks the connection and delays the search for a new master,
     /// so it stays short while the replicas are known to be missing.
     pub(super) fn replica_timeout_ms(&self, now: Now, at: NodeId) -> u64 {
-        let is_patient = self.nodes[at].brief_waits_until_mono_ns <= now.mono_ns;
+        let is_patient = self.nodes[at].allows_patient_wait(now);
         if is_patient { self.timeouts.replicas_ms } else { self.timeouts.brief_replicas_ms }
     }
 

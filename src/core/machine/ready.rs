@@ -25,7 +25,7 @@ impl Machine {
     /// Records that the failed connection attempt that the host reports next may have been over since `mono_ns`, because
     /// nobody may have been reading the socket. Calls that began much later are not failed by it.
     pub fn backdate_failure(&mut self, node: usize, mono_ns: u64) {
-        self.nodes[node].backdated_mono_ns = Some(mono_ns);
+        self.nodes[node].backdate_failure(mono_ns);
     }
 
     /// Wakes the operations that wait for a quorum of connections. Called when a node has connected or disconnected.
@@ -35,7 +35,7 @@ impl Machine {
 
     pub(super) fn resume_ready(&mut self, op: OpId) {
         let Some(&Op::Ready { is_due }) = self.ops.get(op) else { return };
-        let up = self.nodes.iter().filter(|node| node.link == LinkState::Up).count();
+        let up = self.nodes.iter().filter(|node| node.link() == LinkState::Up).count();
         let faults = self.nodes.iter().filter_map(|node| node.last_fault.as_ref());
         let is_hopeless = self.rules_out_quorum(faults.filter(|fault| fault.kind == FaultKind::Permanent).count());
         if up >= self.quorum {
@@ -50,7 +50,7 @@ impl Machine {
     pub(super) fn connection_reports(&self) -> Vec<NodeReport> {
         let report = |(node, state): (usize, &Node)| NodeReport {
             node,
-            outcome: if state.link == LinkState::Up { Outcome::Done } else { Outcome::Failed(state.why_down()) },
+            outcome: if state.link() == LinkState::Up { Outcome::Done } else { Outcome::Failed(state.why_down()) },
             elapsed_ns: 0,
         };
         self.nodes.iter().enumerate().map(report).collect()

@@ -6,8 +6,8 @@ use super::{Context, Machine};
 use crate::core::operation::OpId;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Fault, How, NodeId, Reply, Request, RequestKind};
-use crate::core::state::node::{Pending, ReplyTo};
 use crate::core::state::ops::Op;
+use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::time::Now;
 
 impl Machine {
@@ -18,9 +18,10 @@ impl Machine {
     /// that an attempt with a fencing token sends several commands, and the first may have been executed.
     #[cold]
     pub(super) fn take_redirected(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
-        let (judged, answered) = (self.nodes[node].judged, self.nodes[node].confirmations.answers());
+        let (judged, answered) =
+            (self.nodes[node].connection.judged, self.nodes[node].connection.confirmations.answers());
         let mut redirected = Vec::new();
-        for (at, pending) in (judged..).zip(self.nodes[node].in_flight.split_off(judged)) {
+        for (at, pending) in (judged..).zip(self.nodes[node].connection.in_flight.split_off(judged)) {
             let is_awaited = self.is_awaited(now, &pending.reply_to);
             // A release must not overtake an earlier request and delete that request's key. So once one request is
             // repeated, all later releases are repeated behind it. Otherwise they would be stored as pending releases,
@@ -33,7 +34,7 @@ impl Machine {
             if is_repeated {
                 redirected.push(pending);
             } else {
-                self.nodes[node].in_flight.push_back(pending);
+                self.nodes[node].connection.in_flight.push_back(pending);
             }
         }
         redirected

@@ -21,9 +21,12 @@ use super::{Context, Machine};
 use crate::core::operation::OpId;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply, Request, RequestKind};
+use crate::core::state::connection::Connection;
 use crate::core::state::lease::Stage;
-use crate::core::state::node::{Node, Pending, ReplyTo};
+use crate::core::state::node::Node;
+use crate::core::state::node_timers::NodeTimer;
 use crate::core::state::ops::Op;
+use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::state::replicas::Heard;
 use crate::core::state::search::PROBE_INTERVAL_NS;
 use crate::core::state::sending;
@@ -42,11 +45,9 @@ impl Machine {
     #[inline(never)]
     pub(super) fn ask_replicas(&mut self, now: Now, nodes: NodeSet) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
-            let confirmations = &mut self.nodes[node].confirmations;
-            confirmations.is_needed_again = std::mem::replace(&mut confirmations.is_asked, true);
-            if !confirmations.is_needed_again {
+            if self.nodes[node].connection.confirmations.ask() {
                 let (replicas, timeout_ms) = (self.config.min_replicas[node], self.replica_timeout_ms(now, node));
-                self.nodes[node].confirmations.timeout_ms = timeout_ms;
+                self.nodes[node].connection.confirmations.timeout_ms = timeout_ms;
                 let request = Request::Confirm { replicas, timeout_ms };
                 sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), request, ReplyTo::Nobody);
             }
@@ -58,8 +59,8 @@ impl Machine {
     #[inline(never)]
     pub(super) fn hear_replicated(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         let awaited = self.awaited(from);
-        let is_held = self.nodes[from].confirmations.answers() > 0 || self.needs_confirmation(from, &heard);
-        let Node { in_flight, confirmations, .. } = &mut self.nodes[from];
+        let is_held = self.nodes[from].connection.confirmations.answers() > 0 || self.needs_confirmation(from, &heard);
+        let Connection { in_flight, confirmations, .. } = &mut self.nodes[from].connection;
         let at = confirmations.answers();
         let reply_to = in_flight.get(at).map(|pending| &pending.reply_to);
         let is_extension = matches!(reply_to, Some(ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. }));
@@ -72,7 +73,7 @@ impl Machine {
                 if confirmations.pushes() > PUSHES_HELD_MAX {
                     let fault = Fault::new(FaultKind::Refused, "too many pushes before the replicas confirmed");
                     self.process_held(cx, from, Some(&fault));
-                } else if !confirmations.is_asked {
+                } else if !confirmations.is_asked() {
                     // The check of a key is sent without a `WAIT`.
                     self.ask_replicas(cx.now, NodeSet::of(from));
                     self.nodes[from].restart_timeouts(cx.now);
@@ -89,7 +90,7 @@ impl Machine {
     /// waits for it, completes the release now instead of after the confirmation of other callers' locks. Tokens that
     /// callers chose are left out, because their requests take turns.
     fn report_release(&mut self, cx: &mut Context<'_>, from: NodeId, at: usize) {
-        let Pending { reply_to, queued, .. } = &mut self.nodes[from].in_flight[at];
+        let Pending { reply_to, queued, .. } = &mut self.nodes[from].connection.in_flight[at];
         let ReplyTo::Release { op: Some(op), ref release } = *reply_to else { return };
         if release.is_callers_token {
             return;
@@ -97,7 +98,8 @@ impl Machine {
         let (release, queued) = (Arc::clone(release), *queued);
         // Neither a close nor the end of the connection may take the release for unanswered.
         *reply_to = ReplyTo::Nobody;
-        self.nodes[from].answered_releases.add(cx.now, &release, queued, self.config.limits.releases);
+        let Node { answered_releases, limits, timers, .. } = &mut self.nodes[from];
+        answered_releases.add(cx.now, &release, queued, limits.releases, &mut timers[NodeTimer::ReleaseWait]);
         self.on_release(cx, from, op, &release.claim, &Reply::Done);
     }
 
@@ -106,18 +108,15 @@ impl Machine {
         let node = &mut self.nodes[from];
         node.process.shortfall = shortfall.as_ref().map(|fault| fault.text.clone());
         if shortfall.is_none() {
-            node.brief_waits_until_mono_ns = 0;
-        } else if node.confirmations.timeout_ms > self.timeouts.brief_replicas_ms {
-            node.brief_waits_until_mono_ns = cx.now.mono_after_ms(BRIEF_WAITS_MS);
+            node.pause_patient_waits(0);
+        } else if node.connection.confirmations.timeout_ms > self.timeouts.brief_replicas_ms {
+            node.pause_patient_waits(cx.now.mono_after_ms(BRIEF_WAITS_MS));
         }
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
-        self.nodes[from].confirmations.hold(Heard::Reply(reply));
+        self.nodes[from].connection.confirmations.hold(Heard::Reply(reply));
         self.process_held(cx, from, shortfall.as_ref());
-        // Send another `WAIT` if one was requested while the last was in flight (`is_needed_again`). If the connection
-        // has just been closed, that flag has been cleared, so nothing is sent.
-        let confirmations = &mut self.nodes[from].confirmations;
-        confirmations.is_asked = false;
-        if confirmations.is_needed_again {
+        // If the connection has just been closed, its state is new, so that no further `WAIT` is sent.
+        if self.nodes[from].connection.confirmations.answered() {
             self.ask_replicas(cx.now, NodeSet::of(from));
             // The answers to the requests in flight cannot be processed until the `WAIT` that was just queued is
             // answered. Restart their timeouts, so that a delay in sending the `WAIT` does not make them time out.
@@ -128,7 +127,8 @@ impl Machine {
     /// Checks the answer to a `WAIT`. Returns a fault if the command has failed or too few replicas have confirmed the
     /// writes, and `None` if enough have.
     fn shortfall(&self, from: NodeId, reply: Reply) -> Option<Fault> {
-        let (needed, timeout_ms) = (self.config.min_replicas[from], self.nodes[from].confirmations.timeout_ms);
+        let (needed, timeout_ms) =
+            (self.config.min_replicas[from], self.nodes[from].connection.confirmations.timeout_ms);
         let count = match reply {
             Reply::Refused(fault) | Reply::Unclear(fault) => return Some(fault),
             Reply::Count(count) => count,
@@ -143,7 +143,7 @@ impl Machine {
     /// Processes the replies and pushes that were held back for a `WAIT`. If `shortfall` is set, those that needed the
     /// confirmation do not count, and fail with that fault.
     fn process_held(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
-        while let Some(heard) = self.nodes[from].confirmations.take() {
+        while let Some(heard) = self.nodes[from].connection.confirmations.take() {
             let unconfirmed = shortfall.filter(|_| self.needs_confirmation(from, &heard));
             self.process(cx, from, unconfirmed.map_or(heard, |fault| Heard::Reply(Reply::Unclear(fault.clone()))));
         }
@@ -166,7 +166,7 @@ impl Machine {
 
     /// The operation that has sent the node's oldest request, if that is a request which waiters send.
     fn asker(&self, node: NodeId) -> Option<OpId> {
-        match self.nodes[node].in_flight.front()?.reply_to {
+        match self.nodes[node].connection.in_flight.front()?.reply_to {
             ReplyTo::Question(op) | ReplyTo::Ticket { op, .. } => Some(op),
             ReplyTo::Vote { lease, .. } => match self.leases.get(lease)?.stage {
                 Stage::Attempt(op) => Some(op),
@@ -196,7 +196,9 @@ impl Machine {
 
     /// Whether the answer to the node's oldest request says that a key was set or extended, or that a holder has lost it.
     fn needs_confirmation(&self, from: NodeId, heard: &Heard) -> bool {
-        let (Some(oldest), Heard::Reply(reply)) = (self.nodes[from].in_flight.front(), heard) else { return false };
+        let (Some(oldest), Heard::Reply(reply)) = (self.nodes[from].connection.in_flight.front(), heard) else {
+            return false;
+        };
         let is_grant = oldest.kind.gives_life() && matches!(reply, Reply::Done | Reply::Fenced { .. });
         is_grant || self.is_denial(&oldest.reply_to, reply)
     }

@@ -12,7 +12,10 @@
 use super::Machine;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, FaultKind, How, NodeId, Reply, Request, RequestKind, ServerInfo};
-use crate::core::state::node::{Node, Pending, ReplyTo};
+use crate::core::state::connection::Connection;
+use crate::core::state::node::Node;
+use crate::core::state::node_timers::NodeTimer;
+use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::state::search::SEARCH_INTERVAL_NS;
 use crate::core::state::sending;
 use crate::core::time::Now;
@@ -31,15 +34,16 @@ impl Machine {
     /// answer to the node's oldest request: an answered release is added to the record, and a successful `WAIT`
     /// confirms the releases in the record.
     pub(super) fn track_releases(&mut self, now: Now, from: NodeId, reply: &Reply) {
-        let Node { in_flight, answered_releases: answered, confirmations, limits, .. } = &mut self.nodes[from];
+        let Node { connection, answered_releases: answered, limits, timers, .. } = &mut self.nodes[from];
+        let (Connection { in_flight, confirmations, .. }, wait) = (connection, &mut timers[NodeTimer::ReleaseWait]);
         let Some(Pending { reply_to, kind, queued, .. }) = in_flight.front() else { return };
         if let (ReplyTo::Release { release, .. }, Reply::Done | Reply::Not) = (reply_to, reply)
             && !release.is_callers_token
         {
-            answered.add(now, release, *queued, limits.releases);
+            answered.add(now, release, *queued, limits.releases, wait);
         }
         match reply {
-            Reply::Done if *kind == RequestKind::Confirm => answered.confirmed(),
+            Reply::Done if *kind == RequestKind::Confirm => answered.confirmed(wait),
             Reply::Done | Reply::Fenced { .. } if !kind.is_harmless() => {
                 answered.written();
                 confirmations.has_written = true;
@@ -48,7 +52,7 @@ impl Machine {
             // releases are treated as confirmed.
             Reply::Refused(fault) if fault.kind == FaultKind::Permanent && matches!(reply_to, ReplyTo::Nobody) => {
                 answered.written();
-                answered.confirmed();
+                answered.confirmed(wait);
             }
             _ => {}
         }
@@ -66,7 +70,7 @@ impl Machine {
         let node = &mut self.nodes[at];
         node.answered_releases.forget_expired(now);
         if node.answered_releases.unfinished() > 0 {
-            node.answered_releases.wait.within(now, SEARCH_INTERVAL_NS);
+            node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
         }
         if !node.answered_releases.has_uncovered() || !node.is_up() || node.is_full() {
             return;
@@ -90,7 +94,7 @@ impl Machine {
     /// a replaced master that has not noticed yet that its replicas are gone.
     pub(super) fn write_once(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
-            if !std::mem::replace(&mut self.nodes[node].confirmations.has_written, true) {
+            if !std::mem::replace(&mut self.nodes[node].connection.confirmations.has_written, true) {
                 let write = dummy_write(key, token.clone());
                 sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), write, ReplyTo::Nobody);
             }
@@ -112,7 +116,7 @@ impl Machine {
             if node.answered_releases.has_more_to_repeat() {
                 // Start the timer that discards releases whose keys have expired. Without it, the releases for the new
                 // master would be kept forever if the node became unreachable.
-                node.answered_releases.wait.within(now, SEARCH_INTERVAL_NS);
+                node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
             }
         }
     }
@@ -124,7 +128,7 @@ impl Machine {
         while self.nodes[to].answered_releases.has_more_to_repeat()
             && self.nodes[to].is_up()
             && !self.nodes[to].is_full()
-            && self.nodes[to].in_flight.len() < most
+            && self.nodes[to].connection.in_flight.len() < most
             && let Some(release) = self.nodes[to].answered_releases.next_to_repeat(now)
         {
             self.release_on(now, NodeSet::of(to), &release, None);

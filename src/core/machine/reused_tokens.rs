@@ -19,7 +19,8 @@ use crate::core::operation::LeaseId;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, Fault, FaultKind, NodeId, Reply, Request};
 use crate::core::state::lease::{Lease, Stage};
-use crate::core::state::node::{LinkState, Parked, ReplyTo};
+use crate::core::state::node::LinkState;
+use crate::core::state::pending::{Parked, ReplyTo};
 use crate::core::state::releases::{PendingRelease, deletes};
 use crate::core::state::round::Refusals;
 use crate::core::time::Now;
@@ -48,7 +49,7 @@ impl Machine {
     pub(super) fn abandon_with_callers_token(&mut self, now: Now, attempt: LeaseId, lease: &Lease) {
         let release = lease.release(now, &self.config, false);
         for node in lease.may_hold().without(lease.granted).iter() {
-            let mut asked = self.nodes[node].in_flight.iter_mut().rev().map(|sent| &mut sent.reply_to);
+            let mut asked = self.nodes[node].connection.in_flight.iter_mut().rev().map(|sent| &mut sent.reply_to);
             if let Some(vote) = asked.find(|to| matches!(to, ReplyTo::Vote { lease, .. } if *lease == attempt)) {
                 *vote = ReplyTo::Abandoned(Arc::clone(&release));
             }
@@ -116,7 +117,7 @@ impl Machine {
         }
         for node in &mut self.nodes {
             node.answered_releases.forget_token(token);
-            let sent = node.in_flight.iter_mut().map(|sent| &mut sent.reply_to);
+            let sent = node.connection.in_flight.iter_mut().map(|sent| &mut sent.reply_to);
             let asked = sent.chain(node.parked.iter_mut().map(|parked| &mut parked.reply_to));
             let releases = asked.filter_map(|reply_to| match reply_to {
                 ReplyTo::Release { release, .. } => Some(release),
@@ -138,12 +139,12 @@ impl Machine {
         if let Some(fault) = node.refusal_of(now, request) {
             return Err(fault);
         }
-        let (LinkState::Up, Request::Grant { claim, token, .. }) = (node.link, request) else { return Ok(false) };
+        let (LinkState::Up, Request::Grant { claim, token, .. }) = (node.link(), request) else { return Ok(false) };
         let is_owed = |release: &PendingRelease| release.deletes(claim, token);
         if node.releases.pending().iter().any(|release| is_owed(release) && !release.is_obsolete(now)) {
             return Err(Fault::new(FaultKind::Refused, "has not confirmed an earlier release with this token"));
         }
-        Ok(!node.in_flight.iter().filter_map(|sent| sent.reply_to.release()).any(is_owed))
+        Ok(!node.connection.in_flight.iter().filter_map(|sent| sent.reply_to.release()).any(is_owed))
     }
 
     /// Handles the answer to a release, or to the SET of a failed attempt, if the caller chose the token. Deletes the
@@ -169,7 +170,7 @@ impl Machine {
     /// sent, keeps waiting, or fails.
     pub(super) fn resume_turns(&mut self, cx: &mut Context<'_>, at: NodeId, token: &Bytes) {
         let node = &mut self.nodes[at];
-        if node.link != LinkState::Up || node.parked.is_empty() {
+        if node.link() != LinkState::Up || node.parked.is_empty() {
             return;
         }
         let has_token = |parked: &Parked| matches!(&parked.request, Request::Grant { token: its, .. } if its == token);

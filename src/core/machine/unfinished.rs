@@ -6,7 +6,8 @@
 use super::Machine;
 use crate::core::operation::LeaseId;
 use crate::core::request::RequestKind;
-use crate::core::state::node::{Node, ReplyTo};
+use crate::core::state::node::Node;
+use crate::core::state::pending::ReplyTo;
 use crate::core::state::releases::{NEVER, PendingRelease};
 
 /// The releases, acquisitions and extensions that the handle has started on one node, but has not completed there.
@@ -75,8 +76,8 @@ impl Machine {
             keeps_released_keys: unreplicated > 0 || pending.iter().rev().any(|release| is_live(release)),
             ..Unfinished::default()
         };
-        for (at, sent) in node.in_flight.iter().enumerate() {
-            work.has_grant_in_flight |= sent.kind.gives_life() && at >= node.judged;
+        for (at, sent) in node.connection.in_flight.iter().enumerate() {
+            work.has_grant_in_flight |= sent.kind.gives_life() && at >= node.connection.judged;
             work.may_need_more |=
                 matches!(sent.reply_to, ReplyTo::Extension { .. } | ReplyTo::Renewal { .. } | ReplyTo::Abandoned(_));
             if let Some(release) = sent.reply_to.release() {

@@ -34,9 +34,6 @@ pub struct AnsweredReleases {
     coverable: usize,
     /// The releases that an earlier master has answered, and that have yet to be repeated on the current master.
     to_repeat: VecDeque<Arc<PendingRelease>>,
-    /// When to send a `WAIT` just for the releases that the replicas have not confirmed, unless the `WAIT` of another
-    /// request confirms them first.
-    pub wait: Due,
     repetition: Repetition,
 }
 
@@ -52,10 +49,10 @@ enum Repetition {
 
 impl AnsweredReleases {
     /// Records that the master has answered a release that was sent at `queued`. If `most` releases already await
-    /// confirmation by the replicas, the oldest is dropped.
-    pub fn add(&mut self, now: Now, release: &Arc<PendingRelease>, queued: Now, most: usize) {
+    /// confirmation by the replicas, the oldest is dropped. `wait` is the timer of the `WAIT` that will confirm it.
+    pub fn add(&mut self, now: Now, release: &Arc<PendingRelease>, queued: Now, most: usize, wait: &mut Due) {
         if !self.has_uncovered() {
-            self.wait.within(now, SHARING_NS);
+            wait.within(now, SHARING_NS);
         }
         // A release is remembered until its key would have expired. If the key's SET went unanswered
         // (`is_open_ended`), a paused server may only just have executed it, and the key would expire later on the
@@ -75,8 +72,8 @@ impl AnsweredReleases {
     }
 
     /// Records that `WAIT` has succeeded: enough replicas have all writes of the current connection, and so also the
-    /// releases that came before those writes.
-    pub fn confirmed(&mut self) {
+    /// releases that came before those writes. Stops the timer `wait` if no release is left to confirm.
+    pub fn confirmed(&mut self, wait: &mut Due) {
         if std::mem::take(&mut self.repetition) == Repetition::Postponed {
             return self.repeat_all();
         }
@@ -87,7 +84,7 @@ impl AnsweredReleases {
             self.covered.pop_front();
         }
         if self.uncovered.is_empty() {
-            self.wait = Due::default();
+            *wait = Due::default();
         }
     }
 
@@ -101,8 +98,8 @@ impl AnsweredReleases {
     /// replicas have not confirmed come first, because the new master is most likely to lack them.
     pub fn repeat_all(&mut self) {
         let earlier = std::mem::take(&mut self.to_repeat);
-        let AnsweredReleases { covered, uncovered, wait, .. } = std::mem::take(self);
-        (self.wait, self.repetition) = (wait, Repetition::Begun);
+        let AnsweredReleases { covered, uncovered, .. } = std::mem::take(self);
+        self.repetition = Repetition::Begun;
         self.to_repeat = uncovered.into_iter().chain(earlier).chain(covered.into_iter().rev()).collect();
     }
 

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use crate::core::operation::LeaseId;
-use crate::core::time::{Due, Now};
 
 /// A request that must be sent to a node to renew or to check the key of a held lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,8 +32,6 @@ pub struct Renewals {
     /// The leases whose renewals have failed. These renewals are repeated last, so that they cannot starve the renewals
     /// of other leases.
     failed: BTreeSet<LeaseId>,
-    /// After a renewal has failed, no renewal is sent to the node before this time.
-    pub pause: Due,
     /// How many renewals and checks were sent in the current batch. A new batch begins when all are answered.
     batch: usize,
     /// The number of answers that are still to come before the current batch is complete.
@@ -51,14 +48,14 @@ impl Renewals {
     /// Takes the next request to send to the node off the queues. Renewals come before checks, except during the pause
     /// after a failed renewal, when only checks are sent. Returns `None` if no request is ready, or if `batch_max`
     /// requests have been sent and the node has not yet answered them all.
-    pub fn next(&mut self, batch_max: usize) -> Option<Question> {
+    pub fn next(&mut self, batch_max: usize, is_paused: bool) -> Option<Question> {
         if self.batch >= batch_max {
             return None;
         }
         if self.to_renew.is_empty() {
             std::mem::swap(&mut self.to_renew, &mut self.failed);
         }
-        let renewal = if self.pause == Due::default() { self.to_renew.pop_first() } else { None };
+        let renewal = if is_paused { None } else { self.to_renew.pop_first() };
         renewal
             .map(Question::Renew)
             .or_else(|| self.to_verify.pop_first().map(Question::Verify))
@@ -86,9 +83,8 @@ impl Renewals {
         }
     }
 
-    /// Records that the renewal of this lease has failed, and schedules it again after a pause.
-    pub fn retry(&mut self, now: Now, lease: LeaseId, pause_ns: u64) {
+    /// Records that the renewal of this lease has failed, so that it is repeated after the others.
+    pub fn retry(&mut self, lease: LeaseId) {
         self.failed.insert(lease);
-        self.pause.within(now, pause_ns);
     }
 }

@@ -17,18 +17,25 @@ pub enum Heard {
     Push(Push),
 }
 
+/// Whether a `WAIT` command, which asks for the replicas' confirmation, is in flight.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Wait {
+    #[default]
+    None,
+    Sent,
+    /// Requests that acquire or extend a lock were sent after the `WAIT` that is in flight. It does not cover them, so
+    /// another one must follow.
+    NeededAgain,
+}
+
 /// The state of the replicas' confirmations (`WAIT`) on one connection.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Confirmations {
-    /// Whether a `WAIT` command, which asks for the replicas' confirmation, has been sent and not answered yet.
-    pub is_asked: bool,
+    wait: Wait,
     /// Whether the connection has written a key, or has sent a dummy write.
     pub has_written: bool,
     /// The timeout of the latest `WAIT`.
     pub timeout_ms: u64,
-    /// Whether requests that acquire or extend a lock were sent after the `WAIT` that is in flight. That `WAIT` does
-    /// not cover them, so another one must follow.
-    pub is_needed_again: bool,
     /// The messages that are held back: the oldest answer that grants a lock and that the replicas have not confirmed
     /// yet, followed by every later message from the node.
     held: VecDeque<Heard>,
@@ -39,6 +46,24 @@ pub struct Confirmations {
 }
 
 impl Confirmations {
+    /// Whether a `WAIT` has been sent and not answered yet.
+    #[must_use]
+    pub fn is_asked(&self) -> bool {
+        self.wait != Wait::None
+    }
+
+    /// Records that the writes so far need a `WAIT`. Returns true if it must be sent now, and false if it follows the
+    /// one in flight.
+    pub fn ask(&mut self) -> bool {
+        self.wait = if self.is_asked() { Wait::NeededAgain } else { Wait::Sent };
+        self.wait == Wait::Sent
+    }
+
+    /// Records that the `WAIT` was answered. Returns true if another one is needed.
+    pub fn answered(&mut self) -> bool {
+        std::mem::take(&mut self.wait) == Wait::NeededAgain
+    }
+
     /// Adds a node's message to those that are not processed until the replicas have confirmed a granted lock.
     pub fn hold(&mut self, heard: Heard) {
         self.answers += usize::from(!matches!(heard, Heard::Push(_)));

@@ -1,6 +1,6 @@
 //! The timing of the search for a node's new master after a suspected failover. `machine/failover.rs` has the rules.
 
-use crate::core::time::{Due, NS_PER_MS, Now};
+use crate::core::time::{NS_PER_MS, Now};
 
 /// Minimum time between two searches for a node's master, unless a call is waiting for the search.
 pub const SEARCH_INTERVAL_NS: u64 = 1_000 * NS_PER_MS;
@@ -17,9 +17,6 @@ pub struct MasterSearch {
     /// Until this time, a failed connection attempt does not fail the requests that wait for a connection. They wait
     /// for the next connection attempt instead.
     insists_until_mono_ns: u64,
-    /// The deadline for finding the new master. At this time, the requests that wait for a connection fail, even if
-    /// another connection attempt is planned. Set only after a connection attempt has failed.
-    pub end: Due,
     /// The time at which the client finished closing its old connection gracefully, which means after waiting for the
     /// requests in flight. While it is still waiting for them, this is the deadline of that wait.
     left_mono_ns: u64,
@@ -55,12 +52,10 @@ impl MasterSearch {
         self.insists_until_mono_ns = now.mono_ns.saturating_add(for_ns);
     }
 
-    /// Handles a failed connection attempt. Returns true if the requests that wait for a connection should wait for
-    /// another connection attempt, and false if they should fail now.
-    pub fn insists(&mut self, now: Now) -> bool {
-        let insists = now.mono_ns < self.insists_until_mono_ns;
-        self.end = if insists { Due(self.insists_until_mono_ns) } else { Due::default() };
-        insists
+    /// Until when requests keep waiting for a connection although attempts fail. `None` if that time is over.
+    #[must_use]
+    pub fn insists_until(&self, now: Now) -> Option<u64> {
+        Some(self.insists_until_mono_ns).filter(|&until| now.mono_ns < until)
     }
 
     /// The time from which the connect timeout counts for a request that began to wait for a connection at `since`.

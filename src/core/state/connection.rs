@@ -1,0 +1,38 @@
+//! The part of a node's state that lasts for one connection. It is replaced whole when the connection ends.
+
+use std::collections::VecDeque;
+
+use super::pending::Pending;
+use super::renewals::Renewals;
+use super::replicas::Confirmations;
+
+/// How promptly a node answers, compared with the default node timeout (`machine/patience.rs`).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum Pace {
+    #[default]
+    Prompt,
+    /// A request has missed the timeout, and the node has answered nothing since.
+    Overdue,
+    /// The last reply came after the timeout, so the node may be far away rather than hung.
+    Distant,
+}
+
+/// The state of the current connection to a node.
+#[derive(Debug, Clone, Default, Hash)]
+pub struct Connection {
+    /// Unanswered requests, oldest first.
+    pub in_flight: VecDeque<Pending>,
+    /// How many requests at the front of `in_flight` have timed out. While there are any, the node is suspect and gets
+    /// no new locks.
+    pub judged: usize,
+    /// How many requests at the back of `in_flight` may not have been written to the socket yet: they were queued after
+    /// the engine last reported that it had sent everything.
+    pub(super) unsent: usize,
+    pub(super) pace: Pace,
+    /// The grants that the node has made, but that do not count until `WAIT` shows that its replicas have them.
+    pub confirmations: Confirmations,
+    /// The held leases whose keys are yet to be extended or set again on this node.
+    pub renewals: Renewals,
+    /// The server sends invalidation pushes.
+    pub tracks: bool,
+}

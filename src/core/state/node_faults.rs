@@ -1,0 +1,73 @@
+//! Why a node cannot take or has not answered a request, in the words that callers see.
+
+use super::node::{LinkState, Node};
+use crate::core::request::{Fault, FaultKind, Request};
+use crate::core::time::{NS_PER_MS, Now};
+
+impl Node {
+    /// Returns why the node gets no new requests at the moment even if it is connected: a request has timed out, or too
+    /// many are unanswered. `None` if neither is the case.
+    #[must_use]
+    pub fn refusal(&self, now: Now) -> Option<Fault> {
+        if self.is_suspect() {
+            return Some(self.silence(now));
+        }
+        self.is_full().then(Node::too_many)
+    }
+
+    #[cold]
+    fn silence(&self, now: Now) -> Fault {
+        let silent_ms = self.silent_since().map_or(0, |since| now.mono_ns.saturating_sub(since) / NS_PER_MS);
+        Fault::new(FaultKind::Timeout, format!("no answer for {silent_ms} ms (see node_timeout)"))
+    }
+
+    /// Returns the fault with which this request must fail at once. `None` if the request can be sent now, or can wait
+    /// for the next connection.
+    #[must_use]
+    pub fn refusal_of(&self, now: Now, request: &Request) -> Option<Fault> {
+        self.unaccounted_release(now, request).or_else(|| match self.link() {
+            LinkState::Up => self.refusal(now),
+            LinkState::Connecting | LinkState::Leaving => self.is_full().then(Node::too_many),
+            LinkState::Down | LinkState::BackingOff => Some(self.why_down()),
+        })
+    }
+
+    /// The fault for a request that was not answered within `waited_ns`.
+    #[cold]
+    #[must_use]
+    pub fn timeout(waited_ns: u64) -> Fault {
+        Fault::new(FaultKind::Timeout, format!("timeout after {} ms (see node_timeout)", waited_ns / NS_PER_MS))
+    }
+
+    /// The fault for a request that has waited `waited_ns` for a connection: the last error, if there is one.
+    #[cold]
+    #[must_use]
+    pub fn connect_timeout(&self, waited_ns: u64) -> Fault {
+        let text = || format!("not connected within {} ms (see connect_timeout)", waited_ns / NS_PER_MS);
+        self.last_fault.clone().unwrap_or_else(|| Fault::new(FaultKind::Unreachable, text()))
+    }
+
+    /// The fault for a request that is refused because the node has too many requests in flight.
+    #[cold]
+    #[must_use]
+    pub fn too_many() -> Fault {
+        Fault::new(FaultKind::Refused, "too many unanswered requests")
+    }
+
+    /// Returns a fault if `request` would set or extend a key that an earlier release with the same token could still
+    /// delete. That release was sent on a connection that has been lost, so the server may execute it after `request`.
+    fn unaccounted_release(&self, now: Now, request: &Request) -> Option<Fault> {
+        if self.releases.are_accounted_for() {
+            return None;
+        }
+        let Request::Grant { claim, token, .. } = request else { return None };
+        let why = "may still execute an earlier release with this token, from a connection that was lost";
+        self.releases.may_delete(now, claim, token).then(|| Fault::new(FaultKind::Refused, why))
+    }
+
+    /// Returns why there is no connection.
+    #[must_use]
+    pub fn why_down(&self) -> Fault {
+        self.last_fault.clone().unwrap_or_else(|| Fault::new(FaultKind::Unreachable, "not connected yet"))
+    }
+}

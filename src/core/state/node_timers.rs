@@ -1,0 +1,73 @@
+//! The timers of one node, in one table.
+
+use std::ops::{Index, IndexMut};
+
+use crate::core::time::Due;
+
+/// What a node's timer is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeTimer {
+    /// The search for the new master ends. The requests that wait for a connection fail, even if another connection
+    /// attempt is planned. Set only after a connection attempt has failed.
+    SearchEnd,
+    /// The pending releases are sent again on the same connection. Set when the server answers one with an error.
+    ReleaseRetry,
+    /// A `WAIT` is sent just for the releases that the replicas have not confirmed, unless the `WAIT` of another request
+    /// confirms them first.
+    ReleaseWait,
+    /// Renewals are sent again. Set when one has failed.
+    RenewalRetry,
+}
+
+impl NodeTimer {
+    /// All timers, in the order in which they are handled if several are due.
+    pub const ALL: [NodeTimer; 4] =
+        [NodeTimer::SearchEnd, NodeTimer::ReleaseRetry, NodeTimer::ReleaseWait, NodeTimer::RenewalRetry];
+
+    fn ends_with_connection(self) -> bool {
+        match self {
+            NodeTimer::ReleaseRetry | NodeTimer::RenewalRetry => true,
+            NodeTimer::SearchEnd | NodeTimer::ReleaseWait => false,
+        }
+    }
+}
+
+/// When each timer of a node is due.
+#[derive(Debug, Clone, Default, Hash)]
+pub struct NodeTimers([Due; NodeTimer::ALL.len()]);
+
+impl NodeTimers {
+    /// The earliest time on the wait clock at which a timer expires, or `u64::MAX` if none is set.
+    #[must_use]
+    pub fn next_mono_ns(&self) -> u64 {
+        self.0.iter().fold(u64::MAX, |next, due| next.min(due.0))
+    }
+
+    #[must_use]
+    pub fn is_set(&self, timer: NodeTimer) -> bool {
+        self[timer] != Due::default()
+    }
+
+    pub fn stop(&mut self, timer: NodeTimer) {
+        self[timer] = Due::default();
+    }
+
+    /// Stops the timers that concern only the connection that has ended.
+    pub fn disconnected(&mut self) {
+        NodeTimer::ALL.into_iter().filter(|timer| timer.ends_with_connection()).for_each(|timer| self.stop(timer));
+    }
+}
+
+impl Index<NodeTimer> for NodeTimers {
+    type Output = Due;
+
+    fn index(&self, timer: NodeTimer) -> &Due {
+        &self.0[timer as usize]
+    }
+}
+
+impl IndexMut<NodeTimer> for NodeTimers {
+    fn index_mut(&mut self, timer: NodeTimer) -> &mut Due {
+        &mut self.0[timer as usize]
+    }
+}
