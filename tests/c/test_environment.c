@@ -39,6 +39,8 @@ static void the_list_of_servers_wins_over_the_url_unless_it_is_empty(void **stat
 
     setenv("REDLOCK_SERVERS", "", 1);
     refused(REDLOCK_E_INVALID, "set REDLOCK_SERVERS or REDIS_URL");
+    setenv("REDLOCK_SERVERS", "\"\"", 1);
+    refused(REDLOCK_E_INVALID, "set REDLOCK_SERVERS or REDIS_URL");
     setenv("REDIS_URL", urls[0], 1);
     rl = from_environment(NULL);
     assert_string_equal(redlock_node_url(rl, 0), urls[0]);

@@ -1,6 +1,5 @@
 //! The servers and options of a client.
 
-use std::env::{self, VarError};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +7,9 @@ use std::time::Duration;
 use crate::blocking::block_on;
 use crate::client::Client;
 use crate::credentials::{Credentials, Provider};
-use crate::engine::{self, Defaults, ExtraOptions, LockRequest, Options, Redlock, Secret, split_servers};
-use crate::environment::Variables;
+use crate::engine::environment::{self, Variables};
+use crate::engine::{self, Defaults, ExtraOptions, LockRequest, Options, Redlock, Secret};
+use crate::environment::warn;
 use crate::error::{Error, ErrorKind};
 use crate::observer::{Observer, Observers};
 use crate::session::Session;
@@ -97,7 +97,8 @@ impl ClientBuilder {
         let mut variables = self.variables;
         variables.min_replicas.take_if(|_| self.min_replicas.is_some());
         variables.ttl.take_if(|_| self.default_ttl.is_some());
-        let defaults = variables.parse()?;
+        let defaults = variables.parse().map_err(Error::of_engine)?;
+        defaults.warning.as_deref().into_iter().for_each(warn);
         let (mut options, mut extra) = (Options { interruptible: false, ..self.options }, self.extra);
         extra.provide_credentials = self.provider.is_some();
         extra.min_replicas = self.min_replicas.or(defaults.min_replicas).unwrap_or(0);
@@ -166,17 +167,14 @@ impl ClientBuilder {
     /// [`ClientBuilder::defaults_from_env`].
     pub fn servers_from_env(mut self) -> ClientBuilder {
         self = self.defaults_from_env();
-        let password = Secret::new(self.variable("REDLOCK_PASSWORD"));
-        // Files that become variables, such as the secrets of Kubernetes, often end with a line break.
-        let password = password.expose().trim_end_matches(['\r', '\n']);
-        self.password_from_env = (!password.is_empty()).then(|| password.into());
-        for name in ["REDLOCK_SERVERS", "REDIS_URL"] {
-            let urls = split_servers(&self.variable(name));
-            if !urls.is_empty() {
+        match environment::password().and_then(|password| Ok((password, environment::servers()?))) {
+            Ok((password, Some(urls))) => {
+                self.password_from_env = password.filter(|password| !password.expose().is_empty());
                 return self.servers(urls);
             }
+            Ok((_, None)) => self.refuse(environment::NO_SERVER),
+            Err(error) => self.error = self.error.or(Some(Error::of_engine(error))),
         }
-        self.refuse("no server is known: set REDLOCK_SERVERS or REDIS_URL");
         self
     }
 
@@ -435,15 +433,6 @@ impl ClientBuilder {
     /// Makes [`ClientBuilder::build`] fail with a configuration error.
     pub(crate) fn refuse(&mut self, why: &str) {
         self.error.get_or_insert_with(|| Error::new(ErrorKind::Config, why));
-    }
-
-    /// The value of an environment variable, which is empty if it is not set.
-    fn variable(&mut self, name: &str) -> String {
-        let value = env::var(name);
-        if let Err(VarError::NotUnicode(_)) = value {
-            self.refuse(&format!("{name} is not UTF-8"));
-        }
-        value.unwrap_or_default()
     }
 }
 

@@ -20,10 +20,10 @@ fn the_environment_names_servers_and_password() {
     let password = ("REDLOCK_PASSWORD", "s3cret\n");
     let listed = [("REDLOCK_SERVERS", &*urls.join(", ")), ("REDIS_URL", &urls[0]), password, ("EXPECTED", "3")];
     in_child("connecting::the_environment_is_read", &listed);
-    in_child(
-        "connecting::the_environment_is_read",
-        &[("REDLOCK_SERVERS", " "), listed[1], password, ("EXPECTED", "1")],
-    );
+    for empty in [" ", "\"\""] {
+        let variables = [("REDLOCK_SERVERS", empty), listed[1], password, ("EXPECTED", "1")];
+        in_child("connecting::the_environment_is_read", &variables);
+    }
     in_child("connecting::the_environment_is_read", &[]);
 }
 
