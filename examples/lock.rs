@@ -11,11 +11,16 @@ use redlock::engine::{Error, LockRequest, Options, Redlock};
 fn main() -> Result<(), String> {
     let nodes = std::env::var("REDLOCK_NODES").map_err(|_| "REDLOCK_NODES is not set".to_owned())?;
     let nodes: Vec<&str> = nodes.split(',').collect();
-    run(&nodes).map_err(|error| error.to_string())
+    let locks = Redlock::new(&nodes, &Options::default()).map_err(|error| error.to_string())?;
+    let result = run(&locks);
+    // The timeout lets the release outlast a restart or a failover.
+    if let Err(error) = locks.close(false, 15_000) {
+        eprintln!("warning: {error}");
+    }
+    result.map_err(|error| error.to_string())
 }
 
-fn run(nodes: &[&str]) -> Result<(), Error> {
-    let locks = Redlock::new(nodes, &Options::default())?;
+fn run(locks: &Redlock) -> Result<(), Error> {
     let request =
         LockRequest { resource: b"orders/42".to_vec(), ttl_ms: 10_000, wait_ms: 5_000, ..LockRequest::default() };
     let lease = locks.lock(&request)?;
@@ -27,7 +32,11 @@ fn run(nodes: &[&str]) -> Result<(), Error> {
 
     // Check this before each step of long work: once the time is over, another client may hold the lock.
     assert!(lease.remaining_ms() > 0, "the lease is over");
-    lease.unlock()?;
-    println!("released");
+    // Only a lost lock is a failure. After an unconfirmed release, a retry would do the work twice.
+    match lease.unlock() {
+        Ok(()) => println!("released"),
+        Err(error) if error.status == Status::Lost => return Err(error),
+        Err(error) => eprintln!("warning: {error}"),
+    }
     Ok(())
 }

@@ -7,16 +7,22 @@
 
 use std::time::Duration;
 
+use redlock::core::report::Status;
 use redlock::engine::{Error, LeaseState, LockRequest, Options, Redlock};
 
 fn main() -> Result<(), String> {
     let nodes = std::env::var("REDLOCK_NODES").map_err(|_| "REDLOCK_NODES is not set".to_owned())?;
     let nodes: Vec<&str> = nodes.split(',').collect();
-    run(&nodes).map_err(|error| error.to_string())
+    let locks = Redlock::new(&nodes, &Options::default()).map_err(|error| error.to_string())?;
+    let result = run(&locks);
+    // The timeout lets the release outlast a restart or a failover.
+    if let Err(error) = locks.close(false, 15_000) {
+        eprintln!("warning: {error}");
+    }
+    result.map_err(|error| error.to_string())
 }
 
-fn run(nodes: &[&str]) -> Result<(), Error> {
-    let locks = Redlock::new(nodes, &Options::default())?;
+fn run(locks: &Redlock) -> Result<(), Error> {
     let lease = locks.lock(&LockRequest {
         resource: b"reports/nightly".to_vec(),
         ttl_ms: 3_000,
@@ -31,12 +37,16 @@ fn run(nodes: &[&str]) -> Result<(), Error> {
     for step in 1..=5 {
         if lease.state() != LeaseState::Held {
             println!("lock lost: stopped before step {step}");
-            return Ok(());
+            return lease.unlock(); // Fails, and says why.
         }
         std::thread::sleep(Duration::from_millis(800));
         println!("step {step}, written with fence {fence}");
     }
-    lease.unlock()?;
-    println!("done");
+    // Only a lost lock is a failure. After an unconfirmed release, a retry would do the work twice.
+    match lease.unlock() {
+        Ok(()) => println!("done"),
+        Err(error) if error.status == Status::Lost => return Err(error),
+        Err(error) => eprintln!("warning: {error}"),
+    }
     Ok(())
 }

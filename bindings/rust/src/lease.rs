@@ -41,7 +41,7 @@ impl Lease {
     ///     why = guard.lost() => return Err(why),
     ///     () = work() => {}
     /// }
-    /// guard.unlock().await
+    /// guard.check() // Fails if the lock was lost. Dropping the guard releases it.
     /// # }
     /// ```
     ///

@@ -28,7 +28,7 @@ const DEFAULT_TTL_MS: u64 = 10_000;
 /// # let locks = libredlock::Client::from_env()?;
 /// let guard = locks.lock("accounts/1").and("accounts/2").wait(Duration::from_secs(5)).await?;
 /// assert!(locks.lock("accounts/2").if_free().await?.is_none());
-/// guard.unlock().await
+/// guard.check() // Fails if the lock was lost. Dropping the guard releases it.
 /// # }
 /// ```
 ///
@@ -153,11 +153,12 @@ impl Lock {
     /// Waits for the lock in the calling thread. In async code, await the lock instead.
     ///
     /// ```
+    /// # fn migrate() {}
     /// # fn main() -> Result<(), libredlock::Error> {
     /// # let locks = libredlock::Client::from_env()?;
     /// let guard = locks.lock("migrations").blocking()?;
-    /// guard.check()?;
-    /// guard.blocking_unlock()
+    /// migrate();
+    /// guard.check() // Fails if the lock was lost. Dropping the guard releases it.
     /// # }
     /// ```
     ///

@@ -109,7 +109,9 @@ impl Lock {
     /// # let locks = libredlock::Client::from_env()?;
     /// let leader = tokio::spawn(locks.lock("scheduler").fenced().lead(schedule));
     /// // At shutdown:
-    /// locks.close().await?;
+    /// if let Err(error) = locks.close().await {
+    ///     eprintln!("warning: {error}");
+    /// }
     /// assert_eq!(leader.await?.unwrap_err().kind(), ErrorKind::Closed);
     /// # Ok(())
     /// # }

@@ -62,7 +62,10 @@ async fn spawned(locks: Client) -> Outcome {
 async fn guard(locks: Client) -> Outcome {
     let guard = locks.lock("orders/42").await?;
     ship_order(42).await;
-    guard.unlock().await?;
+    match guard.unlock().await {
+        Err(error) if error.kind() != ErrorKind::Lost => eprintln!("warning: {error}"),
+        result => result?,
+    }
     Ok(())
 }
 
@@ -155,7 +158,9 @@ async fn lead(locks: Client) -> Outcome {
         println!("the leader is {:?}", holder.label());
     }
     // At shutdown:
-    locks.close().await?;
+    if let Err(error) = locks.close().await {
+        eprintln!("warning: {error}");
+    }
     assert!(leader.await?.is_err_and(|error| error.kind() == ErrorKind::Closed));
     Ok(())
 }
