@@ -307,6 +307,7 @@ static void on_success_no_error_object_is_written(void **state)
     OK(redlock_extend_token(f->rl, resource, redlock_lease_token(lease, NULL), 20000, &error));
     OK(redlock_inspect(f->rl, resource, &inspect, &error));
     OK(redlock_stats(f->rl, &stats, &error));
+    INVALID(redlock_unlock_within(lease, -2, NULL));
     OK(redlock_unlock(lease, &error));
     assert_ptr_equal(error, &untouched);
     redlock_stats_free(stats);

@@ -273,6 +273,68 @@ static void free_never_waits_and_close_no_longer_than_it_may(void **state)
     assert_true(cluster_wait_holding(f->cluster, resource, 0, 5000));
 }
 
+static void a_release_with_a_timeout_reports_what_the_nodes_say(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("within");
+    redlock_lease_t *lease = fixture_take(f->rl, resource, 60000);
+
+    OK(redlock_unlock_within(lease, INT64_MAX, NULL));
+    redlock_lease_free(lease);
+    lease = fixture_take(f->rl, resource, 60000);
+    assert_true(cluster_wait_holding(f->cluster, resource, FIXTURE_NODES, 5000));
+    for (size_t node = 0; node < FIXTURE_NODES; node++)
+        free(cluster_cli(f->cluster, node, "DEL", resource, NULL));
+    assert_int_equal(redlock_unlock_within(lease, -1, NULL), REDLOCK_E_LOST);
+    redlock_lease_free(lease);
+}
+
+/* Either this thread polls the sockets, or a waiter does that for it. */
+static void release_on_silent_nodes(struct fixture *f, int64_t timeout_ms, bool has_waiter)
+{
+    const char *resource = cluster_resource("silent"), *busy = cluster_resource("busy");
+    redlock_options_t *options = fixture_options();
+    redlock_lease_t *lease, *held;
+    uint64_t begin, taken_ms;
+    void *argument[2];
+    pthread_t thread = pthread_self();
+    redlock_t *rl;
+
+    OK(redlock_options_set_node_timeout_ms(options, 50000));
+    OK(redlock_options_set_stall_timeout_ms(options, 50000));
+    rl = fixture_handle(f->cluster, options);
+    lease = fixture_take(rl, resource, 600000);
+    held = fixture_take(rl, busy, 600000);
+    argument[0] = rl;
+    argument[1] = (void *)(uintptr_t)busy;
+    if (has_waiter)
+        thread = fixture_start_waiter(wait_without_limit, argument);
+    for (size_t node = 0; node < FIXTURE_NODES; node++)
+        cluster_stop(f->cluster, node);
+    begin = cluster_now_ms();
+    assert_int_equal(redlock_unlock_within(lease, timeout_ms, NULL), REDLOCK_E_CANCELLED);
+    taken_ms = cluster_now_ms() - begin;
+    assert_int_equal(redlock_lease_state(lease), REDLOCK_LEASE_RELEASED);
+    redlock_lease_free(lease);
+    for (size_t node = 0; node < FIXTURE_NODES; node++)
+        cluster_cont(f->cluster, node);
+    assert_true(taken_ms + 1 >= (uint64_t)timeout_ms && taken_ms < 2000 * cluster_slowness());
+    assert_true(cluster_wait_holding(f->cluster, resource, 0, 5000));
+    OK(redlock_close(rl, 1, -1, NULL));
+    if (has_waiter)
+        assert_int_equal(pthread_join(thread, NULL), 0);
+    redlock_lease_free(held);
+    redlock_free(rl);
+}
+
+static void a_release_goes_on_after_its_timeout(void **state)
+{
+    release_on_silent_nodes(*state, 0, false);
+    release_on_silent_nodes(*state, 100, false);
+    release_on_silent_nodes(*state, 0, true);
+    release_on_silent_nodes(*state, 100, true);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -281,6 +343,8 @@ int main(void)
         cmocka_unit_test(close_without_waiting_releases_any_number),
         cmocka_unit_test(close_repeats_what_the_nodes_refuse_until_the_locks_are_free),
         cmocka_unit_test(a_release_that_does_not_wait_is_on_its_way),
+        cmocka_unit_test(a_release_with_a_timeout_reports_what_the_nodes_say),
+        cmocka_unit_test(a_release_goes_on_after_its_timeout),
         cmocka_unit_test(cancel_says_how_many_it_met),
         cmocka_unit_test(free_never_waits_and_close_no_longer_than_it_may),
     };
