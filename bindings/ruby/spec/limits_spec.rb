@@ -31,6 +31,9 @@ RSpec.describe "With the default timeouts and a slow server" do
   def stalled(&block) = stall && Timeout.timeout(0.05, &block)
   def await_release = eventually { keys(name, URLS.take(1)).zero? }
 
+  # Only the release can discover this loss.
+  def lose_and_break(locks) = locks.lock!(name, ttl: 600) { break Helpers.ask(URLS.first, "DEL", name) }
+
   it "Timeout ends a single attempt" do
     expect(ends_early? { stalled { client.try_lock(name) } }).to be true
   end
@@ -51,8 +54,10 @@ RSpec.describe "With the default timeouts and a slow server" do
   end
 
   it "so does a block that is ended by `throw`, as older versions of Timeout do" do
+    log = capture_log
     catch { |tag| client.synchronize(name, ttl: 600) { stall && throw(tag) } }
     expect(now_ms - @begun_ms).to be < pause_ms
+    expect(log.string).to match(/WARN.*not confirmed yet.*#{name}/)
     await_release
   end
 
@@ -62,8 +67,43 @@ RSpec.describe "With the default timeouts and a slow server" do
   end
 
   it "a block that is left early still reports a loss" do
-    allow(Redlock::FFI.const_get(:Grace)).to receive(:of).and_return(60.0)
-    expect { client.lock!(name) { break Helpers.ask(URLS.first, "DEL", name) } }.to raise_error(Redlock::FFI::LostError)
+    allow(Redlock::FFI.const_get(:C)).to receive(:release_grace_ms).and_return(60_000)
+    expect { lose_and_break(client) }.to raise_error(Redlock::FFI::LostError)
+  end
+
+  it "so does one in a fiber" do
+    allow(Redlock::FFI.const_get(:C)).to receive(:release_grace_ms).and_return(60_000)
+    Async { expect { lose_and_break(client) }.to raise_error(Redlock::FFI::LostError) }.wait
+  end
+
+  it "an expired lock is reported although the server does not answer" do
+    expect { client.lock!(name, ttl: 1) { |lease| break lease.wait_lost && stall } }.to raise_error(Redlock::FFI::LostError)
+  end
+
+  # Each of these threads keeps the GVL for 100 ms at a time, which is all the time that the release gets.
+  it "the time that busy threads take does not count against a release" do
+    direct = Redlock::FFI::Client.new(URLS.first).wait_ready
+    busy = Array.new(2) { Thread.new { loop { nil } } }
+    3.times { expect { lose_and_break(direct) }.to raise_error(Redlock::FFI::LostError) }
+    Async { expect { lose_and_break(direct) }.to raise_error(Redlock::FFI::LostError) }.wait
+  ensure
+    busy&.each(&:kill)
+    direct&.close
+  end
+
+  it "a block that is left early starts no thread" do
+    client.lock!(name) do
+      expect(Thread).not_to receive(:new)
+      break
+    end
+    await_release
+  end
+
+  it "a timeout of 0 in a URL counts as none" do
+    unset = Redlock::FFI::Client.new("#{proxy.url}?read_timeout=0").wait_ready
+    expect(ends_early? { unset.synchronize(name) { stall && raise(Timeout::Error) } }).to be true
+  ensure
+    unset&.close
   end
 
   it "a release keeps an explicit timeout" do

@@ -23,7 +23,8 @@ module Redlock
         @options = options
         @owner = Holding.caller
         # Ruby reads a variable much more slowly if it has never been set.
-        @report = @stopped = @detached = @grace = nil
+        @report = @stopped = @detached = nil
+        @release_ms = C::NO_LIMIT
       end
 
       def ttl = @ttl.to_f
@@ -54,8 +55,9 @@ module Redlock
           failed = true
           raise
         ensure
-          # Older versions of Timeout end a block with `throw`, which looks like `return` or `break` from here.
-          @grace = @handle.grace unless completed
+          # A block that Timeout may have ended does not wait for a slow node. Older versions of Timeout use `throw`, which looks like
+          # `return` or `break` from here.
+          @release_ms = @handle.grace_ms unless completed
           finish(failed)
           settled = true
         end

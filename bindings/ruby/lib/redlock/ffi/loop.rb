@@ -10,12 +10,13 @@ module Redlock
 
       # A submitted operation. No fiber waits for an abandoned one.
       class Operation
-        attr_reader :queue, :scheduler
-        attr_accessor :status, :error, :inspection, :abandoned
+        attr_reader :queue, :scheduler, :limit_ms
+        attr_accessor :status, :error, :inspection, :abandoned, :end_ms
 
-        def initialize(scheduler, cell)
+        def initialize(scheduler, cell, limit_ms)
           @scheduler = scheduler
           @cell = cell
+          @limit_ms = limit_ms
           @queue = Thread::Queue.new
         end
 
@@ -41,18 +42,21 @@ module Redlock
       def initialize(handle)
         @pointer = handle.pointer
         @operations = {}
+        # Those among them that have a time limit.
+        @limited = {}
         @watching = {}.compare_by_identity
         @mutex = Thread::Mutex.new
       end
 
       # Calls the block with a tag and room for an error, so that it submits an operation. Returns the operation when it
-      # has ended. An operation that locks needs a cell, which receives the lease.
-      def run(cell = nil)
+      # has ended. An operation that locks needs a cell, which receives the lease. After +limit_ms+, the operation is cancelled.
+      def run(cell = nil, limit_ms = C::NO_LIMIT)
         tag = Handle.next_tag
-        operation = Operation.new(Fiber.scheduler, cell)
+        operation = Operation.new(Fiber.scheduler, cell, limit_ms)
         Thread.handle_interrupt(Object => :on_blocking) do
           @mutex.synchronize { @operations[tag] = operation }
           submit(tag) { |error| yield tag, error }
+          @limited[tag] = operation unless limit_ms == C::NO_LIMIT
           watch(operation.scheduler)
         end
         watch(operation.scheduler) while operation.queue.pop == :watch
@@ -61,6 +65,7 @@ module Redlock
         fetched = true
         operation
       ensure
+        @limited.delete(tag)
         abandon(tag, operation, cell) if operation && !fetched
       end
 
@@ -91,9 +96,24 @@ module Redlock
 
         Fiber.schedule do
           @io ||= IO.for_fd(C.fd(@pointer), autoclose: false)
-          @io.wait_readable(RECHECK) while advance && pending?(scheduler)
+          while (start_ms = Seconds.now) && advance && pending?(scheduler)
+            @io.wait_readable(cancel_overdue(scheduler, start_ms))
+          end
         ensure
           hand_over(scheduler)
+        end
+      end
+
+      # Returns how long to sleep, in seconds. Busy threads can hold this one up at any point, which must not count against the nodes.
+      # So a limit begins after the request was sent, and must have passed before +read_ms+, when the replies were last read.
+      def cancel_overdue(scheduler, read_ms)
+        now_ms = Seconds.now
+        @limited.to_a.reduce(RECHECK) do |seconds, (tag, operation)|
+          next seconds unless operation.scheduler.equal?(scheduler)
+
+          operation.end_ms ||= now_ms + operation.limit_ms
+          C.cancel(@pointer, tag) if operation.end_ms <= read_ms
+          ((operation.end_ms - now_ms) / 1000.0).clamp(0, seconds)
         end
       end
 

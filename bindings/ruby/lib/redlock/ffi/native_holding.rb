@@ -265,18 +265,14 @@ module Redlock
       end
 
       def request_unlock
-        return await_unlock unless @grace
-
-        # The release may not even have begun, if other threads were busy.
-        Grace.within(@grace) { await_unlock } or use { |lease| C.unlock_nowait(lease) }
-      end
-
-      def await_unlock
         if (events = @handle.loop)
-          events.run { |tag, error| use { |lease| C.submit_unlock(lease, tag, error) } }
+          events.run(nil, @release_ms) { |tag, error| use { |lease| C.submit_unlock(lease, tag, error) } }
         else
-          use { |lease| Handle.checked { |error| C.unlock(lease, error) } }
+          use { |lease| Handle.checked { |error| C.unlock_within(lease, @release_ms, error) } }
         end
+      rescue CancelledError
+        # The library finishes the release, but nobody will learn whether the key was still there.
+        raise UnknownError.new("too few nodes answered for the lock #{title} within #{@release_ms} ms", status: C::E_UNKNOWN), cause: nil
       end
 
       def warn_of_forgotten
