@@ -219,6 +219,12 @@ TEST_CASE("an observer hears once of a loss and its reason")
         patient().unlock_token(name, lease.token(), code);
         lease.unlock(code);
     }
+    SUBCASE("from the release after a close")
+    {
+        c.close(false, seconds(5));
+        std::this_thread::sleep_for(seconds(1));
+        lease.unlock(code);
+    }
     SUBCASE("from the destructor")
     {
         std::this_thread::sleep_for(seconds(1));
