@@ -90,7 +90,14 @@ module Redlock
 
       def stop
         super
-        use { |lease| C.lease_stop_extending(lease) }
+        use do |lease|
+          # A closed handle reports no loss, so this object takes that over.
+          if C.lease_state(lease) == C::LEASE_HELD
+            C.lease_report_loss(lease, 0)
+            @owes_warning = true
+          end
+          C.lease_stop_extending(lease)
+        end
         cancel_waits
       rescue ClosedError
         nil
@@ -158,6 +165,7 @@ module Redlock
 
       # If an exception interrupts this, the lease is abandoned. So only an observer needs exceptions to be deferred.
       def release_after_block
+        warn_of_outlived if @stopped
         @report || @unlocking ? unlock : request_unlock
         recycle unless @has_lease
       end
@@ -282,7 +290,16 @@ module Redlock
                      "Keep the lease and release it, or set max_hold")
       end
 
+      # Logs that a block has outlived its lock after its client was closed.
+      def warn_of_outlived
+        return unless library_state == C::LEASE_LOST && @owes_warning
+
+        @owes_warning = false
+        @handle.warn("locks were lost", why_lost.message)
+      end
+
       def review_lost
+        warn_of_outlived
         report_end(loss) unless @lost_ms
         @lost_ms ||= Seconds.now
         # If the application has dropped the lease, garbage collection would release the remaining keys while the work goes on.
