@@ -25,14 +25,20 @@ struct task {
     };
 };
 
-task ship(redlock::event_loop &loop, int number, int &running)
+task ship(redlock::event_loop &loop, int number, int &running, int &status)
 {
     try {
         const redlock::lease lease = co_await loop.lock(redlock::request("examples/coroutines", 10s).wait(5s));
         std::cout << "order " << number << ": shipped\n";
-        co_await loop.unlock(lease);
+        std::error_code code;
+        co_await loop.unlock(lease, code);
+        if (code)
+            std::cerr << "order " << number << ": " << code.message() << "\n";
+        if (code == redlock::errc::lost) // an unconfirmed release is only a warning
+            status = 1;
     } catch (const redlock::error &e) {
         std::cerr << "order " << number << ": " << e.what() << "\n";
+        status = 1;
     }
     running--;
 }
@@ -44,9 +50,9 @@ int main(int argc, char **argv)
     try {
         const redlock::client client(std::vector<std::string>(argv + 1, argv + argc));
         redlock::event_loop loop(client);
-        int running = 3;
+        int running = 3, status = 0;
         for (int number = 1; number <= 3; number++)
-            ship(loop, number, running);
+            ship(loop, number, running, status);
         while (running > 0) {
             pollfd ready = { loop.fd(), POLLIN, 0 };
             poll(&ready, 1, -1);
@@ -55,7 +61,7 @@ int main(int argc, char **argv)
                 return 1;
             }
         }
-        return 0;
+        return status;
     } catch (const redlock::error &e) {
         std::cerr << e.what() << "\n";
         return 1;

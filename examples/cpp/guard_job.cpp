@@ -25,14 +25,22 @@ int main(int argc, char **argv)
         // The lock is extended for as long as the job takes. If this machine crashes, it ends after 10 s.
         redlock::mutex mutex(client, "examples/guard_job");
 
-        const std::unique_lock<redlock::mutex> guard(mutex, std::try_to_lock);
+        std::unique_lock<redlock::mutex> guard(mutex, std::try_to_lock);
         if (!guard) {
             std::cout << "runs elsewhere\n";
             return 0;
         }
         std::cout << "locked" << std::endl;
         write_report();
+        if (!mutex.held())
+            throw redlock::error(mutex.current().why_lost());
+        guard.unlock();
         std::cout << "done\n";
+
+        redlock::failure why;
+        client.close(true, std::chrono::seconds(15), why); // repeats a release that was not confirmed
+        if (why)
+            std::cerr << "warning: " << why.message() << "\n";
         return 0;
     } catch (const redlock::error &e) {
         std::cerr << e.what() << "\n";

@@ -45,10 +45,16 @@ int main(int argc, char **argv)
             write_batch(done++, lease.fence());
 
         std::error_code code;
-        lease.unlock(code); // errc::lost if the lock was lost; ends the watcher's wait in any case
+        lease.unlock(code); // ends the watcher's wait, whatever the result
         watcher.join();
-        std::cout << (code ? "stopped: " + code.message() : "done") << " after " << done << " steps\n";
-        return code ? 3 : 0;
+        const bool is_lost = code == redlock::errc::lost;
+        std::cout << (is_lost ? "stopped: " + code.message() : "done") << " after " << done << " steps\n";
+
+        redlock::failure why;
+        client.close(true, std::chrono::seconds(15), why); // repeats a release that was not confirmed
+        if (why)
+            std::cerr << "warning: " << why.message() << "\n";
+        return is_lost ? 3 : 0;
     } catch (const redlock::error &e) {
         std::cerr << e.what() << "\n";
         return 1;
