@@ -1,8 +1,10 @@
-//! What the CLI needs to know about a handle in order to examine its servers. This is not part of the stable API.
+//! What the CLI needs to know about a handle in order to examine its servers, and to finish its releases. This is not part of the stable API.
 
 use super::connection::Contacts;
 use super::error::Error;
 use super::handle::Redlock;
+use crate::core::machine::closing::Closing;
+use crate::core::machine::leftovers::Leftovers;
 
 #[doc(hidden)]
 impl Redlock {
@@ -14,5 +16,17 @@ impl Redlock {
     /// Whether the handle still has work to finish, such as a release that the nodes or their replicas have not confirmed.
     pub fn has_unfinished_work(&self) -> Result<bool, Error> {
         self.shared.has_unfinished_work()
+    }
+
+    /// Returns the locks that would stay taken if the process ended now. While granted ones are among them, the handle
+    /// connects again without a long back-off. A process that waits for its last releases calls this every few milliseconds.
+    pub fn pursue_releases(&self) -> Result<Leftovers, Error> {
+        self.shared.pursue_releases()
+    }
+
+    /// Like [`Redlock::close`] without a release, but does not wait for a restart or a failover. For a caller that does
+    /// so itself with [`Redlock::pursue_releases`].
+    pub fn close_briefly(&self, timeout_ms: u64) -> Result<(), Error> {
+        self.shared.close(false, Some(timeout_ms), Closing::new)
     }
 }

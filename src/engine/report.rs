@@ -40,6 +40,8 @@ pub enum Subject {
     Lost,
     /// The report is a summary: it says how many reports of one kind the rate limit has suppressed.
     Summary,
+    /// The handle was closed, and locks that it had released may stay taken until their TTL expires.
+    LeftBehind,
 }
 
 impl From<WaitReport> for Report {

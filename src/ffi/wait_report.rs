@@ -72,6 +72,9 @@ pub const REDLOCK_REPORT_NOT_EXTENDED: i32 = 6;
 pub const REDLOCK_REPORT_LOST: i32 = 7;
 /// redlock_wait_report_reason(): the report counts similar ones that were left out. Since 0.5.0.
 pub const REDLOCK_REPORT_SUMMARY: i32 = 8;
+/// redlock_wait_report_reason(): redlock_close() has ended, and locks that were granted and released
+/// may stay taken until their TTL expires. Since 0.7.0.
+pub const REDLOCK_REPORT_LEFT_BEHIND: i32 = 9;
 
 /// redlock_wait_report_level(): the same was reported for another call within the last minute, or
 /// a summary will count this report, so do not log it.
@@ -259,6 +262,7 @@ impl From<Report> for redlock_wait_report_t {
             Subject::NotExtended => (REDLOCK_REPORT_NOT_EXTENDED, None),
             Subject::Lost => (REDLOCK_REPORT_LOST, None),
             Subject::Summary => (REDLOCK_REPORT_SUMMARY, None),
+            Subject::LeftBehind => (REDLOCK_REPORT_LEFT_BEHIND, None),
         };
         let remaining_ms = wait.and_then(|wait| wait.remaining_ms);
         redlock_wait_report_t {

@@ -42,6 +42,7 @@ export const WAIT_QUEUED = 5;
 export const REPORT_NOT_EXTENDED = 6;
 export const REPORT_LOST = 7;
 export const REPORT_SUMMARY = 8;
+export const REPORT_LEFT_BEHIND = 9;
 export const LEVEL_NONE = 0;
 export const LEVEL_INFO = 1;
 export const LEVEL_WARNING = 2;

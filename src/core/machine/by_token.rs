@@ -76,6 +76,7 @@ impl Machine {
             expiry_mono_ns: upper_bound(cx.now.mono_ns, ttl_ms, self.config.drift_ppm),
             is_open_ended: false,
             since_mono_ns: cx.now.mono_ns,
+            lease_end_mono_ns: 0,
         };
         self.ask_release(cx.now, op, self.all_nodes(), &release.into());
         if let Some(lease) = own_lease {

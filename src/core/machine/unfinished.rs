@@ -1,14 +1,14 @@
 //! The work that a handle has started and must finish without another call from the application. It consists of
 //! completing releases, and of setting a lease's keys on the nodes that its acquisition or extension did not wait for.
 //! [`Machine::unfinished_at`] is the only function that finds this work. Both the driver thread and the closing of a
-//! handle (`closing.rs`) use it, and differ only in how much of the work they wait for.
+//! handle (`closing.rs`) use it, and differ only in how much of the work they wait for. `leftovers.rs` says whether a lock
+//! would stay taken without it.
 
 use super::Machine;
 use crate::core::operation::LeaseId;
 use crate::core::request::RequestKind;
 use crate::core::state::node::Node;
 use crate::core::state::pending::ReplyTo;
-use crate::core::state::releases::{NEVER, PendingRelease};
 
 /// The releases, acquisitions and extensions that the handle has started on one node, but has not completed there.
 #[derive(Debug, Default)]
@@ -24,9 +24,6 @@ pub(super) struct Unfinished {
     /// delete a key that a failed attempt has set.
     pub may_need_more: bool,
     pub has_release_in_flight: bool,
-    /// Whether a released key may still exist, because the node or its replicas have not confirmed the release. Keys
-    /// whose TTL has passed are ignored even if they might still exist, because the node may never answer again.
-    pub keeps_released_keys: bool,
 }
 
 impl Machine {
@@ -42,22 +39,11 @@ impl Machine {
     // Not inlined: after most calls on a single node, nothing is outstanding.
     #[inline(never)]
     fn finds_unfinished_work(&self) -> bool {
-        let mut keeping = 0;
-        for node in self.nodes.iter().filter(|node| !node.is_idle()) {
+        let is_unfinished = |node: &Node| {
             let work = self.unfinished_at(node);
-            if work.has_releases_to_send || work.key_parked_mono_ns.is_some() || work.may_need_more {
-                return true;
-            }
-            keeping += usize::from(work.keeps_released_keys);
-        }
-        // A node that is down cannot grant the lock either, even if it has never had the key.
-        let is_only_down = |node: &&Node| !node.is_up() && !self.unfinished_at(node).keeps_released_keys;
-        keeping > 0 && self.rules_out_quorum(keeping + self.nodes.iter().filter(is_only_down).count())
-    }
-
-    /// Whether any node may still have a released key, even if the other nodes can grant its lock.
-    pub(crate) fn has_released_keys(&self) -> bool {
-        self.nodes.iter().any(|node| !node.is_idle() && self.unfinished_at(node).keeps_released_keys)
+            work.has_releases_to_send || work.key_parked_mono_ns.is_some() || work.may_need_more
+        };
+        self.nodes.iter().any(|node| !node.is_idle() && is_unfinished(node)) || self.may_leave_locks()
     }
 
     /// The former name of [`Machine::has_unfinished_work`].
@@ -69,21 +55,14 @@ impl Machine {
 
     /// Finds the releases, acquisitions and extensions that the handle has yet to complete on this node.
     pub(super) fn unfinished_at(&self, node: &Node) -> Unfinished {
-        let is_live = |release: &PendingRelease| release.expiry_mono_ns != NEVER;
-        let (pending, unreplicated) = (node.releases.pending(), node.answered_releases.unfinished());
-        let mut work = Unfinished {
-            has_releases_to_send: node.is_reconnecting() && pending.len() + unreplicated > 0,
-            keeps_released_keys: unreplicated > 0 || pending.iter().rev().any(|release| is_live(release)),
-            ..Unfinished::default()
-        };
+        let stored = node.releases.pending().len() + node.answered_releases.unfinished();
+        let mut work =
+            Unfinished { has_releases_to_send: node.is_reconnecting() && stored > 0, ..Unfinished::default() };
         for (at, sent) in node.connection.in_flight.iter().enumerate() {
             work.has_grant_in_flight |= sent.kind.gives_life() && at >= node.connection.judged;
             work.may_need_more |=
                 matches!(sent.reply_to, ReplyTo::Extension { .. } | ReplyTo::Renewal { .. } | ReplyTo::Abandoned(_));
-            if let Some(release) = sent.reply_to.release() {
-                work.has_release_in_flight = true;
-                work.keeps_released_keys |= is_live(release);
-            }
+            work.has_release_in_flight |= sent.reply_to.release().is_some();
         }
         for parked in &node.parked {
             let kind = parked.request.kind();

@@ -158,6 +158,11 @@ impl AnsweredReleases {
         !self.to_repeat.is_empty()
     }
 
+    /// The releases that await confirmation by the replicas, or are yet to be repeated on a new master.
+    pub fn unreplicated(&self) -> impl Iterator<Item = &PendingRelease> {
+        self.uncovered.iter().chain(&self.to_repeat).map(Arc::as_ref)
+    }
+
     /// The number of releases that await confirmation by the replicas, or are yet to be repeated on a new master.
     #[must_use]
     pub fn unfinished(&self) -> usize {

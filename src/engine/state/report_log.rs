@@ -91,6 +91,12 @@ impl State {
         self.is_closed || self.report_log.limit.admit(now, Level::Warning, topic)
     }
 
+    /// Queues the warning that a close has left locks behind. There is only one, so the rate limit does not apply.
+    pub(crate) fn report_leftovers(&mut self, message: String) {
+        let subject = Subject::LeftBehind;
+        self.report_log.ready.push_back(Report { level: Some(Level::Warning), message, resource: Vec::new(), subject });
+    }
+
     /// Marks the loss of a lease as reported, and returns whether it had not been reported before.
     pub(crate) fn take_loss_report(&mut self, lease: LeaseId) -> bool {
         self.report_log.troubles.insert(lease, Trouble::LossReported) != Some(Trouble::LossReported)

@@ -11,16 +11,16 @@ use redlock::core::report::Status;
 use redlock::engine::{ExtraOptions, LockRequest, Options, Redlock};
 use support::{Cluster, Node, Proxy, wait_for};
 
-fn with_defaults(urls: &[String]) -> Redlock {
+pub fn with_defaults(urls: &[String]) -> Redlock {
     connect_with(urls, &Options::default())
 }
 
-fn sleep_ms(ms: u64) {
+pub fn sleep_ms(ms: u64) {
     thread::sleep(Duration::from_millis(ms));
 }
 
 /// Calls `call` at the start of a pause of the node.
-fn in_a_pause<T>(node: &Node, pause_ms: u64, call: impl FnOnce() -> T) -> T {
+pub fn in_a_pause<T>(node: &Node, pause_ms: u64, call: impl FnOnce() -> T) -> T {
     node.stop();
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -32,7 +32,7 @@ fn in_a_pause<T>(node: &Node, pause_ms: u64, call: impl FnOnce() -> T) -> T {
 }
 
 #[track_caller]
-fn takes_ms<T>(expected: Range<u128>, call: impl FnOnce() -> T) -> T {
+pub fn takes_ms<T>(expected: Range<u128>, call: impl FnOnce() -> T) -> T {
     let begun = Instant::now();
     let result = call();
     assert!(expected.contains(&begun.elapsed().as_millis()), "{:?} is not in {expected:?}", begun.elapsed());

@@ -47,6 +47,7 @@ const (
 	ReportNotExtended      = 6
 	ReportLost             = 7
 	ReportSummary          = 8
+	ReportLeftBehind       = 9
 	LevelNone              = 0
 	LevelInfo              = 1
 	LevelWarning           = 2

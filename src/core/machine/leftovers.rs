@@ -1,0 +1,125 @@
+//! Would a lock stay taken if the handle ended now? The driver, the close, the CLI and the Rust crate's exit handler all
+//! get their answer here, and differ only in how long they wait for it to become no.
+//!
+//! A lock stays taken if the nodes that may still have its key, together with those that cannot be reached, leave too few
+//! for a quorum.
+
+use std::collections::HashMap;
+
+use foldhash::quality::RandomState;
+
+use super::Machine;
+use crate::core::operation::Output;
+use crate::core::quorum::NodeSet;
+use crate::core::state::node::Node;
+use crate::core::state::releases::{NEVER, PendingRelease};
+use crate::core::time::Now;
+
+/// The number of locks that would stay taken. Not a stable interface.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leftovers {
+    /// All locks whose release too few nodes have confirmed, including failed attempts and releases by token.
+    pub unconfirmed: usize,
+    /// Those among them that were granted to this handle, and that would keep others away for longer than their owner
+    /// wanted. Only these are worth a wait for a node that does not answer, and a warning.
+    pub granted: usize,
+    /// Like `granted`, but a release counts only once the node's replicas have it too, so that no failover can undo it.
+    pub unreplicated: usize,
+    /// Whether a granted lock stays taken unless the process outlasts an outage. A master that answers has freed the lock
+    /// even if its replicas are away, while one that is gone will be replaced by a replica.
+    pub needs_nodes: bool,
+}
+
+/// Where one lock may still have its key.
+#[derive(Clone, Copy)]
+struct Keys {
+    on_masters: NodeSet,
+    on_replicas: NodeSet,
+    is_granted: bool,
+}
+
+impl Machine {
+    /// Counts the locks that would stay taken.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leftovers(&self, now: Now) -> Leftovers {
+        let is_owed = |release: &PendingRelease| !release.is_obsolete(now);
+        if !self.may_block(is_owed) {
+            return Leftovers::default();
+        }
+        let down = self.all_nodes().filter(|at| !self.is_connected(at));
+        let mut locks = HashMap::<_, Keys, RandomState>::default();
+        for (at, node) in self.nodes.iter().enumerate() {
+            let of_master = node.unconfirmed_releases().map(|release| (release, true));
+            let of_replicas = node.answered_releases.unreplicated().map(|release| (release, false));
+            for (release, is_on_master) in of_master.chain(of_replicas).filter(|(release, _)| is_owed(release)) {
+                let none = Keys { on_masters: NodeSet::EMPTY, on_replicas: NodeSet::EMPTY, is_granted: false };
+                let keys = locks.entry((&release.claim, &release.token)).or_insert(none);
+                keys.on_replicas.insert(at);
+                keys.is_granted |= release.frees_lease(now);
+                if is_on_master {
+                    keys.on_masters.insert(at);
+                }
+            }
+        }
+        let blocks =
+            |nodes: NodeSet| !nodes.is_empty() && self.rules_out_quorum(nodes.without(down).len() + down.len());
+        let count = |is_meant: &dyn Fn(&Keys) -> bool| locks.values().filter(|keys| is_meant(keys)).count();
+        let granted = count(&|keys| keys.is_granted && blocks(keys.on_masters));
+        let unreplicated = count(&|keys| keys.is_granted && blocks(keys.on_replicas));
+        let is_gone = |node: &Node| node.answered_releases.unfinished() > 0 && !node.is_up();
+        let needs_nodes = granted > 0 || unreplicated > 0 && self.nodes.iter().any(is_gone);
+        Leftovers { unconfirmed: count(&|keys| blocks(keys.on_masters)), granted, unreplicated, needs_nodes }
+    }
+
+    /// Like [`Machine::leftovers`], for a process that is about to end. While a granted lock would stay taken, this also
+    /// connects again without a long back-off. Call it every few milliseconds.
+    pub(crate) fn pursue_releases(&mut self, now: Now) -> Leftovers {
+        let left = self.leftovers(now);
+        for node in self.all_nodes().filter(|at| left.unreplicated > 0 && self.nodes[at].has_rested(now)).iter() {
+            self.emit(|| Output::Dial { node });
+        }
+        left
+    }
+
+    /// The number of locks that may stay taken, because too few nodes have confirmed their release.
+    #[must_use]
+    pub fn locks_left(&self, now: Now) -> usize {
+        self.leftovers(now).unconfirmed
+    }
+
+    /// The answer for the driver, which asks after every call and therefore neither reads the clock nor counts the locks.
+    /// It ignores keys whose TTL has passed even if they might still exist, because the node may never answer again.
+    pub(super) fn may_leave_locks(&self) -> bool {
+        self.may_block(is_live)
+    }
+
+    /// Whether any node may still have a released key, even if the other nodes can grant its lock.
+    pub(crate) fn has_released_keys(&self) -> bool {
+        self.nodes.iter().any(|node| owes(node, is_live))
+    }
+
+    /// Whether the nodes that owe such a release, and those that do not answer, rule out a quorum. If not, no lock is left.
+    fn may_block(&self, counts: impl Fn(&PendingRelease) -> bool + Copy) -> bool {
+        let (mut owing, mut away) = (0, 0);
+        for node in &self.nodes {
+            if owes(node, counts) {
+                owing += 1;
+            } else if !node.is_up() {
+                away += 1;
+            }
+        }
+        owing > 0 && self.rules_out_quorum(owing + away)
+    }
+}
+
+fn is_live(release: &PendingRelease) -> bool {
+    release.expiry_mono_ns != NEVER
+}
+
+/// Whether the node has yet to confirm such a release, or its replicas any release.
+fn owes(node: &Node, counts: impl Fn(&PendingRelease) -> bool) -> bool {
+    !node.is_idle() && (node.answered_releases.unfinished() > 0 || node.unconfirmed_releases().any(counts))
+}
