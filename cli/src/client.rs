@@ -33,12 +33,13 @@ impl Client {
         (0..self.node_count()).filter_map(|node| self.node_url(node)).map(str::to_owned).collect()
     }
 
-    /// Waits until the nodes have confirmed all releases, and closes the connections. Held locks stay held.
+    /// Waits until the nodes have confirmed all releases, and closes the connections. Held locks stay held. It does
+    /// not wait for a restart or a failover, because no signal could end that wait (`release.rs`).
     pub fn close(&self) -> Result<(), Error> {
         // A release may have to wait for the reply before it, for a new connection, and for its own reply.
         let timeouts = self.timeouts();
         let needed_ms = timeouts.needed_dial_ms.saturating_add(timeouts.node_ms.saturating_mul(2));
-        self.redlock.close(false, i64::try_from(needed_ms.max(CLOSE_MS_MIN)).unwrap_or(i64::MAX))
+        self.redlock.close_briefly(needed_ms.max(CLOSE_MS_MIN))
     }
 }
 

@@ -1,5 +1,5 @@
-//! With `min_replicas`, a release outlasts a failover. Nothing could repeat it after this process has exited, so the lock
-//! would stay held on the new master for its whole TTL.
+//! A release outlasts a restart or a failover. Nothing could repeat it after this process has exited, so the lock would stay
+//! held for its whole TTL.
 
 use std::time::{Duration, Instant};
 
@@ -9,28 +9,55 @@ use redlock::engine::Error;
 use crate::exit::{self, Failure};
 use crate::session::Session;
 
-/// How long an unconfirmed release is kept up.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// How long an unconfirmed release is kept up. It counts from a terminating signal if there was one, because Docker kills
+/// the process ten seconds after that.
+const RESTART: Duration = Duration::from_secs(5);
+/// The same with `min_replicas`, always counted from the release.
+const FAILOVER: Duration = Duration::from_secs(15);
+/// How long the replicas may take to confirm a successful release before the user is told of the wait.
+const UNREMARKABLE: Duration = Duration::from_secs(1);
 /// How often to look whether the library has finished a release. No event says so.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// The pause between two attempts to release a lock by its token.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Lets the library repeat the release of a lease, until a signal arrives or the time is up. Returns whether the nodes
-/// and their replicas have confirmed it. Without `min_replicas`, it returns false at once.
-pub fn await_confirmation(session: &mut Session) -> Result<bool, Failure> {
-    if !session.redlock.needs_replicas {
-        return Ok(false);
-    }
-    let until = Instant::now() + PATIENCE;
-    while session.redlock.has_unfinished_work()? {
-        if until <= Instant::now() || session.sleep(Instant::now() + LOOK_INTERVAL)?.is_some() {
+/// What [`await_confirmation`] needs to know about the end of a job.
+pub struct End {
+    /// Too few nodes have confirmed the first attempt to release the lock.
+    pub has_failed: bool,
+    /// When the first terminating signal arrived.
+    pub signalled: Option<Instant>,
+}
+
+/// Lets the library repeat the release of a lease, until a signal arrives or the time is up. Returns whether the lock is
+/// free, also on the replicas. `say` gets one line if there is a noticeable wait.
+pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&str)) -> Result<bool, Failure> {
+    let begun = Instant::now();
+    let until = match session.redlock.needs_replicas {
+        true => begun + FAILOVER,
+        // The user has chosen how long a node may delay the command.
+        false if session.redlock.timeouts().is_exact() => return Ok(false),
+        false => end.signalled.unwrap_or(begun) + RESTART,
+    };
+    let mut say = Some(say);
+    loop {
+        let (left, now) = (session.redlock.pursue_releases()?, Instant::now());
+        if left.unreplicated == 0 {
+            return Ok(left.unconfirmed == 0);
+        }
+        if let Some(say) = say.take_if(|_| now < until && (end.has_failed || now >= begun + UNREMARKABLE)) {
+            let whom = if left.granted > 0 { "nodes" } else { "replicas" };
+            say(&format!(
+                "waiting up to {:.0} s for the {whom} to confirm the release",
+                (until - now).as_secs_f64().ceil()
+            ));
+        }
+        if until <= now || session.sleep(now + LOOK_INTERVAL)?.is_some() {
             // Closing would wait for the release again.
             session.redlock.end();
             return Ok(false);
         }
     }
-    Ok(true)
 }
 
 /// Whether a release that has failed in this way may succeed after a failover.
@@ -40,7 +67,7 @@ pub fn is_unconfirmed(error: &Error) -> bool {
 
 /// Repeats a release by token that has failed with `error`, until a signal arrives or the time is up.
 pub fn repeat(session: &mut Session, name: &str, token: &str, mut error: Error) -> Result<(), Failure> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + FAILOVER;
     while is_unconfirmed(&error) && Instant::now() < until && session.sleep(Instant::now() + RETRY_INTERVAL)?.is_none()
     {
         error = match session.redlock.unlock_token(name.as_bytes(), token.as_bytes()) {

@@ -75,7 +75,8 @@ fn a_job_that_ends_during_a_failover_frees_its_lock_on_the_new_master() {
     let job = service.end_job();
     let _replica = service.fail_over();
     let output = job.finish();
-    assert_eq!((code(&output), stderr(&output).as_str(), service.replica.get("job")), (7, "", None));
+    let waiting = "redlock: job: waiting up to 15 s for the nodes to confirm the release\n";
+    assert_eq!((code(&output), stderr(&output).as_str(), service.replica.get("job")), (7, waiting, None));
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod kinds;
 mod list;
 mod losses;
 mod manual;
+mod restarts;
 mod run;
 mod running;
 mod search;

@@ -1,0 +1,75 @@
+//! Jobs that end while their server is away, with the default timeouts.
+
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use support::Node;
+
+use crate::{PATIENT, Running, bare, code, stderr};
+
+const WAITING: &str = "redlock: job: waiting up to 5 s for the nodes to confirm the release\n";
+
+fn with_defaults(server: &Node, arguments: &[&str]) -> Command {
+    let usual = bare(&[]);
+    let mut command = Command::new(usual.get_program());
+    for (name, value) in usual.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command.args(["-S", &server.url()]).args(arguments);
+    command
+}
+
+/// Returns a server that has just been killed, and a job that holds a lock there.
+fn job_without_server(script: &str) -> (Node, Running) {
+    let server = Node::start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    let job = Running::begin(with_defaults(&server, &["run", "-w", "30s", "--ttl", "10m", "job", "sh", "-c", script]));
+    server.kill();
+    (server, job)
+}
+
+#[test]
+fn a_job_that_ends_during_a_restart_frees_its_lock() {
+    let (server, mut job) = job_without_server(PATIENT);
+    drop(job.0.stdin.take());
+    assert_eq!(job.await_message("waiting"), WAITING);
+    server.restart();
+    let output = job.finish();
+    assert_eq!((code(&output), stderr(&output).as_str(), server.get("job")), (7, "", None));
+}
+
+#[test]
+fn a_server_that_is_gone_costs_five_seconds_and_one_warning() {
+    let (_server, job) = job_without_server(PATIENT);
+    let begun = Instant::now();
+    let output = job.end();
+    assert!((5..10).contains(&begun.elapsed().as_secs()), "{:?}", begun.elapsed());
+    let said = stderr(&output);
+    let warning = said.strip_prefix(WAITING).expect("it says that it waits");
+    assert!(code(&output) == 7 && warning.matches("may stay").count() == 1, "{output:?}");
+}
+
+#[test]
+fn a_signal_ends_the_wait_for_a_restart() {
+    let (_server, mut job) = job_without_server(PATIENT);
+    drop(job.0.stdin.take());
+    job.await_message("waiting");
+    let begun = Instant::now();
+    job.signal(libc::SIGTERM);
+    assert!(code(&job.finish()) == 7 && begun.elapsed().as_secs() < 4);
+}
+
+#[test]
+fn the_wait_for_a_restart_counts_from_an_earlier_terminating_signal() {
+    let (_server, job) = job_without_server(&format!("trap '' TERM; {PATIENT}"));
+    job.signal(libc::SIGTERM);
+    job.await_delivery();
+    sleep(Duration::from_secs(5));
+    let begun = Instant::now();
+    let output = job.end();
+    assert!(code(&output) == 7 && begun.elapsed().as_secs() < 4, "{output:?}");
+    assert!(!stderr(&output).contains("waiting") && stderr(&output).contains("may stay held"), "{output:?}");
+}
