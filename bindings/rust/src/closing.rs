@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::blocking::in_thread;
+use crate::core::report::Status;
 use crate::engine::{self, Redlock};
 use crate::exit;
 use crate::log::log;
@@ -29,7 +30,8 @@ impl Closer {
     /// Whether a process that has been exiting for this long should go on waiting for releases.
     pub(crate) fn delays_exit(&self, waited: Duration) -> bool {
         let has_time = u64::try_from(self.timeout_ms).map_or(true, |limit_ms| waited < Duration::from_millis(limit_ms));
-        has_time && !self.has_closed.load(Ordering::SeqCst) && self.handle.unconfirmed_releases() > 0
+        let is_any_left = || self.handle.pursue_releases().is_ok_and(|left| left.unconfirmed > 0 || left.needs_nodes);
+        has_time && !self.has_closed.load(Ordering::SeqCst) && is_any_left()
     }
 
     /// Blocks until the nodes have confirmed the releases, or until the timeout.
@@ -37,7 +39,10 @@ impl Closer {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         // With no guard left, the only held leases are those that were granted to a future a moment ago.
         let closed = self.handle.close(true, self.timeout_ms);
-        let closed = closed.inspect_err(|error| log!(warn, "closing the client: {error}"));
+        // The library reports the locks that are left behind, in the same words for every package.
+        if let Some(error) = closed.as_ref().err().filter(|error| error.status != Status::Unknown) {
+            log!(warn, "closing the client: {error}");
+        }
         #[cfg(feature = "tracing")]
         crate::reporter::log_reports(&self.handle, |_| None);
         self.has_closed.store(true, Ordering::SeqCst);

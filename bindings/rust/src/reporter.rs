@@ -98,7 +98,7 @@ pub(crate) fn log_reports(handle: &Redlock, span_of: impl Fn(&[u8]) -> Option<Sp
         let _span = matches!(subject, Subject::Wait(_)).then(|| span_of(&resource)).flatten().map(Span::entered);
         match (level, subject) {
             (Level::Info, Subject::Summary) => log!(info, "{message}"),
-            (Level::Warning, Subject::Summary) => log!(warn, "{message}"),
+            (Level::Warning, Subject::Summary | Subject::LeftBehind) => log!(warn, "{message}"),
             (Level::Info, _) => log!(info, lock = &resource, "{message}"),
             (Level::Warning, _) => log!(warn, lock = &resource, "{message}"),
         }

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use libredlock::{ErrorKind, block_on};
+use libredlock::{Client, ErrorKind, block_on};
 use support::{Cluster, Proxy, wait_for};
 
 use crate::{LONG, PATIENCE, connect, in_child, patient, soon, until};
@@ -156,6 +156,26 @@ fn a_client_outlives_main() {
     drop(locks);
     assert_eq!(support::Node::given(&server).cli(&["CLIENT", "KILL", "TYPE", "normal"]), "1");
     drop(guard);
+}
+
+#[test]
+fn the_process_waits_for_a_release_although_an_attempt_to_connect_fails() {
+    let cluster = Cluster::start(1);
+    in_child("cancelling::a_program_ends_while_its_server_refuses_connections", &[("REDIS_URL", &cluster[0].url())]);
+    assert_eq!(cluster.holding("a"), 0);
+}
+
+#[test]
+#[ignore = "needs variables"]
+fn a_program_ends_while_its_server_refuses_connections() {
+    let proxy = Proxy::to(support::Node::given(&std::env::var("REDIS_URL").expect("a server")).port());
+    let locks = Client::builder().server(proxy.url()).close_timeout(PATIENCE).build().expect("a client");
+    let guard = locks.lock("a").ttl(LONG).blocking().expect("a lock");
+    drop(locks);
+    proxy.refuse_next(3);
+    proxy.reset_all();
+    drop(guard);
+    std::mem::forget(proxy);
 }
 
 #[test]
