@@ -84,14 +84,14 @@ func TestCloseSendsTheReleasesOfACrowd(t *testing.T) {
 }
 
 // hold runs a function under a lock until the returned function is called, which gives the result of Do.
-func hold(c *redlock.Client, name string) (work context.Context, finish func() error) {
+func hold(c *redlock.Client, name string, options ...redlock.LockOption) (work context.Context, finish func() error) {
 	began, end, ended := make(chan context.Context), make(chan struct{}), make(chan error)
 	go func() {
 		ended <- c.Do(context.Background(), name, func(ctx context.Context) error {
 			began <- ctx
 			<-end
 			return nil
-		}, redlock.WithTTL(10*time.Minute))
+		}, append([]redlock.LockOption{redlock.WithTTL(10 * time.Minute)}, options...)...)
 	}()
 	return <-began, func() error { close(end); return <-ended }
 }

@@ -1,9 +1,8 @@
 package redlock
 
 import (
-	"context"
+	"cmp"
 	"runtime"
-	"time"
 
 	"github.com/libredlock/libredlock/bindings/go/internal/bubble"
 	"github.com/libredlock/libredlock/bindings/go/internal/capi"
@@ -12,27 +11,11 @@ import (
 // Close closes the client without releasing its locks, which stay taken until their TTL expires. Calls in progress return
 // [ErrClosed], and so does every later call. The contexts of all leases end. Use [Client.Shutdown] to release the locks too.
 //
-// Close waits at most the node timeout, for nodes that do not have their keys yet. It always returns nil.
+// Close waits at most a second, for nodes that do not have their keys yet or have not confirmed an earlier release. It always
+// returns nil.
 func (c *Client) Close() error {
 	c.engine.close()
 	runtime.KeepAlive(c)
-	return nil
-}
-
-// Shutdown closes the client, releases its locks, and waits until the nodes have confirmed this.
-//
-// A function that runs in [Client.Do] or [Client.Lead] is told to stop through its context. Its lock is no longer extended, and is
-// released as soon as the function returns. Shutdown waits for that, but no longer than the TTL.
-//
-// If ctx ends first, the error matches [ErrUnknown] and the error of ctx. The client still releases each remaining lock when its
-// function returns. To shut down from inside such a function, pass the function's own context, so that Shutdown does not wait for
-// its caller.
-func (c *Client) Shutdown(ctx context.Context) error {
-	isConfirmed := c.engine.shutdown(ctx)
-	runtime.KeepAlive(c)
-	if !isConfirmed {
-		return contextError(ctx, "close", "", capi.Unknown, nil)
-	}
 	return nil
 }
 
@@ -45,26 +28,17 @@ func (e *engine) close() {
 		return
 	}
 	leases := e.fail(capi.Closed)
-	bubble.Outside(func() { e.finishClose(closeTimeoutMs) })
+	var unfinished *capi.Failure
+	if len(leases) > 0 {
+		unfinished = unknown("the client was closed without releasing its locks")
+	}
+	bubble.Outside(func() { e.finishClose(closeTimeoutMs, unfinished) })
 	reportClose(leases)
 }
 
-// shutdown releases all leases and closes the handle. It reports whether the nodes confirmed this before ctx ended.
-func (e *engine) shutdown(ctx context.Context) (isConfirmed bool) {
-	if e.isClosing.CompareAndSwap(false, true) {
-		leases := e.fail(capi.Closed)
-		bubble.Outside(func() { e.beginRelease(leases) })
-		reportClose(leases)
-	}
-	for bubble.Inside() && !e.isDrained() && bubble.Sleep(ctx, pollMin) {
-	}
-	select {
-	case <-e.closed:
-		return true
-	case <-ctx.Done():
-	}
-	bubble.Outside(func() { isConfirmed = e.sendReleases() })
-	return isConfirmed
+// unknown describes why a close may have left locks or work behind.
+func unknown(reason string) *capi.Failure {
+	return &capi.Failure{Message: phrase(capi.Unknown) + ": " + reason}
 }
 
 // reportClose tells the observer about the leases that nobody is going to unlock.
@@ -76,43 +50,12 @@ func reportClose(leases []*leaseState) {
 	}
 }
 
-// beginRelease releases the leases under which no function runs. Each function releases its own lease when it returns, so the
-// handle stays open until then, or until all those keys have expired.
-func (e *engine) beginRelease(leases []*leaseState) {
-	var longest time.Duration
-	for _, s := range leases {
-		longest = max(longest, s.windDown())
-	}
-	go func() {
-		select {
-		case <-e.drained:
-		case <-time.After(longest):
-		}
-		e.finishClose(noLimit)
-	}()
-}
-
 // releaseLate releases and frees a lease whose client is being closed. The function that held it may be the last thing that the
 // program waits for, so the release is sent before this returns.
 func (e *engine) releaseLate(lease capi.Lease) {
 	lease.UnlockNowait()
 	lease.Free()
 	e.dispatchRest()
-}
-
-// sendReleases makes sure that the releases so far have been sent, because the process may end now. It reports whether the handle
-// has been freed, which implies that they are confirmed.
-func (e *engine) sendReleases() (isFreed bool) {
-	e.mu.RLock()
-	if isFreed = e.freed; !isFreed {
-		e.submitQueued()
-		if e.isDrained() {
-			e.handle.Close(false, 0)
-		}
-	}
-	e.mu.RUnlock()
-	e.dispatchRest()
-	return isFreed
 }
 
 // fail ends all operations and leases, and lets no new ones begin. It releases nothing, and returns the leases.
@@ -166,11 +109,13 @@ func (e *engine) dispatchRest() {
 	}
 }
 
-// finishClose closes and frees the handle. It waits at most timeoutMs for the nodes to confirm the releases so far.
-func (e *engine) finishClose(timeoutMs int64) {
+// finishClose closes and frees the handle. It waits at most timeoutMs for the nodes to confirm the releases so far. unfinished
+// is what the caller already knows to be left behind, or nil.
+func (e *engine) finishClose(timeoutMs int64, unfinished *capi.Failure) {
 	e.isHalted.Store(true)
 	e.submitQueued()
-	e.handle.Close(false, timeoutMs)
+	_, unconfirmed := e.handle.Close(false, timeoutMs)
+	e.unfinished = cmp.Or(unfinished, unconfirmed)
 	if e.credentials != nil {
 		e.credentials.stop()
 	}

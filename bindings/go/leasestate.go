@@ -39,7 +39,9 @@ type leaseState struct {
 	// handle stays after a loss, because freeing it would release the remaining keys while the holder may still be at work.
 	handle  capi.Lease
 	isTaken bool
-	ended   error // nil while it is held
+	// isExpiring means that Shutdown has stopped the extensions. The library then no longer reports a loss.
+	isExpiring bool
+	ended      error // nil while it is held
 	// loss says why the lease was lost.
 	loss   *capi.Failure
 	ctx    context.Context
@@ -135,6 +137,10 @@ func (s *leaseState) lose(why *capi.Failure) {
 	if s.ended == nil && !s.mayExpire {
 		s.handle.ReportLoss()
 	}
+	if s.isExpiring && !s.isTaken && why != nil {
+		// In a goroutine of its own, because the caller is driving the library.
+		go s.engine.logLimited("locks were lost", slog.LevelWarn, "redlock: "+why.Message, "resource", s.resource)
+	}
 	s.mu.Unlock()
 	s.end(ErrLost, why)
 }
@@ -194,21 +200,24 @@ func (s *leaseState) free() {
 	}
 }
 
-// windDown is the lease's part of a close that releases. It returns how long its keys may still exist.
-func (s *leaseState) windDown() time.Duration {
+// releaseUnused releases and frees a lease under which no function runs, because its client shuts down.
+func (s *leaseState) releaseUnused() {
 	s.mu.Lock()
-	left := duration(max(s.handle.RemainingMs(), 0))
-	if s.hasWork {
-		s.handle.StopExtending()
-	} else if left > 0 {
-		// A lease that has run out is only freed, because another process may have extended its key by token.
+	// A lease that has run out is only freed, because another process may have extended its key by token.
+	if s.handle.RemainingMs() > 0 {
 		s.handle.UnlockNowait()
 	}
 	s.mu.Unlock()
-	if !s.hasWork {
-		s.free()
-	}
-	return max(left, s.ttl)
+	s.free()
+}
+
+// letExpire stops the extensions, because the client shuts down. It returns how long the lease's keys may still exist.
+func (s *leaseState) letExpire() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.handle.StopExtending()
+	s.isExpiring = true
+	return max(duration(s.handle.RemainingMs()), s.ttl)
 }
 
 // leaked runs when the Lease has been garbage-collected. Its context may still be in use, and ends when the lock does.

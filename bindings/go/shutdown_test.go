@@ -1,0 +1,98 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	redlock "github.com/libredlock/libredlock/bindings/go"
+)
+
+const shortTTL = 3 * time.Second
+
+func within(t *testing.T, limit time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func logTo(log *lockedBuffer) redlock.Option {
+	return redlock.WithLogger(slog.New(slog.NewTextHandler(log, nil)))
+}
+
+func TestShutdownExtendsTheLockOfAFunctionUntilItReturns(t *testing.T) {
+	t.Parallel()
+	c, other := client(t), client(t)
+	work, finish := hold(c, t.Name(), redlock.WithTTL(shortTTL))
+	down := make(chan error, 1)
+	go func() { down <- c.Shutdown(within(t, time.Hour)) }()
+	<-work.Done()
+	// A second call that gives up does not take the time of the first one away.
+	is(t, c.Shutdown(work), redlock.ErrUnknown)
+	_, err := other.Lock(t.Context(), t.Name(), redlock.WithWait(2*shortTTL))
+	if is(t, err, redlock.ErrNotAcquired); len(down) > 0 {
+		t.Fatal("Shutdown has not waited: ", <-down)
+	}
+	is(t, finish(), redlock.ErrClosed)
+	is(t, <-down, nil)
+	isFree(t, other)
+}
+
+func TestShutdownStopsExtendingWhenItsContextEnds(t *testing.T) {
+	t.Parallel()
+	var log lockedBuffer
+	c := client(t, logTo(&log))
+	_, finish := hold(c, t.Name(), redlock.WithTTL(shortTTL))
+	is(t, c.Shutdown(within(t, 100*time.Millisecond)), redlock.ErrUnknown, context.DeadlineExceeded)
+	isFree(t, client(t))
+	eventually(t, "the loss is logged", func() bool { return strings.Contains(log.String(), t.Name()) })
+	is(t, finish(), redlock.ErrClosed)
+}
+
+func TestShutdownWithoutADeadlineFailsAfterTheTTL(t *testing.T) {
+	t.Parallel()
+	c := client(t, redlock.WithLogger(nil))
+	_, finish := hold(c, t.Name(), redlock.WithTTL(shortTTL))
+	is(t, c.Shutdown(context.Background()), redlock.ErrUnknown)
+	is(t, finish(), redlock.ErrClosed)
+}
+
+func TestShutdownWaitsForAFunctionThatHasShutDownItsClient(t *testing.T) {
+	t.Parallel()
+	c := client(t)
+	work, finish := hold(c, t.Name())
+	ended, cancel := context.WithCancel(work)
+	cancel()
+	is(t, c.Shutdown(ended), redlock.ErrUnknown)
+	time.AfterFunc(100*time.Millisecond, func() { _ = finish() })
+	is(t, c.Shutdown(within(t, time.Hour)), nil)
+	isFree(t, client(t))
+}
+
+func TestShutdownReportsAnUnconfirmedRelease(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []time.Duration{0, time.Second} {
+		p := newPausable(t, "")
+		lease := lock(t, p.Client, "job", redlock.WithTTL(time.Hour))
+		p.pause(t, "600000")
+		ctx := context.Background()
+		if limit > 0 {
+			ctx = within(t, limit)
+		}
+		is(t, p.Shutdown(ctx), redlock.ErrUnknown)
+		is(t, p.Shutdown(context.Background()), redlock.ErrUnknown)
+		is(t, lease.Err(), redlock.ErrClosed)
+	}
+}
+
+func TestShutdownAfterCloseFailsOnlyIfLocksWereLeft(t *testing.T) {
+	idle, holder := client(t), client(t)
+	lease := lock(t, holder, t.Name())
+	is(t, errors.Join(idle.Close(), holder.Close()), nil)
+	is(t, idle.Shutdown(t.Context()), nil)
+	is(t, holder.Shutdown(t.Context()), redlock.ErrUnknown)
+	is(t, client(t).UnlockToken(t.Context(), t.Name(), lease.Token()), nil)
+}
