@@ -1,5 +1,5 @@
 import { hasCode, LockError } from "./errors";
-import type { Lease } from "./lease";
+import { throwUnlessRepeated, type Lease } from "./lease";
 import { debug, summarised } from "./log";
 import type { LockOptions } from "./options";
 import { follow, newController } from "./signals";
@@ -43,19 +43,24 @@ export async function lead<T>(
     const stop = newController();
     const unfollow = follow(stop, rest.signal);
     const endWatch = stopInTime(lease, lease.ttl / 3, stop);
+    let result, failure;
     try {
       const term = { signal: stop.signal, fence: rest.fence ? lease.fence : undefined };
-      const result = await lease.use(() => serve(String(lease.name), term, stop, onChange, body));
-      if (result !== undefined) {
-        return result.value;
-      }
-      rest.signal?.throwIfAborted();
+      result = await lease.use(() => serve(String(lease.name), term, stop, onChange, body));
     } finally {
       stop.abort();
       endWatch();
       unfollow();
-      await release(lease, rest.signal).catch(() => undefined);
+      failure = await release(lease, rest.signal).catch((error: unknown) => error);
     }
+    if (result !== undefined) {
+      // The release may be the first to find that another program has led in the meantime.
+      if (hasCode(failure, "LOST", "NO_QUORUM", "UNKNOWN")) {
+        throwUnlessRepeated(failure);
+      }
+      return result.value;
+    }
+    rest.signal?.throwIfAborted();
   }
 }
 
