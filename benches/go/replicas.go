@@ -17,6 +17,9 @@ import (
 // The jobs take a random time up to this, so that their callers do not move in step.
 const longestJob = 5 * time.Millisecond
 
+// mostCallers is at least the largest number of callers that benches/languages asks for.
+const mostCallers = 1024
+
 // jobs returns the median time of a lock and its release, without that of the job between them.
 func jobs(hold holdFunc, prefix string, callers int, length time.Duration) time.Duration {
 	var all sync.WaitGroup
@@ -43,10 +46,12 @@ func jobs(hold holdFunc, prefix string, callers int, length time.Duration) time.
 	return sorted[len(sorted)/2]
 }
 
-// openSetAndWait takes free locks on one master, with SET and WAIT in one round trip on a connection of go-redis's pool.
+// openSetAndWait takes free locks on one master, with SET and WAIT in one round trip and a connection of go-redis for each caller.
 func openSetAndWait() (string, holdFunc) {
 	options, err := goredislib.ParseURL(os.Getenv("REDLOCK_NODES"))
 	check(err)
+	// The default of ten connections for each processor would make callers queue behind each other's WAIT.
+	options.PoolSize = mostCallers
 	ctx, pool := context.Background(), goredislib.NewClient(options)
 	release := goredislib.NewScript(`return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0`)
 	return "by hand on go-redis " + versionOf("github.com/redis/go-redis/v9"), func(name string, work func()) {
