@@ -10,7 +10,8 @@ import time
 from pathlib import Path
 
 import pytest
-from conftest import ELSEWHERE, NOWHERE, until
+import redis
+from conftest import ELSEWHERE, NOWHERE, ask, until
 
 from libredlock.compat.redlock import RedLock, RedLockError, RedLockFactory, ReentrantRedLock
 from libredlock.compat.redlock_ng import Redlock
@@ -93,6 +94,22 @@ def test_a_dead_minority_costs_nothing_and_a_dead_majority_is_an_error(urls, nam
     lock.release()
     with pytest.raises(RedLockError, match="no quorum"):
         RedLock(name, [*dead, {"url": urls[0]}], retry_times=1).acquire()
+
+
+def test_with_raises_both_errors_in_an_outage_and_logs_it(name, caplog):
+    with pytest.raises(RedLockError, match="no quorum") as raised, RedLock(name, [{"url": NOWHERE}], retry_times=1):
+        pytest.fail("the block runs without a lock")
+    assert isinstance(raised.value, redis.ConnectionError)
+    assert [(record.levelname, name in record.getMessage()) for record in caplog.records] == [("WARNING", True)]
+
+
+def test_one_try_is_one_attempt_even_after_a_split_vote(details, urls, name, caplog):
+    for url, holder in zip(urls, ["a", "a", "b", "b"]):
+        ask(url, "set", name, holder, "px", 60_000)
+    lock = RedLock(name, details, retry_times=1)
+    with pytest.raises(RedLockError, match="failed to acquire lock"), lock:
+        pytest.fail("the block runs without a lock")
+    assert lock.redis_nodes.client.stats()["attempts"] == 1 and not caplog.records
 
 
 def test_what_is_given_is_left_as_it_is_and_the_last_attempt_is_not_slept_after(details, name):

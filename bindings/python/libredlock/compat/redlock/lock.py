@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import uuid
-from typing import Any, Iterable, Optional, cast
+from typing import Any, Iterable, Optional
 
-from ..._errors import LockLostError, NoQuorumError, NotAcquiredError, RedlockError
+from ..._errors import LockLostError, NoQuorumError, NotAcquiredError, RedlockError, log
 from ..._lock import Lock
 from .. import lease_time, releasing
 from .._faults import LoginError, NoReplyError, RefusedError, UnreachableError, fault_of
@@ -23,7 +23,7 @@ CLOCK_DRIFT_FACTOR = 0.01
 
 
 class RedLockError(Exception):
-    """``with`` has found the lock busy, or the nodes have failed in ``acquire`` or ``release``."""
+    """``with`` has found the lock busy, or the nodes have failed."""
 
 
 class NodesUnreachableError(RedLockError, UnreachableError):
@@ -118,9 +118,8 @@ class RedLock:
         self._valid_until = 0.0
         if self.retry_times < 1:
             return False
-        lock = self.redis_nodes.client.lock(key_of(self.resource), ttl=self.ttl / 1000)
         try:
-            self._take(lock, (self.retry_times - 1) * self.retry_delay / 1000)
+            lock = self._take((self.retry_times - 1) * self.retry_delay / 1000)
         except NotAcquiredError:
             return False
         except RedlockError as error:
@@ -129,14 +128,18 @@ class RedLock:
         self._valid_until = lease_time() + lock.remaining
         return True
 
-    def _take(self, lock: Lock, wait: float) -> None:
+    def _take(self, wait: float) -> Lock:
+        # Without a limit, the library may repeat even an attempt that has no wait.
+        retries = None if wait else 0
+        lock = self.redis_nodes.client.lock(key_of(self.resource), ttl=self.ttl / 1000, retries=retries)
         try:
             lock.take(wait)
         except NoQuorumError as failure:
             if not wait or fault_of(failure) is not NoReplyError or "node_timeout_ms" in self.redis_nodes.options():
                 raise
             # The delays are no deadline of the program, so a slow node gets as much time as it would without retries.
-            lock.take(0)
+            return self._take(0)
+        return lock
 
     def release(self) -> None:
         """Releases the lock if it is still held with this token.
@@ -159,9 +162,9 @@ class RedLock:
         try:
             is_acquired = self.acquire()
         except NodesUnreachableError as error:
-            # Programs take a RedLockError from `with` for a busy lock, and skip their job.
-            failure = cast(RedlockError, error.__cause__)
-            raise fault_of(failure)(str(failure)) from failure
+            # Programs take a RedLockError from `with` for a busy lock, and skip their job without a word.
+            log.warning("the block under the lock %r cannot run: %s", self.resource, error)
+            raise
         if not is_acquired:
             raise RedLockError("failed to acquire lock")
         return self
