@@ -29,11 +29,18 @@ class Block:
     is_entered = has_begun = False
     #: Ends the block when the statement drops its callable. There is none if the methods are called by hand.
     watch: Optional[object] = None
+    #: Watches the lease after the client has been closed.
+    expiry: Any = None
     #: For the compatibility layer: a list of the one lock that the caller had before, once the block has asked for its own.
     earlier: Any = None
     #: In an event loop: what cancels the body, and the function to call when the body must stop.
     guard: Any = None
     interrupt: Optional[Callable[[], None]] = None
+
+    def end_work(self) -> None:
+        """Notes that the body has ended, so that its lock may expire from now on."""
+        if self.expiry is not None:
+            self.expiry.end()
 
 
 class _Exit:
@@ -101,6 +108,7 @@ class Statement(_Blocks):
         if not block.is_entered:
             block = self._find_block()
         try:
+            block.end_work()
             self._leave(block, error)
         finally:
             self._finish(block)
@@ -147,6 +155,7 @@ class AsyncStatement(_Blocks):
 
     async def _leave_and_finish(self, block: Block, error: Optional[BaseException]) -> None:
         try:
+            block.end_work()
             await self._leave(block, error)
         finally:
             self._finish(block)

@@ -6,9 +6,12 @@ import os
 from typing import List, Optional
 
 from ._arguments import Seconds, milliseconds
+from ._expiry import watch_expiry
 from ._handle import Handle
 from ._lease import Lease
+from ._log import log_report
 from ._native import lib
+from ._pointer import Pointer
 
 #: How long close() waits until the nodes have confirmed releases, in seconds.
 CLOSE_SECONDS = 1.0
@@ -35,6 +38,7 @@ def begin_close(handle: Handle, release: bool, timeout: Seconds, closer: Optiona
     for lease in leases_of(handle):
         if lease.is_over or lease.owner is None:
             continue
+        watch_expiry(lease)
         if not release:
             lease.unkeep()
         elif lease in handle.blocks:
@@ -65,3 +69,12 @@ def finish_close(handle: Handle) -> None:
         # The library would also release a detached lease that has not been freed yet.
         release = release and not any(lease.is_detached for lease in leases_of(handle))
         lib.redlock_close(pointer, release, timeout_ms, None)
+        # The process may end before the watcher's next round, and one of these says whether locks were left behind.
+        while address := lib.redlock_next_report(pointer):
+            log_report(Pointer(lib.redlock_wait_report_free, address))
+
+
+def close_after(lease: Lease) -> None:
+    """Like :func:`finish_close`, for a block that has released its lease."""
+    lease.handle.blocks.discard(lease)
+    finish_close(lease.handle)
