@@ -3,6 +3,8 @@ package redlock
 import (
 	"cmp"
 	"runtime"
+	"sync/atomic"
+	"time"
 
 	"github.com/libredlock/libredlock/bindings/go/internal/bubble"
 	"github.com/libredlock/libredlock/bindings/go/internal/capi"
@@ -32,8 +34,37 @@ func (e *engine) close() {
 	if len(leases) > 0 {
 		unfinished = unknown("the client was closed without releasing its locks")
 	}
-	bubble.Outside(func() { e.finishClose(closeTimeoutMs, unfinished) })
+	bubble.Outside(func() {
+		e.watchExpiry(leases)
+		e.finishClose(closeTimeoutMs, unfinished)
+	})
 	reportClose(leases)
+}
+
+// lossesLoggedMax limits the records of watchExpiry, because the library's limit ends with the handle.
+const lossesLoggedMax = 5
+
+// watchExpiry logs the functions that outlive their locks after Close, which a closed handle cannot report.
+func (e *engine) watchExpiry(leases []*leaseState) {
+	var losses atomic.Int64
+	for _, s := range leases {
+		s.mu.Lock()
+		left := duration(s.handle.RemainingMs())
+		s.mu.Unlock()
+		if !s.hasWork || left <= 0 {
+			continue
+		}
+		time.AfterFunc(left, func() {
+			if s.hasReturned.Load() {
+				return
+			}
+			if count := losses.Add(1); count <= lossesLoggedMax {
+				e.log.Warn("redlock: the lock is lost: it expired after the close, while its function was running", "resource", s.resource)
+			} else if count == lossesLoggedMax+1 {
+				e.log.Warn("redlock: more locks were lost after the close")
+			}
+		})
+	}
 }
 
 // unknown describes why a close may have left locks or work behind.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libredlock/libredlock/bindings/go/internal/bubble"
@@ -42,6 +43,8 @@ type leaseState struct {
 	// isExpiring means that Shutdown has stopped the extensions. The library then no longer reports a loss.
 	isExpiring bool
 	ended      error // nil while it is held
+	// hasReturned means that the function of Do or Lead has ended.
+	hasReturned atomic.Bool
 	// loss says why the lease was lost.
 	loss   *capi.Failure
 	ctx    context.Context

@@ -48,6 +48,7 @@ func releaseGrace(urls []string, c *config) time.Duration {
 // protected the work, and the library goes on releasing it.
 func (l *Lease) finish(ctx context.Context) error {
 	s := l.state
+	s.hasReturned.Store(true)
 	err := l.release(ctx, s.engine.releaseGrace)
 	if !hasStatus(err, ErrNoQuorum, ErrUnknown, ErrCanceled) {
 		return err

@@ -96,3 +96,17 @@ func TestShutdownAfterCloseFailsOnlyIfLocksWereLeft(t *testing.T) {
 	is(t, holder.Shutdown(t.Context()), redlock.ErrUnknown)
 	is(t, client(t).UnlockToken(t.Context(), t.Name(), lease.Token()), nil)
 }
+
+func TestAFunctionThatOutlivesItsLockAfterCloseIsLogged(t *testing.T) {
+	t.Parallel()
+	var log lockedBuffer
+	c := client(t, logTo(&log))
+	_, finishEarly := hold(c, t.Name()+"/early", redlock.WithTTL(shortTTL))
+	_, finishLate := hold(c, t.Name()+"/late", redlock.WithTTL(shortTTL+time.Second))
+	is(t, c.Close(), nil)
+	is(t, finishEarly(), redlock.ErrClosed)
+	eventually(t, "the loss is logged", func() bool { return strings.Contains(log.String(), "/late") })
+	if is(t, finishLate(), redlock.ErrClosed); strings.Count(log.String(), "is lost") != 1 {
+		t.Error(log.String())
+	}
+}
