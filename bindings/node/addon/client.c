@@ -91,7 +91,8 @@ static void on_readable(void *data)
         return;
     if (status != REDLOCK_OK)
         call_on_events(client, status); // which closes the client
-    while (!client->is_closed && (client->event_count = redlock_next_events(client->rl, client->events, ROWS)) > 0) {
+    while (!client->is_closed && !client->has_closer &&
+           (client->event_count = redlock_next_events(client->rl, client->events, ROWS)) > 0) {
         int32_t rows = 0;
         for (size_t i = 0; i < client->event_count; i++) {
             redlock_event_t *event = client->events[i];
@@ -127,11 +128,35 @@ static void on_stopped(void *data)
     client_disown(client);
 }
 
+static void *run_closer(void *data)
+{
+    client_t *client = data;
+
+    redlock_close(client->rl, 1, client->close_timeout_ms, NULL);
+    client->is_closing = 0;
+    return NULL;
+}
+
+void client_begin_close(client_t *client, int64_t timeout_ms)
+{
+    if (client->has_closer)
+        return;
+    watch_pause(client->watch);
+    client->close_timeout_ms = timeout_ms;
+    client->is_closing = 1;
+    // Not a thread of libuv's pool, for which process.exit() would wait.
+    client->has_closer = pthread_create(&client->closer, NULL, run_closer, client) == 0;
+    if (!client->has_closer)
+        run_closer(client);
+}
+
 void client_close(client_t *client, int64_t timeout_ms)
 {
     if (client->is_closed)
         return;
     client->is_closed = 1;
+    if (client->has_closer)
+        pthread_join(client->closer, NULL);
     redlock_close(client->rl, 1, timeout_ms, NULL);
     for (uint32_t i = 0; i < client->places; i++)
         redlock_lease_free(client->leases[i]);

@@ -7,7 +7,9 @@
 
 #include "watch.h"
 
+#include <pthread.h>
 #include <redlock.h>
+#include <stdatomic.h>
 
 // The layout of `rows`, as in src/native.ts.
 enum { ROWS = 256, ROW = 5 };
@@ -31,6 +33,11 @@ typedef struct {
     uint32_t places, free_count;
     // What keeps the process alive: operations in progress, and what JavaScript adds.
     int64_t busy;
+    // The thread that client_begin_close() has started, with its timeout, and whether it still waits for the nodes.
+    pthread_t closer;
+    int has_closer;
+    int64_t close_timeout_ms;
+    atomic_int is_closing;
     int is_closed;
     int owners; // the watch, and the object of JavaScript
 } client_t;
@@ -41,6 +48,9 @@ client_t *client_open(napi_env env, redlock_t *rl, napi_value on_events, napi_va
 
 /// Releases all leases, waits for the nodes for at most this many milliseconds, and closes the connections.
 void client_close(client_t *client, int64_t timeout_ms);
+
+/// Does the same in a thread, and delivers no more events. client_close() must follow, and waits for that thread.
+void client_begin_close(client_t *client, int64_t timeout_ms);
 
 /// The object of JavaScript does not exist any more.
 void client_disown(client_t *client);

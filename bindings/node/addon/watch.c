@@ -17,6 +17,7 @@ UV void *uv_handle_get_data(const uv_handle_t *handle);
 UV void uv_handle_set_data(uv_handle_t *handle, void *data);
 UV int uv_poll_init(struct uv_loop_s *loop, uv_handle_t *handle, int fd);
 UV int uv_poll_start(uv_handle_t *handle, int events, void (*callback)(uv_handle_t *, int status, int events));
+UV int uv_poll_stop(uv_handle_t *handle);
 UV void uv_close(uv_handle_t *handle, void (*callback)(uv_handle_t *));
 UV void uv_ref(uv_handle_t *handle);
 UV void uv_unref(uv_handle_t *handle);
@@ -24,6 +25,7 @@ UV void uv_unref(uv_handle_t *handle);
 struct watch_t {
     watch_callback_t on_readable, on_stopped;
     void *data;
+    int is_paused;
     // With libuv.
     uv_handle_t *poll;
     // With a thread, which waits after each call until it was handled.
@@ -102,7 +104,7 @@ static void on_call(napi_env env, napi_value function, void *context, void *data
 
     (void)function, (void)data;
     // Without env, the call was aborted, and the watch is already freed.
-    if (!env || watch->on_stopped)
+    if (!env || watch->on_stopped || watch->is_paused)
         return;
     watch->on_readable(watch->data);
     if (!watch->on_stopped)
@@ -181,6 +183,13 @@ void watch_keep_alive(watch_t *watch, int keep_alive)
         (keep_alive ? uv_ref : uv_unref)(watch->poll);
     else
         (keep_alive ? napi_ref_threadsafe_function : napi_unref_threadsafe_function)(watch->env, watch->call);
+}
+
+void watch_pause(watch_t *watch)
+{
+    watch->is_paused = 1;
+    if (watch->poll)
+        uv_poll_stop(watch->poll);
 }
 
 void watch_stop(watch_t *watch, watch_callback_t on_stopped)

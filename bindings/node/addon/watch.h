@@ -15,6 +15,9 @@ watch_t *watch_start(napi_env env, int fd, int with_libuv, watch_callback_t on_r
 /// 1: the process lives on while there is nothing to do but this. 0: it may end (the default).
 void watch_keep_alive(watch_t *watch, int keep_alive);
 
+/// Makes no more calls. The watch must still be stopped.
+void watch_pause(watch_t *watch);
+
 /// Ends. The descriptor may be closed as soon as this returns. on_stopped follows later, once, as the last call.
 void watch_stop(watch_t *watch, watch_callback_t on_stopped);
 

@@ -10,6 +10,11 @@ export function warn(message: string): void {
   process.emitWarning(message, { type: "LockWarning" });
 }
 
+/** Like `warn`, at the end of the process, where the next tick that `emitWarning` waits for never comes. */
+export function warnAtExit(message: string): void {
+  process.emit("warning", Object.assign(new Error(message), { name: "LockWarning" }));
+}
+
 const REMEMBERED_MAX = 1000;
 const remembered = new Set<string>();
 

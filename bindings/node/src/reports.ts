@@ -13,9 +13,9 @@ const DEPTH_MAX = 200;
 
 const warnOfDeadlock = summarised("calls were waiting for their own lock");
 
-export function logReport({ level, message }: LogReport): void {
+export function logReport({ level, message }: LogReport, emit = warn): void {
   if (level === LEVEL_WARNING) {
-    warn(message);
+    emit(message);
   } else if (level === LEVEL_INFO) {
     debug("%s", message);
   }

@@ -11,6 +11,8 @@ export const realGlobals = runInThisContext("globalThis") as typeof globalThis;
 
 export const { setTimeout, clearTimeout, setInterval, clearInterval } = timers;
 
+export const nextTick = realGlobals.process.nextTick.bind(undefined);
+
 /** Milliseconds on the monotonic clock. Values from different threads cannot be compared. */
 export const steadyNow = performance.now.bind(performance);
 
@@ -22,6 +24,11 @@ export const wallNow = realGlobals.Date.now.bind(undefined);
 
 /** The longest time for which `setTimeout` waits, in milliseconds. */
 export const LONGEST_TIMEOUT = 2 ** 31 - 1;
+
+/** Blocks the event loop. */
+export function sleepNow(milliseconds: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
+}
 
 export function sleep(milliseconds: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, milliseconds));

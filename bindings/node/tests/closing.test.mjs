@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
-import { connected, newName, urls } from "./support.mjs";
+import { connected, newName, run, urls, warningsDuring, withServers } from "./support.mjs";
 
 /**
  * Sends a command without a turn of the event loop.
@@ -20,3 +21,54 @@ test("a_leader_fails_if_only_its_release_reveals_the_loss", async () => {
   await assert.rejects(leading, { code: "LOST" });
   await client.close();
 });
+
+/**
+ * A program whose block ends while its server delays writes for this many milliseconds.
+ * @param {number} outage
+ * @param {string} ending
+ */
+const endingInAnOutage = (outage, ending) => `
+  const { execFileSync } = require("node:child_process");
+  const url = process.env.REDIS_URL;
+  const client = new (require("libredlock").Client)(url);
+  (async () => {
+    await client.lock("job", 600000);
+    execFileSync("redis-cli", ["-u", url, "CLIENT", "PAUSE", "${outage}", "WRITE"]);
+    ${ending};
+  })();`;
+
+test("an_exit_waits_for_a_slow_release", withServers(1, async ([url]) => {
+  const { error, code } = await run(endingInAnOutage(400, "process.exit()"), { bare: true, env: { REDIS_URL: url } });
+  assert.deepEqual([code, error, ask(url, "EXISTS", "job")], [0, "", "0"]);
+}));
+
+test("a_wrong_timeout_does_not_close_the_client", async () => {
+  const client = await connected();
+  await assert.rejects(client.close({ timeout: -1 }), { code: "INVALID" });
+  await assert.rejects(client.close({ timeout: NaN }), TypeError);
+  await client.lock(newName());
+  await client.close({ timeout: Number.MAX_SAFE_INTEGER });
+});
+
+for (const ending of ["", "finally { await client.close(); }"]) {
+  test(`a_short_wait_for_absent_replicas_leaves_no_key_${ending ? "after_a_close" : "at_exit"}`, withServers(1, async ([url]) => {
+    const program = `
+      const client = new (await import("libredlock")).Client(process.env.REDIS_URL, { minReplicas: 1 });
+      await client.ready();
+      try { await client.using("job", { ttl: 600000, wait: 100 }, () => {}); } catch ({ code }) { console.log(code); } ${ending}`;
+    assert.equal((await run(program, { module: true, env: { REDIS_URL: url } })).out, "NO_QUORUM\n");
+    assert.equal(ask(url, "EXISTS", "job"), "0");
+  }));
+}
+
+for (const outlives of [true, false]) {
+  test(`a_function_that_${outlives ? "outlives_its_lock_after_a_close_is" : "ends_soon_after_a_close_is_not"}_logged_as_lost`, async () => {
+    const [client, name] = [await connected(), newName()];
+    const work = async () => {
+      await client.close();
+      await sleep(outlives ? 4000 : 0);
+    };
+    const warnings = await warningsDuring(() => assert.rejects(client.using(name, outlives ? 2000 : 60_000, work)));
+    assert.equal(warnings.filter((text) => text.includes(name) && text.includes("lost")).length, Number(outlives), warnings.join());
+  });
+}

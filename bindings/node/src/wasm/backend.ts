@@ -85,6 +85,8 @@ export function onModule(file: string): Addon<Remote> {
     setCredentials: (client, ...values) => client.ask("setCredentials", ...values),
     failCredentials: (client, ...values) => client.order("failCredentials", ...values),
     keepAlive: (client, change) => client.keepAlive(change),
+    beginClose: (client, timeout) => client.beginClose(timeout),
+    isClosing: (client) => client.askOr(false, "isClosing"),
     close: (client, timeout) => client.close(timeout),
   };
 }

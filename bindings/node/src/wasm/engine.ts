@@ -19,6 +19,8 @@ export class Engine implements Orders, Questions {
   readonly #request: number;
   readonly #leases = new Map<number, number>();
   #events: Event[] = [];
+  #closed: Promise<void> | undefined;
+  #isClosing = false;
 
   constructor(
     module: object,
@@ -152,13 +154,16 @@ export class Engine implements Orders, Questions {
     return host.withBytes(minReplicas, (first) => host.withBytes(ttl, (second) => host.withRoom(POINTER, (out) => parse(first, second, out))));
   }
 
+  beginClose(timeout: number, unused: number[]): void {
+    (this.#closed ??= this.#awaitNodes(timeout, unused)).catch(this.onBroken);
+  }
+
+  isClosing(): boolean {
+    return this.#isClosing;
+  }
+
   async close(timeout: number, unused: number[]): Promise<LogReport[]> {
-    this.#turns.stop();
-    this.#host.isClosing = true;
-    unused.forEach((lease) => this.dropMinHold(lease));
-    while (this.#host.call("close", this.#handle, 1, wide(timeout), 0) === E_INTERRUPTED) {
-      await sleep(1);
-    }
+    await (this.#closed ??= this.#awaitNodes(timeout, unused));
     const reports = this.#reports();
     this.#host.call("free", this.#handle);
     // The process may end after the answer, and TLS passes a second write to the kernel only in the next turn.
@@ -175,6 +180,16 @@ export class Engine implements Orders, Questions {
   end(): void {
     this.#turns.stop();
     this.#host.end();
+  }
+
+  async #awaitNodes(timeout: number, unused: number[]): Promise<void> {
+    this.#turns.stop();
+    this.#host.isClosing = this.#isClosing = true;
+    unused.forEach((lease) => this.dropMinHold(lease));
+    while (this.#host.call("close", this.#handle, 1, wide(timeout), 0) === E_INTERRUPTED) {
+      await sleep(1);
+    }
+    this.#isClosing = false;
   }
 
   #lease(tag: number): number {

@@ -19,6 +19,8 @@ export interface Orders {
   failCredentials(node: number, reason: string): void;
   /** Ends with an event. */
   fetchReports(): void;
+  /** Begins what `close` finishes. */
+  beginClose(timeout: number, unused: number[]): void;
 }
 
 /** Calls that block the program's thread until they are answered. Only `close` waits for the nodes. */
@@ -29,6 +31,7 @@ export interface Questions {
   checkReady(): Failure | undefined;
   stats(): Stats;
   credentialsWanted(): number;
+  isClosing(): boolean;
   setCredentials(node: number, ...login: Login): Failure | undefined;
   /** These two come in place of `open`, for a client without a handle. */
   splitServers(list: string): string;

@@ -105,13 +105,22 @@ export class Remote {
     }
   }
 
+  beginClose(timeout: number): void {
+    this.#endEvents();
+    this.order("beginClose", timeout, [...this.#wanted.keys()]);
+  }
+
   close(timeout: number): LogReport[] {
-    this.keepAlive(-this.#busy);
-    this.#isClosed = true;
+    this.#endEvents();
     // A module that has failed has nothing to close.
     const last = this.askOr([], "close", timeout, [...this.#wanted.keys()]);
     this.thread.remove(this.#number);
     return [...this.#reports, ...last];
+  }
+
+  #endEvents(): void {
+    this.keepAlive(-this.#busy);
+    this.#isClosed = true;
   }
 
   #onNews(news: News): void {
