@@ -1,8 +1,9 @@
 """Waits half a second for a lock, and does something else if it is not free by then."""
 
+import logging
 import os
 
-from libredlock import Client, NoQuorumError
+from libredlock import Client, NoQuorumError, UnknownOutcomeError
 
 
 def ship_order(number: int) -> str:
@@ -20,7 +21,11 @@ def ship_once(client: Client, number: int) -> str:
     try:
         return ship_order(number)
     finally:
-        lock.release()
+        try:
+            lock.release()
+        except (NoQuorumError, UnknownOutcomeError) as error:
+            # The work was protected, and the library repeats the release. Only LockLostError is a failure.
+            logging.warning("%s", error)
 
 
 with Client(os.environ["REDIS_URL"]) as client:
