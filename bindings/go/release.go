@@ -3,24 +3,14 @@ package redlock
 import (
 	"context"
 	"log/slog"
-	"regexp"
+	"net/url"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/libredlock/libredlock/bindings/go/internal/capi"
 	"github.com/libredlock/libredlock/bindings/go/internal/settings"
-)
-
-// The default node timeouts, without the time that the library adds when the quorum depends on a slow node.
-const (
-	shortTimeout             = 100 * time.Millisecond
-	shortTimeoutWithReplicas = 300 * time.Millisecond
-)
-
-// The parameters of a URL that change the node timeout.
-var (
-	timeoutParameter  = regexp.MustCompile(`[?&]((socket_|read_)?timeout|(command|socket)Timeout)=[^&]`)
-	replicasParameter = regexp.MustCompile(`[?&]min_replicas=[1-9]`)
 )
 
 func init() {
@@ -28,20 +18,14 @@ func init() {
 	settings.MayExpire = LockOption(func(r *request) { r.mayExpire = true })
 }
 
+// waitsForReplicas reports whether min_replicas is set for some node. The library has already accepted the URLs.
 func waitsForReplicas(urls []string, c *config) bool {
-	return c.numbers["min_replicas"] > 0 || slices.ContainsFunc(urls, replicasParameter.MatchString)
-}
-
-// releaseGrace returns how long a release may take although its caller's context has ended. A timeout that the program has chosen
-// needs no such limit, because the library adds nothing to it.
-func releaseGrace(urls []string, c *config) time.Duration {
-	switch {
-	case c.numbers["node_timeout_ms"] > 0 || slices.ContainsFunc(urls, timeoutParameter.MatchString):
-		return noLimit
-	case waitsForReplicas(urls, c):
-		return shortTimeoutWithReplicas
-	}
-	return shortTimeout
+	return c.numbers["min_replicas"] > 0 || slices.ContainsFunc(urls, func(address string) bool {
+		_, query, _ := strings.Cut(address, "?")
+		parameters, _ := url.ParseQuery(query)
+		replicas, _ := strconv.Atoi(parameters.Get("min_replicas"))
+		return replicas > 0
+	})
 }
 
 // finish releases a lock on behalf of a call with this context. A release that is not confirmed in time is only logged: the lock has

@@ -68,8 +68,9 @@ func TestALossIsAnErrorAlthoughTheReleaseIsNotConfirmed(t *testing.T) {
 
 func TestAnEndedContextLeavesASlowReleaseToTheBackground(t *testing.T) {
 	t.Parallel()
-	for _, leads := range []bool{false, true} {
-		p := newPausable(t, "")
+	// A timeout of 0 in a URL chooses none.
+	for query, leads := range map[string]bool{"?read_timeout=0": false, "": true} {
+		p := newPausable(t, query)
 		ctx, cancel := context.WithCancel(t.Context())
 		run, want := p.Do, error(nil)
 		if leads {

@@ -1,20 +1,7 @@
 // With the default timeouts, the library waits longer for a node that the quorum needs. An aborted call does not wait for that.
 import { LockError } from "./errors";
-import type { ClientOptions } from "./options";
 import { follow, newController } from "./signals";
 import { clearTimeout, setTimeout, steadyNow } from "./timers";
-
-/** The default node timeouts without the added time, in milliseconds. */
-const [SHORT, SHORT_WITH_REPLICAS] = [100, 300];
-
-/** Returns how long the release of an aborted call may take, or undefined if the program has set the timeout, which is then exact. */
-export function graceOf(urls: string[], { nodeTimeout, minReplicas }: ClientOptions): number | undefined {
-  const inUrl = (parameter: RegExp): boolean => urls.some((url) => parameter.test(url));
-  if (nodeTimeout !== undefined || inUrl(/[?&]((socket_|read_)?timeout|(command|socket)Timeout)=[^&]/)) {
-    return undefined;
-  }
-  return minReplicas || inUrl(/[?&]min_replicas=[1-9]/) ? SHORT_WITH_REPLICAS : SHORT;
-}
 
 /** Waits for a release until the signal is aborted and the grace period is over. The release then finishes in the background. */
 export function withinGrace(release: Promise<void>, signal: AbortSignal | undefined, grace: number | undefined): Promise<void> {

@@ -57,6 +57,10 @@ describe("an_abort", { concurrency: true }, () => {
     test(`ends_the_wait_for_${what}`, async () => assert.ok(await endsEarly(call)));
   }
 
+  test("is_not_delayed_by_a_timeout_of_zero_in_the_url", async () => {
+    assert.ok(await endsEarly(({ client, name, options, stall }) => client.using(name, options, stall), "?read_timeout=0"));
+  });
+
   test("leaves_a_release_its_explicit_timeout", async () => {
     assert.ok(!(await endsEarly(({ client, name, options, stall }) => client.using(name, options, stall), "?timeout=4s")));
   });

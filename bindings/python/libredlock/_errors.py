@@ -136,6 +136,11 @@ class InternalError(RedlockError):
     status = native.E_INTERNAL
 
 
+def is_cancellation(error: object) -> bool:
+    """Returns whether an exception ends its task from outside, as CancelledError and gevent's Timeout do."""
+    return error is not None and not isinstance(error, Exception)
+
+
 def ends_block(failure: Optional[BaseException], error: Optional[BaseException]) -> bool:
     """Returns whether the end of a block raises the failure of its release.
 

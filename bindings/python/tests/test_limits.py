@@ -57,6 +57,10 @@ def test_a_cancelled_task_leaves_a_release_its_explicit_timeout(name: str, monke
     assert not ends_early(Proxy(monkeypatch), name, "working", "?timeout=4s")
 
 
+def test_a_timeout_of_zero_in_the_url_does_not_delay_a_cancelled_task(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert ends_early(Proxy(monkeypatch), name, "working", "?read_timeout=0")
+
+
 def test_a_timeout_of_gevent_does_not_wait_for_a_slow_server(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     proxy = Proxy(monkeypatch)
     program = f"""

@@ -294,3 +294,10 @@ func (g channelGate) Shut() {
 }
 
 func (g channelGate) Free() { close(g.closed) }
+
+// ReleaseGraceMs returns how long a cancelled caller should wait for a release, or -1 if it needs no limit.
+func (h Handle) ReleaseGraceMs() int64 {
+	h.Enter()
+	defer h.leave()
+	return int64(h.Call("redlock_release_grace_ms", h.handle))
+}

@@ -81,6 +81,7 @@ export function onModule(file: string): Addon<Remote> {
     stats: (client) => client.ask("stats"),
     reports: (client) => client.reports(),
     expectsReports: (client) => client.expectsReports,
+    releaseGrace: (client) => client.askOr(-1, "releaseGrace"),
     credentialsWanted: (client) => client.askOr(0, "credentialsWanted"),
     setCredentials: (client, ...values) => client.ask("setCredentials", ...values),
     failCredentials: (client, ...values) => client.order("failCredentials", ...values),

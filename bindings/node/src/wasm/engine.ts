@@ -124,6 +124,10 @@ export class Engine implements Orders, Questions {
     this.#events.push({ kind: 0, tag: 0, log: { reports, expectsMore: this.#host.call("expects_reports", this.#handle) !== 0 } });
   }
 
+  releaseGrace(): number {
+    return this.#host.call("release_grace_ms", this.#handle);
+  }
+
   credentialsWanted(): number {
     return this.#host.call("credentials_wanted", this.#handle);
   }

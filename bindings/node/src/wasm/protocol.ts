@@ -30,6 +30,7 @@ export interface Questions {
   remaining(lease: number): number;
   checkReady(): Failure | undefined;
   stats(): Stats;
+  releaseGrace(): number;
   credentialsWanted(): number;
   isClosing(): boolean;
   setCredentials(node: number, ...login: Login): Failure | undefined;
