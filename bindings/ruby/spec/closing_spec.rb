@@ -3,6 +3,47 @@
 require_relative "spec_helper"
 
 RSpec.describe "The end of a client" do
+  let(:node) { servers(1) }
+
+  # Runs a program whose server dies when it calls `outage`. Returns its standard output and its log.
+  def with_outage(program)
+    script = <<~RUBY
+      require "redlock/ffi"
+      client = Redlock::FFI::Client.new(#{node.urls.first.dump}).wait_ready(30)
+      def outage = $stdout.syswrite("now\\n") && $stdin.gets
+      #{program}
+    RUBY
+    reader, writer = IO.pipe
+    ruby("-e", script, in: reader, err: %i[child out]) do |io|
+      expect(io.gets).to eq "now\n"
+      node.kill(0)
+      writer.puts
+      io.read
+    end
+  ensure
+    [reader, writer].each { |io| io&.close }
+  end
+
+  block = 'client.synchronize("job", ttl: 600) { outage }'
+  {
+    "at the exit" => block,
+    "at the exit, for a lease without a block" => 'client.lock!("job", ttl: 600); outage',
+    "by a close" => "#{block}; begin; client.close(timeout: 0.2); abort; rescue Redlock::FFI::UnknownError; end",
+    "by the block that a close has left running" =>
+      'begin; client.synchronize("job", ttl: 600) { outage; client.close }; rescue Redlock::FFI::ClosedError; end',
+    "by a close in a signal handler" =>
+      "#{block}; trap(:TERM) { (client.close rescue nil); exit!(0) }; Process.kill(:TERM, Process.pid); sleep"
+  }.each do |way, program|
+    it "logs a lock that is left behind once, and keeps the exit status: #{way}" do
+      expect(with_outage(program).lines.grep(/may stay taken/)).to match [/WARN/]
+      expect($?).to be_success
+    end
+  end
+
+  it "logs nothing about a lock that is left on purpose" do
+    expect(with_outage('client.lock!("job", ttl: 600).detach; outage')).to be_empty
+  end
+
   [true, false].product([true, false]).each do |release, auto_extend|
     it "logs a block that outlives its lock once, with release: #{release} and auto_extend: #{auto_extend}" do
       log = capture_log

@@ -23,7 +23,27 @@ module Redlock
           start unless @thread&.alive?
         end
 
+        # Logs what a closed handle has left to say, such as that a lock may stay taken.
+        def flush(pointer)
+          lines = []
+          each_report(pointer) { |report| lines << line_of(report) }
+          return if lines.empty?
+
+          work = -> { lines.each { |line| log(*line) } }
+          # A logger needs a mutex, which a signal handler cannot lock. The code that the signal has interrupted may hold it.
+          trapped? ? Background.start("redlock log", &work).join(PAUSE_MS / 1000.0) : work.call
+        rescue ThreadError
+          # The process is ending, or has no thread left.
+          lines.each { |level, message| warn message if level == C::LEVEL_WARNING }
+        end
+
         private
+
+        def trapped?
+          Thread::Mutex.new.synchronize { false }
+        rescue ThreadError
+          true
+        end
 
         def start
           @thread = Background.start("redlock waits") { watch }
@@ -59,15 +79,15 @@ module Redlock
             next unless handle.pid == Process.pid && (handle.busy? || C.expects_reports(handle.pointer) == 1)
 
             @handles[handle] = true
-            log_reports(handle)
+            each_report(handle.pointer) { |report| explain(handle, report) }
             handle.holdings.each(&:review)
           end
         end
 
-        def log_reports(handle)
-          until (report = C.next_report(handle.pointer)).null?
+        def each_report(pointer)
+          until (report = C.next_report(pointer)).null?
             begin
-              explain(handle, report)
+              yield report
             ensure
               C.wait_report_free(report)
             end
@@ -75,15 +95,19 @@ module Redlock
         end
 
         def explain(handle, report)
-          if waits_for_itself?(handle, report)
-            name = C.bytes(:wait_report_resource, report).inspect
-            return handle.warn("calls were waiting for their own lock",
-                               "waiting for the lock #{name}, which the same thread or fiber holds: it waits for itself")
-          end
+          return log(*line_of(report)) unless waits_for_itself?(handle, report)
 
-          case C.wait_report_level(report)
-          when C::LEVEL_INFO then FFI.logger.info(C.wait_report_message(report))
-          when C::LEVEL_WARNING then FFI.logger.warn(C.wait_report_message(report))
+          name = C.bytes(:wait_report_resource, report).inspect
+          handle.warn("calls were waiting for their own lock",
+                      "waiting for the lock #{name}, which the same thread or fiber holds: it waits for itself")
+        end
+
+        def line_of(report) = [C.wait_report_level(report), C.wait_report_message(report)]
+
+        def log(level, message)
+          case level
+          when C::LEVEL_INFO then FFI.logger.info(message)
+          when C::LEVEL_WARNING then FFI.logger.warn(message)
           end
         end
 
