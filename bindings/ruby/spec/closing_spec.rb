@@ -40,6 +40,27 @@ RSpec.describe "The end of a client" do
     end
   end
 
+  context "with the manual's first recipe for shutting down" do
+    let(:recipe) do
+      File.read(File.expand_path("../../../docs/ruby.md", __dir__), encoding: "UTF-8")[/^## Shutting down.*?^```ruby\n(.*?)^```/m, 1]
+    end
+
+    it "leaves the signals to the server, and lets its running job succeed" do
+      script = <<~RUBY
+        #{WITH_CLIENT}
+        trap(:TERM) { $stopping = true }
+        #{recipe}
+        puts client.synchronize(#{fresh.dump}) { Process.kill(:TERM, Process.pid) && sleep(0.5) && "shipped" }, $stopping
+      RUBY
+      expect(ruby("-e", script, &:read)).to eq "shipped\ntrue\n"
+    end
+
+    it "only warns if the server is gone" do
+      expect(with_outage("#{recipe.sub('15', '0.2')}; #{block}").lines.grep(/may stay taken/)).to match [/WARN/]
+      expect($?).to be_success
+    end
+  end
+
   it "logs nothing about a lock that is left on purpose" do
     expect(with_outage('client.lock!("job", ttl: 600).detach; outage')).to be_empty
   end
