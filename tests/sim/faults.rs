@@ -381,12 +381,16 @@ impl World {
         }
         for client in self.handles_in_process_of(client) {
             tell!(self, "c{client} crashes");
-            (self.clients[client].is_alive, self.clients[client].died_ns) = (false, self.now);
-            self.clients[client].unsent.clear();
-            for node in 0..self.nodes.len() {
-                if let Some(conn) = self.clients[client].links[node].conn() {
-                    self.close_client_end(conn);
-                }
+            self.end_client(client);
+        }
+    }
+
+    pub fn end_client(&mut self, client: usize) {
+        (self.clients[client].is_alive, self.clients[client].died_ns) = (false, self.now);
+        self.clients[client].unsent.clear();
+        for node in 0..self.nodes.len() {
+            if let Some(conn) = self.clients[client].links[node].conn() {
+                self.close_client_end(conn);
             }
         }
     }

@@ -312,6 +312,9 @@ impl World {
     fn completed(&mut self, client: usize, op: OpId, result: Result<Completion, Failure>) {
         let of = &mut self.clients[client];
         let Some(at) = of.pending.iter().position(|pending| pending.op == op) else {
+            if of.close.as_ref().is_some_and(|close| close.has_begun(op)) {
+                return;
+            }
             return self.fail("every operation ends once", format!("c{client} has no operation {op:?} under way"));
         };
         let pending = of.pending.swap_remove(at);

@@ -46,7 +46,7 @@ impl World {
     }
 
     /// The exceptions that `docs/failover.md` lists.
-    fn may_block(&mut self, token: TokenId) -> bool {
+    pub fn may_block(&mut self, token: TokenId) -> bool {
         let fate = *self.clients[token.client].fate(token);
         // The caller has chosen the token, or has passed it on to somebody who has extended the lock by it.
         let is_shared_token = fate.is_chosen || fate.is_ambiguous;

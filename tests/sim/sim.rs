@@ -9,6 +9,7 @@
 mod checks;
 mod client;
 mod clock;
+mod closing;
 mod faults;
 mod harmless;
 mod host;

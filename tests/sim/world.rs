@@ -26,6 +26,10 @@ pub enum Event {
     Resume(u8),
     /// A thread performs its next step.
     Act(u8, u8),
+    /// A program begins to close its handle.
+    Close(u8),
+    /// It looks whether it must go on waiting.
+    Closing(u8),
     /// The next fault.
     Fault,
     NodeStart(u8),
@@ -206,6 +210,7 @@ impl World {
             }
         }
         self.at(self.knobs.stormy_ns, Event::Calm);
+        self.plan_closes();
         for _ in 0..self.faults_left {
             let at = self.rng.below(self.knobs.stormy_ns);
             self.at(at, Event::Fault);
@@ -250,10 +255,12 @@ impl World {
                 let of = &self.clients[client as usize];
                 if of.is_alive && of.paused_until_ns > self.now {
                     self.at(of.paused_until_ns, event);
-                } else if of.is_alive {
+                } else if of.is_alive && of.close.is_none() {
                     self.act(client as usize, worker as usize);
                 }
             }
+            Event::Close(client) => self.begin_close(client as usize),
+            Event::Closing(client) => self.continue_close(client as usize),
             Event::Fault if self.is_calm => {}
             Event::Fault if self.knobs.is_harmless => self.slow_down(),
             Event::Fault => self.strike(),
