@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"cmp"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -145,8 +144,9 @@ func (e *engine) dispatchRest() {
 func (e *engine) finishClose(timeoutMs int64, unfinished *capi.Failure) {
 	e.isHalted.Store(true)
 	e.submitQueued()
-	_, unconfirmed := e.handle.Close(false, timeoutMs)
-	e.unfinished = cmp.Or(unfinished, unconfirmed)
+	e.unfinished.Store(unfinished)
+	// Its status also counts failed attempts. If a lock that was held may stay taken, logReports learns of it.
+	e.handle.Close(false, timeoutMs)
 	if e.credentials != nil {
 		e.credentials.stop()
 	}

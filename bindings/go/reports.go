@@ -39,7 +39,11 @@ func (e *engine) pollReports() {
 func (e *engine) logReports() {
 	for {
 		var report *capi.WaitReport
-		e.use(func(h capi.Handle) { report = h.NextReport() })
+		e.use(func(h capi.Handle) {
+			if report = h.NextReport(); report != nil && report.Reason == capi.ReportLeftBehind {
+				e.unfinished.CompareAndSwap(nil, unknown(report.Message))
+			}
+		})
 		if report == nil {
 			return
 		}

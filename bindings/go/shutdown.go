@@ -29,12 +29,12 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	isFreed := false
 	bubble.Outside(func() { isFreed = e.sendReleases() })
 	switch {
-	case isFreed && e.unfinished == nil:
+	case isFreed && e.unfinished.Load() == nil:
 		return nil
 	case ctx.Err() != nil:
 		return contextError(ctx, "close", "", capi.Unknown, nil)
 	}
-	return newError("close", "", capi.Unknown, e.unfinished)
+	return newError("close", "", capi.Unknown, e.unfinished.Load())
 }
 
 // shutdown is the state that all calls of Shutdown share. Its times are real ones, also in a bubble of testing/synctest.

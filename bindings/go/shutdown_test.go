@@ -84,7 +84,9 @@ func TestShutdownReportsAnUnconfirmedRelease(t *testing.T) {
 		}
 		is(t, p.Shutdown(ctx), redlock.ErrUnknown)
 		is(t, p.Shutdown(context.Background()), redlock.ErrUnknown)
-		is(t, lease.Err(), redlock.ErrClosed)
+		if is(t, lease.Err(), redlock.ErrClosed); strings.Count(p.log.String(), "may stay taken") != 1 {
+			t.Error(limit, p.log.String())
+		}
 	}
 }
 
@@ -109,4 +111,25 @@ func TestAFunctionThatOutlivesItsLockAfterCloseIsLogged(t *testing.T) {
 	if is(t, finishLate(), redlock.ErrClosed); strings.Count(log.String(), "is lost") != 1 {
 		t.Error(log.String())
 	}
+}
+
+func TestShutdownUsesItsTimeForAServerThatDoesNotAnswer(t *testing.T) {
+	t.Parallel()
+	p := newPausable(t, "")
+	lease := lock(t, p.Client, "job", redlock.WithTTL(time.Hour))
+	p.pause(t, "4000")
+	is(t, p.Shutdown(within(t, time.Hour)), nil)
+	if is(t, lease.Err(), redlock.ErrClosed); commandTo(t, p.url, "EXISTS", "job") != ":0" || strings.Contains(p.log.String(), "may stay taken") {
+		t.Error("the lock was left behind: ", p.log.String())
+	}
+}
+
+func TestShutdownIgnoresAFailedAttempt(t *testing.T) {
+	t.Parallel()
+	p := newPausable(t, "")
+	is(t, p.WaitReady(t.Context()), nil)
+	p.pause(t, "600000")
+	_, err := p.Lock(t.Context(), "job", redlock.WithTTL(time.Hour), redlock.WithWait(0))
+	is(t, err, redlock.ErrNoQuorum)
+	is(t, p.Shutdown(within(t, time.Hour)), nil)
 }

@@ -88,7 +88,8 @@ func takeWaitReport(o object) *WaitReport {
 	}
 	defer o.free("redlock_wait_report_free")
 	r := &WaitReport{Tag: o.count("redlock_wait_report_tag"), Level: int32(o.number("redlock_wait_report_level")),
-		Message: o.text("redlock_wait_report_message"), Resource: o.bytes("redlock_wait_report_resource")}
+		Reason: int32(o.number("redlock_wait_report_reason")), Message: o.text("redlock_wait_report_message"),
+		Resource: o.bytes("redlock_wait_report_resource")}
 	for own := range o.each("redlock_wait_report_own_token_count") {
 		r.OwnTokens = append(r.OwnTokens, own.bytes("redlock_wait_report_own_token"))
 	}

@@ -69,7 +69,7 @@ type Holder struct {
 // WaitReport is a copy of a redlock_wait_report_t.
 type WaitReport struct {
 	Tag               uint64
-	Level             int32
+	Level, Reason     int32
 	Message, Resource string
 	OwnTokens         []string
 }
