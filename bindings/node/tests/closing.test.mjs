@@ -4,6 +4,8 @@ import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { Client } from "libredlock";
+
 import { connected, newName, run, urls, warningsDuring, withServers } from "./support.mjs";
 
 /**
@@ -37,9 +39,33 @@ const endingInAnOutage = (outage, ending) => `
     ${ending};
   })();`;
 
+const ENDINGS = {
+  an_exit: "process.exit()",
+  a_close: "await client.close()",
+  a_close_and_an_exit: "await client.close(); process.exit()",
+  a_close_with_a_timeout: "await client.close({ timeout: 500 }); process.exit()",
+};
+
+for (const [what, ending] of Object.entries(ENDINGS)) {
+  test(`a_lock_that_${what}_leaves_behind_is_logged_once`, withServers(1, async ([url]) => {
+    const { error, code } = await run(endingInAnOutage(600_000, ending), { bare: true, env: { REDIS_URL: url } });
+    assert.deepEqual([code, error.match(/may stay taken/g)?.length], [0, 1], error);
+  }));
+}
+
 test("an_exit_waits_for_a_slow_release", withServers(1, async ([url]) => {
-  const { error, code } = await run(endingInAnOutage(400, "process.exit()"), { bare: true, env: { REDIS_URL: url } });
+  const { error, code } = await run(endingInAnOutage(400, ENDINGS.an_exit), { bare: true, env: { REDIS_URL: url } });
   assert.deepEqual([code, error, ask(url, "EXISTS", "job")], [0, "", "0"]);
+}));
+
+test("a_close_uses_its_timeout_while_the_event_loop_goes_on", withServers(1, async ([url]) => {
+  const client = new Client(url);
+  await client.lock("job", 600_000);
+  ask(url, "CLIENT", "PAUSE", "600000", "WRITE");
+  const resumed = sleep(4000).then(() => ask(url, "CLIENT", "UNPAUSE"));
+  const warnings = await warningsDuring(() => client.close({ timeout: 60_000 }));
+  assert.deepEqual([warnings.filter((text) => text.includes("may stay taken")), ask(url, "EXISTS", "job")], [[], "0"]);
+  await resumed;
 }));
 
 test("a_wrong_timeout_does_not_close_the_client", async () => {

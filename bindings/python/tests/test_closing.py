@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import subprocess
+import sys
 import time
 
 import pytest
-from conftest import until
+from conftest import PACKAGE, ask, servers, until
+from network import Proxy
 
 from libredlock import AsyncClient, Client, RedlockError
 
@@ -47,3 +51,43 @@ def test_a_block_that_ends_soon_after_a_close_is_not_logged(client: Client, name
         client.close(release=True)
     time.sleep(3)
     assert not caplog.records
+
+
+def test_a_close_uses_its_timeout(urls: list[str], name: str, caplog: Log, monkeypatch: pytest.MonkeyPatch) -> None:
+    proxy = Proxy(monkeypatch)
+    client = Client(proxy.url)
+    lock = client.lock(name, ttl=600)
+    assert lock.acquire()
+    proxy.pause(4000)
+    begun = time.monotonic()
+    client.close(release=True, timeout=60)
+    assert time.monotonic() - begun > 3
+    assert ask(urls[0], "exists", name) == "0" and "may stay taken" not in caplog.text
+
+
+ENDINGS = {
+    "with": "with client, client.lock('job', ttl=600): pause()",
+    "at_exit": "atexit.register(client.close)\nwith client.lock('job', ttl=600): pause()",
+    "in_the_block": "with suppress(ClosedError), client.lock('job', ttl=600): client.close(release=True); pause()",
+    "asyncio": """
+async def main():
+    async with AsyncClient(url) as client, client.lock('job', ttl=600): pause()
+asyncio.run(main())""",
+}
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_a_lock_that_is_left_behind_is_logged_once_before_the_process_ends(ending: str) -> None:
+    with servers(1) as ([url], _):
+        program = f"""
+import asyncio, atexit, subprocess
+from contextlib import suppress
+from libredlock import AsyncClient, Client, ClosedError
+url = {url!r}
+client = Client(url)
+def pause(): subprocess.check_output(["redis-cli", "-u", url, "client", "pause", "600000", "write"])
+{ENDINGS[ending]}
+"""
+        environment = {**os.environ, "PYTHONPATH": str(PACKAGE)}
+        done = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=True, timeout=120)
+    assert done.stderr.count("may stay taken") == 1, done.stderr
