@@ -88,6 +88,6 @@ client = Client(url)
 def pause(): subprocess.check_output(["redis-cli", "-u", url, "client", "pause", "600000", "write"])
 {ENDINGS[ending]}
 """
-        environment = {**os.environ, "PYTHONPATH": str(PACKAGE)}
-        done = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=True, timeout=120)
+        command, environment = [sys.executable, "-c", program], {**os.environ, "PYTHONPATH": str(PACKAGE)}
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=True, timeout=120)
     assert done.stderr.count("may stay taken") == 1, done.stderr
