@@ -414,7 +414,7 @@ mod tests {
             failover_ttl(0, &exam, TTL).map(|finding| format!("{}\n{}", finding.message, finding.cure.unwrap()))
         };
         let spare = advice("2", false).unwrap();
-        assert!(["about 14 s", "TTL of 24 s", "REDLOCK_TTL=32s"].iter().all(|words| spare.contains(words)), "{spare}");
+        assert!(["about 14 s", "TTL of 27 s", "REDLOCK_TTL=35s"].iter().all(|words| spare.contains(words)), "{spare}");
         assert!(!spare.contains("no spare replica") && advice("1", false).unwrap().contains("no spare replica"));
         assert!(advice("2", true).unwrap().contains("about 19 s"));
         assert_eq!(advice("0", false), None, "nothing can take over");

@@ -14,8 +14,8 @@ const FOLLOWING_S: u64 = 2;
 const SYNC_DELAY_S: u64 = 5;
 /// With `min-replicas-to-write`, clients allow this long for the old master to stop.
 const OLD_MASTER_S: u64 = 12;
-/// Until a client has found the new master.
-const RECONNECTING_S: u64 = 2;
+/// Until a client has found the new master. After a master that hangs, this takes up to about 3.2 s.
+const RECONNECTING_S: u64 = 4;
 /// The TTL that outlasts a fast failover with a spare replica.
 const LEAST_USEFUL_TTL_S: u64 = 40;
 

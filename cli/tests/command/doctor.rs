@@ -333,17 +333,17 @@ fn the_ttl_that_a_job_needs_follows_from_the_settings_of_sentinel() {
     let sentinel = Sentinel::start(&master, "sentinel down-after-milliseconds main 30000");
     let url = format!("redis+sentinel://127.0.0.1:{}/main", sentinel.port());
     let said = stdout(&bare(&["doctor", &url]).output().unwrap());
-    for words in ["about 34 s (down-after-milliseconds 30000)", "a TTL of 54 s", "REDLOCK_TTL=62s", "no spare replica"]
+    for words in ["about 34 s (down-after-milliseconds 30000)", "a TTL of 57 s", "REDLOCK_TTL=65s", "no spare replica"]
     {
         assert!(said.contains(words), "{words}: {said}");
     }
     let said = stdout(&bare(&["doctor", &url]).env("REDLOCK_TTL", "2m").output().unwrap());
-    assert!(said.contains("nothing to do") && !said.contains("REDLOCK_TTL=62s"), "{said}");
+    assert!(said.contains("nothing to do") && !said.contains("REDLOCK_TTL=65s"), "{said}");
 }
 
 #[test]
 fn the_ttl_that_a_job_needs_follows_from_the_settings_of_a_cluster() {
     let Some(cluster) = support::cluster_mode::members_with(1, 1) else { return };
     let said = stdout(&bare(&["doctor", &cluster[0].url()]).env("REDLOCK_TTL", "10s").output().unwrap());
-    assert!(said.contains("about 6 s (cluster-node-timeout 1500)") && said.contains("REDLOCK_TTL=20s"), "{said}");
+    assert!(said.contains("about 6 s (cluster-node-timeout 1500)") && said.contains("REDLOCK_TTL=23s"), "{said}");
 }
