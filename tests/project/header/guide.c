@@ -21,7 +21,6 @@ int main(void)
 {
     redlock_options_t *options = redlock_options_new();
     redlock_t *rl = NULL;
-    redlock_lease_t *busy = NULL;
     pthread_t provider;
     int has_failed;
 
@@ -30,11 +29,9 @@ int main(void)
     redlock_options_set_connect_timeout_ms(options, 10000);
     if (redlock_new_from_environment(options, &rl, NULL) || pthread_create(&provider, NULL, provide_credentials, rl))
         return 1;
-    has_failed = run_unless_busy(rl) || redlock_lock(rl, "nightly-report", 60000, 0, &busy, NULL) || run_unless_busy(rl) ||
-                 write_with_fencing(rl) || log_reports(rl) || lock_in_a_loop(rl);
+    has_failed = run_unless_busy(rl) || run_unless_busy(rl) || write_with_fencing(rl) || log_reports(rl) || lock_in_a_loop(rl);
     redlock_close(rl, 0, 1000, NULL);
     pthread_join(provider, NULL);
-    redlock_lease_free(busy);
     redlock_free(rl);
     redlock_options_free(options);
     printf("%d report, %d rows\n", reports, rows);

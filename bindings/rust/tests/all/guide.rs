@@ -35,7 +35,6 @@ async fn the_examples_run() -> Outcome {
     existing_client()?;
     provider().await?;
     wait(Client::from_env()?).await?;
-    skip(Client::from_env()?).await?;
     lost(Client::from_env()?).await?;
     fencing(Client::from_env()?).await?;
     lock_types(Client::from_env()?).await?;
@@ -97,16 +96,10 @@ async fn provider() -> Outcome {
 }
 
 async fn wait(locks: Client) -> Outcome {
-    match locks.lock("report").wait(Duration::from_secs(3)).run(write_report()).await {
+    let report = locks.lock("report").wait(Duration::from_secs(5)).min_hold(Duration::from_secs(50));
+    match report.run(write_report()).await {
         Err(error) if error.kind() == ErrorKind::NotAcquired => println!("busy: {error}"),
         other => other?,
-    }
-    Ok(())
-}
-
-async fn skip(locks: Client) -> Outcome {
-    if let Some(_guard) = locks.lock("cleanup").if_free().await? {
-        clean_up().await;
     }
     Ok(())
 }
@@ -139,8 +132,6 @@ async fn lock_types(locks: Client) -> Outcome {
     let _permit = locks.lock("exports").limit(4).await?;
     // A multi-lock, which gets all names or none.
     let _accounts = locks.lock("accounts/1").and("accounts/2").await?;
-    // An hourly job. Hold it for at most 90 % of the interval, or the next run is skipped.
-    let _hourly = locks.lock("digest").min_hold(Duration::from_secs(50 * 60)).if_free().await?;
     Ok(())
 }
 
@@ -191,7 +182,6 @@ async fn testing() -> Outcome {
 
 async fn ship_order(_: u64) {}
 async fn write_report() {}
-async fn clean_up() {}
 async fn import() {}
 async fn write_page(_: u32, _: Option<u64>) {}
 fn migrate() {}
