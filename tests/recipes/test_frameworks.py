@@ -14,6 +14,7 @@ HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 PAGE = (ROOT / "docs" / "frameworks.md").read_text()
 COPIES = 3
+BURST = 30
 #: For each heading, how many code blocks the tests below run.
 RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 1, "NestJS": 1, "gocron": 1, "django-redis": 2}
 
@@ -35,38 +36,28 @@ def test_no_recipe_is_left_out() -> None:
     assert PAGE.count("```") == 2 * sum(RECIPES.values())
 
 
-def check_queue(site: Site, *worker: str) -> None:
-    """The worker gets two jobs for one order, whose lock a crashed worker still holds."""
-    site.server.set("orders/42", "a crashed worker")
-    before = site.calls("set")
-    site.start(*worker)
-    # More attempts than jobs, so a job has been retried.
-    site.wait_for(lambda: site.calls("set") >= before + 4)
-    assert site.lines() == []
-    site.server.delete("orders/42")
-    site.wait_for(lambda: len(site.lines()) >= 4)
-    assert site.lines() == ["begin 42", "end 42"] * 2
-
-
-def test_celery_retries_a_task_until_it_has_the_lock(site: Site) -> None:
-    work = """
+def celery_worker(site: Site, recipe: str, jobs: int, job_s: float, workers: int) -> list[str]:
+    """Queues jobs for one order. Returns the command that works them off."""
+    work = f"""
 import time
+from celery.signals import task_retry
+
 def ship_order(number):
     os.write(1, b"begin %d\\n" % number)
-    time.sleep(1)
+    time.sleep({job_s})
     os.write(1, b"end %d\\n" % number)
 
-# The test counts SET commands, which the emulation would also send.
-app.conf.broker_transport_options = {"ack_emulation": False}
+task_retry.connect(lambda **_: os.write(1, b"retry\\n"), weak=False)
 """
-    site.write("shop.py", faster("Celery", "default_retry_delay=5", "default_retry_delay=0.3") + work)
-    site.run(sys.executable, "-c", "import shop; shop.ship.delay(42); shop.ship.delay(42)")
-    options = "--concurrency 2 --without-mingle --without-gossip --without-heartbeat"
-    check_queue(site, sys.executable, *f"-m celery --quiet --app shop worker {options}".split())
+    site.write("shop.py", recipe + work)
+    site.run(sys.executable, "-c", f"import shop; [shop.ship.delay(42) for _ in range({jobs})]")
+    options = f"--concurrency {workers} --without-mingle --without-gossip --without-heartbeat"
+    return [sys.executable, *f"-m celery --quiet --app shop worker {options}".split()]
 
 
-def test_active_job_retries_a_job_until_it_has_the_lock(site: Site) -> None:
-    work = """
+def active_job_worker(site: Site, recipe: str, jobs: int, job_s: float, workers: int) -> list[str]:
+    """Returns the command that queues jobs for one order, and works them off."""
+    work = f"""
 $stdout.sync = true
 GlobalID.app = "shop"
 class Order
@@ -77,17 +68,59 @@ class Order
   def initialize(id) = @id = id
 end
 def ship_order(order)
-  print "begin #{order.id}\\n"
-  sleep 1
-  print "end #{order.id}\\n"
+  print "begin #{{order.id}}\\n"
+  sleep {job_s}
+  print "end #{{order.id}}\\n"
 end
+ActiveSupport::Notifications.subscribe("enqueue_retry.active_job") {{ print "retry\\n" }}
 ActiveJob::Base.logger = Logger.new($stderr)
-ActiveJob::Base.queue_adapter = ActiveJob::QueueAdapters::AsyncAdapter.new(min_threads: 2, max_threads: 2)
-2.times { ShipJob.perform_later(Order.find(42)) }
+ActiveJob::Base.queue_adapter = ActiveJob::QueueAdapters::AsyncAdapter.new(min_threads: {workers}, max_threads: {workers})
+{jobs}.times {{ ShipJob.perform_later(Order.find(42)) }}
 sleep
 """
-    site.write("shop.rb", faster("ActiveJob", "wait: 5", "wait: 1") + work)
-    check_queue(site, "ruby", "shop.rb")
+    site.write("shop.rb", recipe + work)
+    return ["ruby", "shop.rb"]
+
+
+def steps(site: Site) -> list[str]:
+    return [line for line in site.lines() if line != "retry"]
+
+
+def check_queue(site: Site, worker: list[str]) -> None:
+    """The worker gets two jobs for one order, whose lock a crashed worker still holds."""
+    site.server.set("orders/42", "a crashed worker")
+    site.start(*worker)
+    # More retries than jobs, so a job has come back.
+    site.wait_for(lambda: site.lines().count("retry") > 2)
+    assert steps(site) == []
+    site.server.delete("orders/42")
+    site.wait_for(lambda: len(steps(site)) >= 4)
+    assert steps(site) == ["begin 42", "end 42"] * 2
+
+
+def check_burst(site: Site, worker: list[str]) -> None:
+    """The worker gets many short jobs for one order. Without a wait, each would be postponed several times."""
+    site.start(*worker)
+    site.wait_for(lambda: len(steps(site)) >= 2 * BURST)
+    assert steps(site) == ["begin 42", "end 42"] * BURST
+    assert site.lines().count("retry") < BURST / 2
+
+
+def test_celery_retries_a_task_until_it_has_the_lock(site: Site) -> None:
+    recipe = faster("Celery", "default_retry_delay=5", "default_retry_delay=0.3")
+    check_queue(site, celery_worker(site, recipe, jobs=2, job_s=1, workers=2))
+
+
+def test_celery_works_off_a_burst_for_one_name(site: Site) -> None:
+    check_burst(site, celery_worker(site, blocks("Celery")[0], jobs=BURST, job_s=0.1, workers=5))
+
+
+def test_active_job_retries_a_job_until_it_has_the_lock(site: Site) -> None:
+    check_queue(site, active_job_worker(site, faster("ActiveJob", "wait: 5", "wait: 1"), jobs=2, job_s=1, workers=2))
+
+
+def test_active_job_works_off_a_burst_for_one_name(site: Site) -> None:
+    check_burst(site, active_job_worker(site, blocks("ActiveJob")[0], jobs=BURST, job_s=0.1, workers=5))
 
 
 def check_scheduler(site: Site, *application: str) -> None:
