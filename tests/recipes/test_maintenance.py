@@ -1,10 +1,11 @@
-"""Follows docs/failover.md through a restart of all servers, with its variables and commands as they are printed."""
+"""Follows docs/failover.md and docs/operating.md through restarts, with their variables and commands as they are printed."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import re
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -78,10 +79,13 @@ class Server:
     def is_linked(self) -> bool:
         return self.info().get("master_link_status") == "up"
 
-    def restart(self) -> None:
-        self._process.terminate()
+    def start_again(self) -> None:
         self._site.join(self._process)
         self._process = self._site.start(*self._command)
+
+    def restart(self) -> None:
+        self._process.terminate()
+        self.start_again()
         self._site.wait_for(self.is_linked)
 
 
@@ -155,3 +159,29 @@ def test_scripts_that_end_during_the_pause_leave_no_lock(ports: list[int], site:
         site.join(job)
     [new] = [replica for replica in replicas if replica.info().get("role") == "master"]
     assert (new.client.exists(*names), old.client.exists(*names)) == (0, len(names))
+
+
+def test_a_job_keeps_its_lock_while_a_single_server_without_persistence_restarts(ports: list[int], site: Site) -> None:
+    [shut_down] = re.findall(r"Stop the server with `redis-cli (.*?)`", (ROOT / "docs" / "operating.md").read_text())
+    server = Server(site, ports[0], 'save ""')
+    site.variables.update(REDLOCK_SERVERS="", REDIS_URL=server.url, REDLOCK_TTL="90s")
+    site.write("app.py", APPLICATION)
+    holder = site.start(sys.executable, "app.py", "job", "1")
+    site.wait_for(lambda: len(site.lines()) == 1)
+    token = server.client.get("job")
+
+    # While the holder is stopped, it cannot set its key again.
+    holder.send_signal(signal.SIGSTOP)
+    site.run("redis-cli", "-u", server.url, *shut_down.split())
+    server.start_again()
+    site.wait_for(lambda: server.info().get("loading") == 0)
+    (site.directory / str(server.port) / "dump.rdb").unlink()
+    assert server.client.get("job") == token
+
+    rival = site.start(sys.executable, "app.py", "job", "2")
+    site.wait_for(lambda: server.client.exists("job:redlock-queue") == 1)
+    holder.send_signal(signal.SIGCONT)
+    site.write("finish", "")
+    site.join(holder)
+    site.join(rival)
+    assert site.lines() == ["job 1 begins", "job 1 ends", "job 2 begins", "job 2 ends"]
