@@ -110,7 +110,9 @@ fn the_nightly_job_runs_on_one_machine_and_the_others_are_silent() {
 fn the_frequent_job_is_skipped_silently_while_it_is_running() {
     let (site, script) = (Site::new(), script_of_crontab(blocks("Skip if it is running", "crontab")[0]));
     fs::write(site.path("tick"), &script).unwrap();
-    assert_silent_success(&site.prepared_shell("redlock run -q import sh tick"));
+    // cron does not start the next run as a part of the previous one.
+    let next_run = "env -u REDLOCK_NAME -u REDLOCK_TOKEN -u REDLOCK_OUTER_TOKENS sh tick";
+    assert_silent_success(&site.prepared_shell(&format!("redlock run -q import {next_run}")));
     assert!(site.runs().is_empty());
     assert_silent_success(&site.prepared_shell(&script));
     assert_eq!(site.runs(), ["import.sh:import"]);
