@@ -19,6 +19,8 @@ struct Cost {
 const EXTENSION: Cost = Cost { commands: 16.0, bytes: 500.0 };
 /// For one second of one waiter.
 const WAITING: Cost = Cost { commands: 25.0, bytes: 700.0 };
+/// For one second of the second waiter in a queue, which renews its place more often than the others.
+const WAITING_SECOND: Cost = Cost { commands: 55.0, bytes: 1_500.0 };
 
 const MEASURED: Duration = Duration::from_secs(3);
 
@@ -71,24 +73,31 @@ fn check_waiting(node: &Node, kind: &str, held: &LockRequest, wanted: &LockReque
     let queued = || node.get("held:redlock-queue").map_or(0, |tickets| tickets.len() / 16);
     let names = 1 + wanted.more_resources.len();
     let measured = thread::scope(|scope| {
-        let measured = [0..1, 1..100].map(|more| {
+        let measured = [0..1, 1..2, 2..100].map(|more| {
             let count = more.end;
             clients[more].iter().for_each(|waiter| _ = scope.spawn(|| waiter.lock(&wanted).map(drop)));
             let have_queued = wait_for(Duration::from_secs(30), || queued() == count);
             let per_second = || {
                 let begun = Instant::now();
                 thread::sleep(MEASURED);
-                begun.elapsed().as_secs_f64() * (count * names) as f64
+                begun.elapsed().as_secs_f64() * names as f64
             };
             (count, have_queued, cost(node, per_second))
         });
         clients.iter().for_each(|waiter| _ = waiter.close(false, 0));
         measured
     });
-    for (count, have_queued, cost) in measured {
+    let [one, two, hundred] = measured.map(|(count, have_queued, cost)| {
         assert!(have_queued, "{kind}: not all of {count} waiters have queued");
-        assert_within(&format!("{kind}, per second and waiter, with {count}"), cost, WAITING);
-    }
+        cost
+    });
+    let each_added = |fewer: Cost, more: Cost, added: f64| Cost {
+        commands: (more.commands - fewer.commands) / added,
+        bytes: (more.bytes - fewer.bytes) / added,
+    };
+    assert_within(&format!("{kind}, per second of the first waiter"), one, WAITING);
+    assert_within(&format!("{kind}, per second of the second waiter"), each_added(one, two, 1.0), WAITING_SECOND);
+    assert_within(&format!("{kind}, per second of each later waiter"), each_added(two, hundred, 98.0), WAITING);
 }
 
 fn check(kind: &str, held: &LockRequest, wanted: &LockRequest) {
