@@ -19,7 +19,7 @@ inline const redlock::client client(url);
 struct batch {};
 inline const batch batches[2];
 inline void write(const batch &, std::uint64_t fence) { CHECK(fence > 0); }
-inline void write_report() { CHECK(client.inspect("nightly-report").is_held()); }
+inline void write_report() { CHECK(client.inspect("report").is_held()); }
 inline void ship_order(int) { CHECK(client.inspect("orders/42").is_held()); }
 
 inline int jobs = 0;
