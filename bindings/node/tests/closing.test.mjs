@@ -1,12 +1,14 @@
 // How a job ends: what its last release reveals, what a close waits for, and what it logs.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { connect, createServer } from "node:net";
+import { pipeline } from "node:stream";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Client } from "libredlock";
 
-import { connected, newName, run, urls, warningsDuring, withServers } from "./support.mjs";
+import { connected, listen, newName, run, urls, warningsDuring, withServers } from "./support.mjs";
 
 /**
  * Sends a command without a turn of the event loop.
@@ -67,6 +69,28 @@ test("a_close_uses_its_timeout_while_the_event_loop_goes_on", withServers(1, asy
   assert.deepEqual([warnings.filter((text) => text.includes("may stay taken")), ask(url, "EXISTS", "job")], [[], "0"]);
   await resumed;
 }));
+
+test("a_close_connects_again_after_an_outage", async () => {
+  /** @type {import("node:net").Socket[]} */
+  const sockets = [];
+  let isDown = false;
+  const proxy = createServer((near) => {
+    const far = connect(Number(new URL(String(urls[0])).port), "127.0.0.1");
+    sockets.push(near, far);
+    pipeline(near, far, near, () => undefined);
+    if (isDown) {
+      near.destroy();
+    }
+  }).unref();
+  const [client, name] = [new Client(`redis://127.0.0.1:${await listen(proxy)}`), newName()];
+  await client.lock(name, 600_000);
+  isDown = true;
+  sockets.forEach((socket) => socket.destroy());
+  setTimeout(() => (isDown = false), 4000);
+  await client.close({ timeout: 30_000 });
+  proxy.close();
+  assert.equal(ask(urls[0], "EXISTS", name), "0");
+});
 
 test("a_wrong_timeout_does_not_close_the_client", async () => {
   const client = await connected();

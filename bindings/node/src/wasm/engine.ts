@@ -192,6 +192,8 @@ export class Engine implements Orders, Questions {
     unused.forEach((lease) => this.dropMinHold(lease));
     while (this.#host.call("close", this.#handle, 1, wide(timeout), 0) === E_INTERRUPTED) {
       await sleep(1);
+      // Like a turn, the next call comes just after libuv has read all sockets.
+      await nextTurn();
     }
     this.#isClosing = false;
   }

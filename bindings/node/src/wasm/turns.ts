@@ -29,7 +29,8 @@ export class Turns {
 
   /** Whether what had arrived by this time has been read. After a pause of the process, replies lie in the kernel. */
   hasReadUntil(time: bigint): boolean {
-    if (time - this.#beforeLast <= this.#tolerance) {
+    // After the last turn, only a close runs the module. It reads before each call, and needs timers to connect again.
+    if (this.#isStopped || time - this.#beforeLast <= this.#tolerance) {
       return true;
     }
     this.#wasLate = true;
