@@ -42,8 +42,8 @@ pub fn unreachable(node: usize, error: &str) -> Finding {
 pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     let mut found = Vec::new();
     let user = exam.user.as_deref().unwrap_or("default");
-    // Redis: "access one of the keys used as arguments", and in scripts "at least one of the keys mentioned".
-    let is_about_keys = |message: &str| message.contains("one of the keys");
+    // Up to Redis 7.0: "access one of the keys used as arguments", and in scripts "at least one of the keys mentioned".
+    let is_about_keys = |message: &str| message.contains("access a key") || message.contains("one of the keys");
     if exam.refused.iter().any(|(_, message)| is_permission(message) && is_about_keys(message)) {
         let prefix = String::from_utf8_lossy(&options.key_prefix);
         found.push(if prefix.is_empty() {
