@@ -8,7 +8,7 @@ use super::TempDir;
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
 
 /// A CA `ca` and the certificates it signed: for `localhost` and 127.0.0.1 (`server`), for another name (`other-name`),
-/// valid until yesterday (`expired`), with X.509 version 1 (`version-1`), and for a client (`client`). A CA that signed
+/// valid only in 2020 (`expired`), with X.509 version 1 (`version-1`), and for a client (`client`). A CA that signed
 /// nothing (`stranger`). Two servers for `localhost` that are their own CAs (`alone`, `alone-expired`).
 pub struct Certificates {
     dir: PathBuf,
@@ -34,18 +34,18 @@ impl Certificates {
         let here = "subjectAltName=DNS:localhost,IP:127.0.0.1";
         made.issue("server", here, 30);
         made.issue("other-name", "subjectAltName=DNS:elsewhere.example", 30);
-        made.issue("expired", here, -1);
+        made.issue_in_year("expired", "expired", here, "-cert ca.pem -keyfile ca.key", 2020);
         made.issue("client", "extendedKeyUsage=clientAuth", 30);
         made.openssl(&format!("req {NEW_KEY} -subj /CN=localhost -keyout version-1.key -out version-1.csr"));
-        made.openssl(
-            "x509 -req -in version-1.csr -CA ca.pem -CAkey ca.key -CAcreateserial -days 30 -out version-1.pem",
-        );
+        // From OpenSSL 3.2 on, only this option creates a certificate of version 1.
+        let help = Command::new("openssl").args(["req", "-help"]).output().expect("it has run before");
+        let has_option = String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-x509v1");
+        let sign = if has_option { "req -x509v1 -config no-extensions" } else { "x509 -req -CAcreateserial" };
+        std::fs::write(made.path("no-extensions"), "").expect("a writable directory");
+        made.openssl(&format!("{sign} -in version-1.csr -CA ca.pem -CAkey ca.key -days 30 -out version-1.pem"));
         made.openssl(&format!("req -x509 {NEW_KEY} -days 30 -subj /CN=localhost -keyout alone.key -out alone.pem"));
-        made.openssl(&format!("req {NEW_KEY} -subj /CN=localhost -keyout alone-expired.key -out alone-expired.csr"));
-        std::fs::write(made.path("extension"), "basicConstraints=critical,CA:TRUE").expect("a writable directory");
-        made.openssl(
-            "x509 -req -in alone-expired.csr -signkey alone-expired.key -extfile extension -days -1 -out alone-expired.pem",
-        );
+        let itself = "-selfsign -keyfile alone-expired.key";
+        made.issue_in_year("alone-expired", "localhost", "basicConstraints=critical,CA:TRUE", itself, 2020);
         made
     }
 
@@ -58,18 +58,7 @@ impl Certificates {
         self.issue("no-name", "basicConstraints=CA:FALSE", 30);
         self.issue_with("weak-key", "-newkey rsa:1024 -nodes", here, "-sha256 -days 30");
         self.issue_with("weak-signature", NEW_KEY, here, "-sha1 -days 30");
-        let options = "[ca]\ndefault_ca=authority\n[authority]\ndatabase=index\nserial=serial\nnew_certs_dir=.\n\
-            default_md=sha256\npolicy=policy\nx509_extensions=extensions\n[policy]\ncommonName=supplied\n[extensions]\n";
-        for (file, text) in
-            [("index", String::new()), ("serial", "01\n".into()), ("options", format!("{options}{here}\n"))]
-        {
-            std::fs::write(self.path(file), text).expect("a writable directory");
-        }
-        self.openssl(&format!("req {NEW_KEY} -subj /CN=not-yet -keyout not-yet.key -out not-yet.csr"));
-        self.openssl(
-            "ca -batch -notext -config options -cert ca.pem -keyfile ca.key -startdate 20900101000000Z \
-             -enddate 20910101000000Z -in not-yet.csr -out not-yet.pem",
-        );
+        self.issue_in_year("not-yet", "not-yet", here, "-cert ca.pem -keyfile ca.key", 2090);
         self.issue("damaged", here, 30);
         self.openssl("x509 -in damaged.pem -outform DER -out damaged.der");
         let mut der = std::fs::read(self.path("damaged.der")).expect("a certificate");
@@ -118,6 +107,20 @@ impl Certificates {
         self.openssl(&format!("req {key} -subj /CN={name} -keyout {name}.key -out {name}.csr"));
         self.openssl(&format!(
             "x509 -req -in {name}.csr -CA ca.pem -CAkey ca.key -CAcreateserial -extfile extension {options} -out {name}.pem"
+        ));
+    }
+
+    /// Creates a certificate that is valid only in one year. Before OpenSSL 3.4, only `openssl ca` accepts dates.
+    fn issue_in_year(&self, name: &str, common_name: &str, extension: &str, signer: &str, year: u32) {
+        let options = "[ca]\ndefault_ca=authority\n[authority]\ndatabase=index\nrand_serial=yes\nnew_certs_dir=.\n\
+            default_md=sha256\npolicy=policy\nx509_extensions=extensions\n[policy]\ncommonName=supplied\n[extensions]\n";
+        for (file, text) in [("index", String::new()), ("options", format!("{options}{extension}\n"))] {
+            std::fs::write(self.path(file), text).expect("a writable directory");
+        }
+        self.openssl(&format!("req {NEW_KEY} -subj /CN={common_name} -keyout {name}.key -out {name}.csr"));
+        self.openssl(&format!(
+            "ca -batch -notext -config options {signer} -startdate {year}0101000000Z -enddate {year}1231000000Z \
+             -in {name}.csr -out {name}.pem"
         ));
     }
 
