@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -10,6 +11,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,9 +45,11 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 			When  map[string]any
 			Steps []map[string]any
 
-			RoundTrip  json.Number `json:"round_trip_ms"`
-			URLQuery   string      `json:"url_query"`
-			RetryCount *int        `json:"retry_count"`
+			RoundTrip    json.Number   `json:"round_trip_ms"`
+			URLQuery     string        `json:"url_query"`
+			RetryCount   *int          `json:"retry_count"`
+			OwnServer    bool          `json:"own_server"`
+			CloseTimeout time.Duration `json:"close_timeout_ms"`
 		}
 	}
 	readTable(t, "scenarios.json", &table)
@@ -64,6 +68,10 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 			if s.urlQuery = scenario.URLQuery; scenario.RetryCount != nil {
 				s.options = append(s.options, redlock.WithRetryCount(*scenario.RetryCount))
 			}
+			s.url, s.closeTimeout = nodes()[0], scenario.CloseTimeout*time.Millisecond
+			if scenario.OwnServer {
+				s.startServer()
+			}
 			if scenario.RoundTrip != "" {
 				s.proxyPort = s.network("PROXY", scenario.RoundTrip.String())
 			}
@@ -77,8 +85,9 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 }
 
 type step struct {
-	Do, Call, Form, Client, By, Is, Message, Action, Default, Mode, Name, Why string
+	Do, Call, Form, Client, By, Is, Message, Action, Default, Mode, Order, Why string
 
+	Name           *string
 	Times          *int
 	Count, Holders int
 	Pause          time.Duration `json:"ms"`
@@ -105,17 +114,20 @@ func parseStep(t *testing.T, id string, fields map[string]any) (parsed step) {
 
 // stage is the state of one scenario.
 type stage struct {
-	t           *testing.T
-	name        string
-	language    map[string]any
-	patience    time.Duration
-	proxyPort   string
-	urlQuery    string
-	options     []redlock.Option
-	main, other *redlock.Client
-	lease       *redlock.Lease
-	calls       map[string]*call
-	log         lockedBuffer
+	t            *testing.T
+	name         string
+	language     map[string]any
+	patience     time.Duration
+	url          string
+	closeTimeout time.Duration
+	order        func(line string) // nil without a server of its own
+	proxyPort    string
+	urlQuery     string
+	options      []redlock.Option
+	main, other  *redlock.Client
+	lease        *redlock.Lease
+	calls        map[string]*call
+	log          lockedBuffer
 
 	// mu guards what follows, and the fields of the calls.
 	mu               sync.Mutex
@@ -145,13 +157,16 @@ func (s *stage) connect(mode redlock.TestMode) {
 		}
 	}
 	open := func(options ...redlock.Option) *redlock.Client {
-		if s.proxyPort != "" {
-			c, err := redlock.New([]string{"redis://127.0.0.1:" + s.proxyPort}, options...)
+		if url := s.url; s.proxyPort != "" || s.order != nil {
+			if s.proxyPort != "" {
+				url = "redis://127.0.0.1:" + s.proxyPort
+			}
+			c, err := redlock.New([]string{url}, options...)
 			is(s.t, err, nil)
 			s.t.Cleanup(func() { c.Close() })
 			return c
 		}
-		c, err := connect(s.t, []string{nodes()[0] + s.urlQuery}, append(append(options, s.options...), redlock.WithTestMode(mode))...)
+		c, err := connect(s.t, []string{s.url + s.urlQuery}, append(append(options, s.options...), redlock.WithTestMode(mode))...)
 		is(s.t, err, nil)
 		return c
 	}
@@ -161,12 +176,29 @@ func (s *stage) connect(mode redlock.TestMode) {
 		Released: func(name string, _ time.Duration) { hear("released", name) },
 		Lost:     func(name string, _ error) { hear("lost", name) },
 	}), redlock.WithOnNotAcquired(func(name string, _ time.Duration, _ error) { hear("not_acquired", name) }), warningsTo(&s.log))
-	s.t.Cleanup(func() { s.ask("DEL", "") })
+	s.t.Cleanup(func() { commandTo(s.t, nodes()[0], "DEL", s.name) })
 }
 
-// ask sends a command with a key, by default that of the scenario, and returns the number in the reply.
+// startServer starts a server that the scenario may stop.
+func (s *stage) startServer() {
+	script := exec.Command("../../tests/conformance/own-server")
+	script.Stderr = os.Stderr
+	input, inputErr := script.StdinPipe()
+	output, outputErr := script.StdoutPipe()
+	is(s.t, errors.Join(inputErr, outputErr, script.Start()), nil)
+	s.t.Cleanup(func() { is(s.t, errors.Join(input.Close(), script.Wait()), nil) })
+	lines := bufio.NewScanner(output)
+	s.require(lines.Scan(), "the server does not start")
+	s.url = lines.Text()
+	s.order = func(line string) {
+		fmt.Fprintln(input, line)
+		s.require(lines.Scan() && lines.Text() == "ok", "the order has failed")
+	}
+}
+
+// ask sends a command with a key, and returns the number in the reply.
 func (s *stage) ask(command, key string) float64 {
-	number, err := strconv.ParseFloat(commandTo(s.t, nodes()[0], command, cmp.Or(key, s.name))[1:], 64)
+	number, err := strconv.ParseFloat(commandTo(s.t, s.url, command, key)[1:], 64)
 	is(s.t, err, nil)
 	return number
 }
@@ -281,19 +313,25 @@ func (s *stage) checkTerms(count int) {
 }
 
 // warnings counts the lines of the log that contain the lock name and the message.
-func (s *stage) warnings(message string) (count int) {
+func (s *stage) warnings(name, message string) (count int) {
 	for _, line := range strings.Split(s.log.String(), "\n") {
 		s.require(!strings.Contains(line, "<nil>"), line)
-		if strings.Contains(line, s.name) && strings.Contains(line, message) {
+		if strings.Contains(line, name) && strings.Contains(line, message) {
 			count++
 		}
 	}
 	return count
 }
 
-func (s *stage) close(releases bool) {
-	if !releases {
+func (s *stage) close(step step) {
+	if !step.Release {
 		is(s.t, s.main.Close(), nil)
+		return
+	}
+	if s.closeTimeout > 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), s.closeTimeout)
+		defer cancel()
+		is(s.t, s.main.Shutdown(ctx), map[string]error{"unknown": redlock.ErrUnknown}[step.Is])
 		return
 	}
 	// Shutdown waits for running blocks until its context ends.
@@ -305,7 +343,7 @@ func (s *stage) close(releases bool) {
 }
 
 func (s *stage) run(step step) {
-	c, ctx := s.calls[step.Call], context.Background()
+	c, ctx, name := s.calls[step.Call], context.Background(), *cmp.Or(step.Name, &s.name)
 	switch step.Do {
 	case "start":
 		s.start(step)
@@ -340,21 +378,23 @@ func (s *stage) run(step step) {
 		}
 	case "lease":
 		map[string]func(){"release": func() { is(s.t, s.lease.Unlock(), nil) }, "detach": s.lease.Detach, "drop_min_hold": s.lease.DropMinHold,
-			"unlock_token": func() { is(s.t, s.other.UnlockToken(ctx, step.Name, s.lease.Token()), nil) }}[step.Action]()
+			"unlock_token": func() { is(s.t, s.other.UnlockToken(ctx, name, s.lease.Token()), nil) }}[step.Action]()
 	case "close":
-		s.close(step.Release)
+		s.close(step)
+	case "server":
+		s.order(step.Order)
 	case "inspect":
 		found, err := s.main.Inspect(ctx, s.name)
 		s.require(err == nil && found.Held == step.Held && (step.Holders == 0 || len(found.Holders) == step.Holders), found, err)
 	case "key":
-		s.require(step.Is == "free" || s.ask("EXISTS", step.Name) == 1, "the key does not exist")
-		s.await(func() bool { return step.Is == "held" || s.ask("EXISTS", step.Name) == 0 })
+		s.require(step.Is == "free" || s.ask("EXISTS", name) == 1, "the key does not exist")
+		s.await(func() bool { return step.Is == "held" || s.ask("EXISTS", name) == 0 })
 	case "key_ttl":
 		ttl, _ := s.language[step.Default].(float64)
-		left := s.ask("PTTL", "")
+		left := s.ask("PTTL", name)
 		s.require(left > ttl/3 && left <= cmp.Or(ttl, float64(step.Max)), left)
 	case "delete_key":
-		s.ask("DEL", step.Name)
+		s.ask("DEL", name)
 	case "pause":
 		s.network("PAUSE", s.proxyPort, strconv.Itoa(int(step.Pause)))
 	case "sleep":
@@ -364,8 +404,8 @@ func (s *stage) run(step step) {
 		isSame := func(heard, event string) bool { return heard == event+" "+s.name }
 		s.require(s.holds(func() bool { return slices.EqualFunc(s.observed, step.Events, isSame) }), "the observer has heard something else")
 	case "logged":
-		s.await(func() bool { return step.Times != nil && *step.Times == 0 || s.warnings(step.Message) > 0 })
-		s.require(step.Times == nil || s.warnings(step.Message) == *step.Times, s.log.String())
+		s.await(func() bool { return step.Times != nil && *step.Times == 0 || s.warnings(name, step.Message) > 0 })
+		s.require(step.Times == nil || s.warnings(name, step.Message) == *step.Times, s.log.String())
 	case "break_observer":
 		s.holds(func() bool { s.isObserverBroken = true; return true })
 	case "test_mode":

@@ -1,6 +1,8 @@
 // Runs the tables that all languages share. Its input is the output of the script `scenarios`.
 #include "support.hpp"
 
+#include <sys/wait.h>
+
 #include <iostream>
 #include <map>
 #include <thread>
@@ -75,10 +77,64 @@ struct call {
     }
 };
 
+/// A server that the scenario may stop.
+class own_server {
+public:
+    explicit own_server(const std::string &script)
+    {
+        int ends[2];
+        REQUIRE(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
+        pid_ = fork();
+        REQUIRE(pid_ >= 0);
+        if (pid_ == 0) {
+            dup2(ends[1], STDIN_FILENO);
+            dup2(ends[1], STDOUT_FILENO);
+            close(ends[0]);
+            close(ends[1]);
+            execl(script.c_str(), script.c_str(), static_cast<char *>(nullptr));
+            _exit(127);
+        }
+        close(ends[1]);
+        fd_ = ends[0];
+        url = read_line();
+    }
+    own_server(const own_server &) = delete;
+    ~own_server()
+    {
+        // A later script may have inherited the descriptor, so closing it would not end the input.
+        shutdown(fd_, SHUT_WR);
+        close(fd_);
+        waitpid(pid_, nullptr, 0);
+    }
+
+    void order(const std::string &line) const
+    {
+        REQUIRE(dprintf(fd_, "%s\n", line.c_str()) > 0);
+        REQUIRE(read_line() == "ok");
+    }
+
+    std::string url;
+
+private:
+    std::string read_line() const
+    {
+        std::string line;
+        for (char next; read(fd_, &next, 1) == 1 && next != '\n';)
+            line += next;
+        return line;
+    }
+
+    pid_t pid_;
+    int fd_;
+};
+
 /// The state of one scenario.
 class stage {
 public:
-    explicit stage(const step &first) : name_(first.at("id")), patience_(time(first, "ms"))
+    explicit stage(const step &first)
+        : name_(first.at("id")), patience_(time(first, "ms")),
+          close_timeout_(time(first, first.count("close_timeout_ms") ? "close_timeout_ms" : "ms")),
+          server_(first.count("own_server") ? new own_server(first.at("own_server")) : nullptr), url_(server_ ? server_->url : nodes()[0])
     {
         redlock::observer told;
         told.acquired = [this](const std::string &name, redlock::observer::seconds) { hear("acquired", name); };
@@ -88,7 +144,7 @@ public:
         if (first.count("round_trip_ms"))
             proxy_port_ = network("PROXY " + first.at("round_trip_ms"));
         const std::string query = first.count("url_query") ? first.at("url_query") : "";
-        setenv("REDLOCK_SERVERS", (proxy_port_.empty() ? nodes()[0] + query : "redis://127.0.0.1:" + proxy_port_).c_str(), 1);
+        setenv("REDLOCK_SERVERS", (proxy_port_.empty() ? url_ + query : "redis://127.0.0.1:" + proxy_port_).c_str(), 1);
         main_ = redlock::client::from_environment(timeouts().observed_by(told));
         other_ = redlock::client::from_environment(timeouts().label("web-3:812"));
         key("DEL");
@@ -137,7 +193,11 @@ public:
         } else if (action == "lease" && fields["action"] == "unlock_token") {
             other_.unlock_token(fields["name"], lease_.token());
         } else if (action == "close") {
-            main_.close(fields["release"] == "true", patience_);
+            std::error_code code;
+            main_.close(fields["release"] == "true", close_timeout_, code);
+            CHECK(code.value() == (fields["is"] == "unknown" ? REDLOCK_E_UNKNOWN : REDLOCK_OK));
+        } else if (action == "server") {
+            server_->order(fields["order"]);
         } else if (action == "inspect") {
             const redlock::inspection found = main_.inspect(name_);
             CHECK(found.is_held() == (fields["held"] == "true"));
@@ -154,10 +214,9 @@ public:
         } else if (action == "observed") {
             await([&] { return observed() == fields["events"]; });
         } else if (action == "logged") {
-            await([&] {
-                const redlock::report report = main_.next_report();
-                return report.level() == REDLOCK_LEVEL_WARNING && has(report.message(), name_) && has(report.message(), fields["message"]);
-            });
+            const auto count = [&] { return warnings(fields.count("name") ? fields["name"] : name_, fields["message"]); };
+            await([&] { return fields["times"] == "0" || count() > 0; });
+            CHECK((fields["times"].empty() || std::to_string(count()) == fields["times"]));
         } else if (action == "break_observer") {
             is_observer_broken_ = true;
         } else {
@@ -177,14 +236,24 @@ private:
     redlock::options timeouts() const
     {
         redlock::options how;
-        if (proxy_port_.empty())
+        if (proxy_port_.empty() && !server_)
             how.node_timeout(seconds(2));
         return how;
     }
 
     long long key(const std::string &command, const std::string &name = "") const
     {
-        return std::stoll(ask(nodes()[0], command + " " + (name.empty() ? name_ : name)).substr(1));
+        return std::stoll(ask(url_, command + " " + (name.empty() ? name_ : name)).substr(1));
+    }
+
+    /// Counts the warnings of `main` so far that contain both texts.
+    std::ptrdiff_t warnings(const std::string &name, const std::string &message)
+    {
+        while (const redlock::report report = main_.next_report()) {
+            if (report.level() == REDLOCK_LEVEL_WARNING)
+                warnings_.push_back(report.message());
+        }
+        return std::count_if(warnings_.begin(), warnings_.end(), [&](const std::string &text) { return has(text, name) && has(text, message); });
     }
 
     template <class Condition>
@@ -251,7 +320,10 @@ private:
     }
 
     const std::string name_;
-    const milliseconds patience_;
+    const milliseconds patience_, close_timeout_;
+    const std::unique_ptr<own_server> server_;
+    const std::string url_;
+    std::vector<std::string> warnings_;
     std::string proxy_port_;
     std::mutex gate_;
     std::string observed_; // under gate_

@@ -1,16 +1,28 @@
 // The scenarios that all packages share. tests/conformance/README.md describes the steps.
 import assert from "node:assert/strict";
-import { after, describe, test } from "node:test";
+import { spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Redis } from "ioredis";
 import { Client, LockError, testing } from "libredlock";
 
 import { newProxy } from "./network.mjs";
-import { newName, patient, sharedTable, until, urls } from "./support.mjs";
+import { newName, patient, ROOT, sharedTable, until, urls } from "./support.mjs";
 
 /** @typedef {Record<string, any>} Step */
-/** @typedef {{ id: string, when?: object, round_trip_ms?: number, url_query?: string, retry_count?: number, steps: Step[] }} Scenario */
+/**
+ * @typedef {object} Scenario
+ * @property {string} id
+ * @property {object} [when]
+ * @property {number} [round_trip_ms]
+ * @property {string} [url_query]
+ * @property {number} [retry_count]
+ * @property {boolean} [own_server]
+ * @property {number} [close_timeout_ms]
+ * @property {Step[]} steps
+ */
 /**
  * @typedef {object} Call
  * @property {number} started
@@ -26,15 +38,26 @@ const [VALUE, THROWN] = [Symbol("the value of the block"), new Error("the error 
 /** @type {Record<string, string>} */
 const OPTIONS = { ttl_ms: "ttl", wait_ms: "wait", min_hold_ms: "minHold", limit: "limit", shared: "shared", fence: "fence", auto_extend: "autoExtend" };
 
-const admin = new Redis(String(urls[0]));
-after(() => admin.disconnect());
-
 /** @type {string[]} */
 const warnings = [];
 process.on("warning", ({ message }) => warnings.push(message));
 
 /** @param {() => unknown} condition */
 const eventually = (condition) => until(condition, table.patience_ms);
+
+/** Starts a server that a scenario may stop. */
+async function newServer() {
+  const script = spawn(`${ROOT}/tests/conformance/own-server`, { stdio: ["pipe", "pipe", "inherit"] });
+  const lines = createInterface(script.stdout)[Symbol.asyncIterator]();
+  return {
+    url: String((await lines.next()).value),
+    order: async (/** @type {string} */ line) => {
+      script.stdin.write(`${line}\n`);
+      assert.equal((await lines.next()).value, "ok");
+    },
+    end: () => script.stdin.end(),
+  };
+}
 
 /** @param {Record<string, unknown>} given */
 function optionsOf(given) {
@@ -46,6 +69,10 @@ function optionsOf(given) {
 class Adapter {
   #name;
   #proxy;
+  #server;
+  #admin;
+  #closeTimeout;
+  #firstWarning = warnings.length;
   /** @type {string[][]} */
   #observed = [];
   #isObserverBroken = false;
@@ -63,17 +90,22 @@ class Adapter {
   /**
    * @param {string} name
    * @param {import("./network.mjs").SlowProxy | undefined} proxy
+   * @param {Awaited<ReturnType<typeof newServer>> | undefined} server
    * @param {Scenario} scenario
    */
-  constructor(name, proxy, { url_query = "", retry_count }) {
+  constructor(name, proxy, server, { url_query = "", retry_count, close_timeout_ms }) {
     const record = (/** @type {string} */ event) => (/** @type {string} */ lock) => {
       this.#observed.push([event, lock]);
       assert.ok(!this.#isObserverBroken, "the observer is broken on purpose");
     };
     const observer = { acquired: record("acquired"), notAcquired: record("not_acquired"), released: record("released"), lost: record("lost") };
-    const [url, timeouts] = proxy ? [proxy.url, {}] : [urls[0] + url_query, { ...patient, retryCount: retry_count }];
+    const link = proxy ?? server;
+    const [url, timeouts] = link ? [link.url, {}] : [urls[0] + url_query, { ...patient, retryCount: retry_count }];
     this.#name = name;
     this.#proxy = proxy;
+    this.#server = server;
+    this.#admin = new Redis(server?.url ?? String(urls[0]), { lazyConnect: true });
+    this.#closeTimeout = close_timeout_ms;
     this.#clients = {
       main: new Client(url, { ...timeouts, observer }),
       other: new Client(url, { ...timeouts, label: "web-3:812" }),
@@ -185,8 +217,15 @@ class Adapter {
     return (actions[action] ?? assert.fail(`unknown action ${action}`))();
   }
 
-  close() {
-    return this.#client().close();
+  /** @param {Step} step */
+  close({ is = "value" }) {
+    assert.equal(is, "value");
+    return this.#client().close({ timeout: this.#closeTimeout });
+  }
+
+  /** @param {Step} step */
+  server({ order }) {
+    return (this.#server ?? assert.fail("there is no server of its own")).order(order);
   }
 
   /** @param {Step} step */
@@ -198,21 +237,21 @@ class Adapter {
   /** @param {Step} step */
   async key({ is, name = this.#name }) {
     if (is === "held") {
-      assert.equal(await admin.exists(name), 1);
+      assert.equal(await this.#admin.exists(name), 1);
     } else {
-      await eventually(async () => (await admin.exists(name)) === 0);
+      await eventually(async () => (await this.#admin.exists(name)) === 0);
     }
   }
 
   /** @param {Step} step */
   async key_ttl({ default: field, max_ms }) {
-    const [left, ttl] = [await admin.pttl(this.#name), language[field] ?? 0];
+    const [left, ttl] = [await this.#admin.pttl(this.#name), language[field] ?? 0];
     assert.ok(left > ttl / 3 && left <= (max_ms ?? ttl), `${left} ms`);
   }
 
   /** @param {Step} step */
   delete_key({ name = this.#name }) {
-    return admin.del(name);
+    return this.#admin.del(name);
   }
 
   /** @param {Step} step */
@@ -232,8 +271,8 @@ class Adapter {
   }
 
   /** @param {Step} step */
-  async logged({ message, times }) {
-    const found = () => warnings.filter((warning) => warning.includes(this.#name) && warning.includes(message));
+  async logged({ message, times, name = this.#name }) {
+    const found = () => warnings.slice(this.#firstWarning).filter((warning) => warning.includes(name) && warning.includes(message));
     await eventually(() => found().length >= (times ?? 1));
     assert.ok(times === undefined || found().length === times, found().join("\n"));
   }
@@ -253,9 +292,10 @@ class Adapter {
 
   /** @param {Scenario} scenario */
   static async run(scenario) {
-    const { id, round_trip_ms, steps } = scenario;
+    const { id, round_trip_ms, own_server, steps } = scenario;
     const name = `${newName()}-${id}`;
-    const adapter = new Adapter(name, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms), scenario);
+    const server = own_server ? await newServer() : undefined;
+    const adapter = new Adapter(name, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms), server, scenario);
     try {
       for (const step of JSON.parse(JSON.stringify(steps).replaceAll("$id", name))) {
         await Reflect.apply(Reflect.get(adapter, step["do"]), adapter, [{ ...step, ...step["except"]?.node }]);
@@ -263,6 +303,8 @@ class Adapter {
     } finally {
       await Promise.all(Object.values(adapter.#clients).map((client) => client.close()));
       adapter.#calls.forEach((call) => call.finish?.("return"));
+      adapter.#admin.disconnect();
+      server?.end();
       testing.mode = undefined;
     }
   }
@@ -270,10 +312,15 @@ class Adapter {
 
 const applicable = table.scenarios.filter(({ when = {} }) => Object.entries(when).every(([name, value]) => language[name] === value));
 
-// The test mode applies to all clients, so its scenarios run alone.
-for (const inTestMode of [false, true]) {
-  describe(inTestMode ? "in_the_test_mode" : "on_a_server", { concurrency: inTestMode ? 1 : 8 }, () => {
-    for (const scenario of applicable.filter(({ steps }) => steps.some((step) => step["do"] === "test_mode") === inTestMode)) {
+/**
+ * The test mode applies to all clients, and a warning without a lock name may come from any of them.
+ * @param {Step} step
+ */
+const concernsAll = (step) => step["do"] === "test_mode" || (step["do"] === "logged" && step["name"] === "");
+
+for (const isAlone of [false, true]) {
+  describe(isAlone ? "alone" : "together", { concurrency: isAlone ? 1 : 8 }, () => {
+    for (const scenario of applicable.filter(({ steps }) => steps.some(concernsAll) === isAlone)) {
       test(scenario.id, () => Adapter.run(scenario));
     }
   });

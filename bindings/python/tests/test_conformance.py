@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import Future
@@ -14,6 +16,7 @@ import pytest
 import redis
 from conftest import ROOT
 from network import Proxy
+from patient import sitecustomize
 
 from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostError, NotAcquiredError, Observer, testing
 
@@ -40,6 +43,21 @@ def eventually(check: Callable[[], object]) -> None:
     while not check():
         assert time.monotonic() < deadline
         time.sleep(0.005)
+
+
+class OwnServer:
+    """A server that the scenario may stop. Until the end of the test, the fixture does not raise the timeouts of new clients."""
+
+    def __init__(self, stack: contextlib.ExitStack, monkeypatch: pytest.MonkeyPatch) -> None:
+        for module in sitecustomize, sys.modules.get("sitecustomize", sitecustomize):
+            monkeypatch.setattr(module, "ROOM_MS", 0, raising=False)
+        command, pipe = [ROOT / "tests/conformance/own-server"], subprocess.PIPE
+        self.script: Any = stack.enter_context(subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True))
+        self.url: str = self.script.stdout.readline().strip()
+
+    def order(self, line: str) -> None:
+        print(line, file=self.script.stdin, flush=True)
+        assert self.script.stdout.readline() == "ok\n"
 
 
 class Recorder(Observer):
@@ -186,12 +204,14 @@ class Adapter:
     """Has one method for each kind of step."""
 
     def __init__(
-        self, api: Threads | Tasks, url: str, proxy: Proxy | None, name: str, stack: contextlib.ExitStack, log: Any, scenario: Any
+        self, api: Threads | Tasks, url: str, link: Any, name: str, stack: contextlib.ExitStack, log: Any, scenario: Any
     ) -> None:
         self.api, self.name, self.stack, self.observer, self.log = api, name, stack, Recorder(), log
         self.server = stack.enter_context(redis.Redis.from_url(url))
-        self.proxy = proxy
-        url, options = (proxy.url, {}) if proxy else (url + scenario.get("url_query", ""), {"node_timeout": 2})
+        #: The scenario's Proxy or OwnServer, if it has one.
+        self.link = link
+        self.close_options = {"timeout": scenario["close_timeout_ms"] / 1000} if "close_timeout_ms" in scenario else {}
+        url, options = (link.url, {}) if link else (url + scenario.get("url_query", ""), {"node_timeout": 2})
         if "retry_count" in scenario:
             options["retry_count"] = scenario["retry_count"]
         self.main = api.kind(url, **options, observer=self.observer)
@@ -265,8 +285,9 @@ class Adapter:
         else:
             self.api.run(getattr(self.lock, action))
 
-    def do_close(self, **options: bool) -> None:
-        self.api.run(self.main.close, **options)
+    def do_close(self, **options: Any) -> None:
+        assert options.pop("is", "value") == "value"
+        self.api.run(self.main.close, **options, **self.close_options)
 
     def do_inspect(self, held: bool, holders: int | None = None) -> None:
         found = self.api.run(self.main.inspect, self.name)
@@ -285,8 +306,10 @@ class Adapter:
         assert self.server.delete(name or self.name)
 
     def do_pause(self, ms: int) -> None:
-        assert self.proxy is not None
-        self.proxy.pause(ms)
+        self.link.pause(ms)
+
+    def do_server(self, order: str) -> None:
+        self.link.order(order)
 
     def do_sleep(self, ms: int) -> None:
         time.sleep(ms / 1000)
@@ -295,10 +318,10 @@ class Adapter:
         eventually(lambda: len(self.observer.calls) >= len(events))
         assert self.observer.calls == [(event, self.name) for event in events]
 
-    def do_logged(self, message: str, times: int | None = None) -> None:
+    def do_logged(self, message: str, times: int | None = None, name: str | None = None) -> None:
         def found() -> list[str]:
             warnings = [record.getMessage() for record in self.log.records if record.levelname == "WARNING"]
-            return [text for text in warnings if self.name in text and message in text]
+            return [text for text in warnings if (self.name if name is None else name) in text and message in text]
 
         eventually(lambda: times == 0 or found())
         assert times in (None, len(found()))
@@ -318,9 +341,13 @@ class Adapter:
 def test_a_scenario_has_the_shared_result(
     urls: list[str], name: str, caplog: Any, monkeypatch: pytest.MonkeyPatch, scenario: Any, kind: Any
 ) -> None:
-    proxy = Proxy(monkeypatch, scenario["round_trip_ms"]) if "round_trip_ms" in scenario else None
+    url = urls[0]
+    link: Any = Proxy(monkeypatch, scenario["round_trip_ms"]) if "round_trip_ms" in scenario else None
     with contextlib.closing(kind()) as api, contextlib.ExitStack() as stack:
-        adapter = Adapter(api, urls[0], proxy, f"{name}-{scenario['id']}", stack, caplog, scenario)
+        if scenario.get("own_server"):
+            link = OwnServer(stack, monkeypatch)
+            url = link.url
+        adapter = Adapter(api, url, link, f"{name}-{scenario['id']}", stack, caplog, scenario)
         for step in json.loads(json.dumps(scenario["steps"]).replace("$id", adapter.name)):
             fields = {**step, **step.get("except", {}).get("python", {})}
             getattr(adapter, f"do_{step['do']}")(**{key: fields[key] for key in fields.keys() - {"do", "except", "why"}})

@@ -9,7 +9,8 @@ class Scenario
   include RSpec::Matchers
   include Helpers
 
-  TABLE = JSON.parse(File.read(File.expand_path("../../../tests/conformance/scenarios.json", __dir__)), symbolize_names: true)
+  FOLDER = File.expand_path("../../../tests/conformance", __dir__)
+  TABLE = JSON.parse(File.read("#{FOLDER}/scenarios.json"), symbolize_names: true)
   LANGUAGE = TABLE.dig(:languages, :ruby)
   RESULTS = { Redlock::FFI::NotAcquiredError => "not_acquired", Redlock::FFI::LostError => "lost", Redlock::FFI::ClosedError => "closed",
               Redlock::FFI::InvalidError => "invalid", ArgumentError => "invalid" }.freeze
@@ -35,6 +36,8 @@ class Scenario
   def initialize(scenario)
     @scenario = scenario
     @proxy = scenario[:round_trip_ms] && SlowProxy.new(scenario[:round_trip_ms])
+    @own_server = scenario[:own_server] && IO.popen(["#{FOLDER}/own-server"], "r+")
+    @url = @own_server ? @own_server.gets.chomp : URLS.first
     @name = scenario[:id]
     @observer = Observer.new
     @log = capture_log
@@ -54,19 +57,20 @@ class Scenario
   ensure
     @calls.each_value { |call| call.thread.kill.join }
     @clients.each_value(&:close)
+    @own_server&.close
   end
 
   private
 
   def main = @clients.fetch("main")
   def patiently(&block) = eventually(TABLE[:patience_ms] / 1000, &block)
-  def ask(command, name = @name) = Integer(Helpers.ask(URLS.first, command, name).delete_prefix(":"))
+  def ask(command, name = @name) = Integer(Helpers.ask(@url, command, name).delete_prefix(":"))
   def now_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC, :millisecond)
 
   def new_client(**options)
-    return Redlock::FFI::Client.new(@proxy.url, **options) if @proxy
+    return Redlock::FFI::Client.new(@proxy&.url || @url, **options) if @proxy || @own_server
 
-    connect("#{URLS.first}#{@scenario[:url_query]}", **@scenario.slice(:retry_count), **options)
+    connect("#{@url}#{@scenario[:url_query]}", **@scenario.slice(:retry_count), **options)
   end
 
   def request(options)
@@ -104,7 +108,6 @@ class Scenario
   def step_sleep(ms:) = sleep(ms / 1000.0)
   def step_acquire(options:) = @lease = main.lock!(options.fetch(:name, @name), **request(options))
   def step_elapsed(call:, min_ms:, max_ms:) = expect(now_ms - @calls.fetch(call).started).to(be_between(min_ms, max_ms))
-  def step_close(**release) = main.close(**release, timeout: 10)
   def step_delete_key(name: @name) = ask("DEL", name)
   def step_break_observer = @observer.broken = true
   def step_test_mode(mode:) = Redlock::FFI.testing_mode = mode.to_sym
@@ -129,6 +132,16 @@ class Scenario
     result = thread.value
     expect({ value: "value", nil => "skipped" }[result] || { Thrown => "thrown", **RESULTS }.fetch(result.class, result)).to eq is
     expect(result.message).to include(message) if message
+  end
+
+  def step_close(is: "value", **release)
+    close = -> { main.close(**release, timeout: @scenario.fetch(:close_timeout_ms, 10_000) / 1000r) }
+    { "value" => false, "unknown" => true }.fetch(is) ? expect(&close).to(raise_error(Redlock::FFI::UnknownError)) : close.call
+  end
+
+  def step_server(order:)
+    @own_server.puts(order)
+    expect(@own_server.gets).to eq "ok\n"
   end
 
   def step_terms(count:)
@@ -156,8 +169,8 @@ class Scenario
     expect(ask("PTTL")).to be_between((ttl_ms / 3) + 1, max_ms || ttl_ms)
   end
 
-  def step_logged(message:, times: nil)
-    found = -> { @log.string.lines.select { |line| ["WARN", @name, message].all? { |part| line.include?(part) } } }
+  def step_logged(message:, times: nil, name: @name)
+    found = -> { @log.string.lines.select { |line| ["WARN", name, message].all? { |part| line.include?(part) } } }
     patiently { found.call.size >= (times || 1) }
     expect(found.call).to have_attributes(size: times) if times
   end

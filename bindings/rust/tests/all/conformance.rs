@@ -1,6 +1,8 @@
 //! The adapter for `tests/conformance/scenarios.json`, which the README beside that file describes.
 
 use std::collections::HashMap;
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -17,6 +19,10 @@ const TABLE: &str = include_str!("../../../../tests/conformance/scenarios.json")
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_crate_passes_the_shared_scenarios() {
+    // Some scenarios count warnings that name no lock, and other tests cause those too.
+    if support::ran_in_own_process() {
+        return;
+    }
     let table: Value = serde_json::from_str(TABLE).expect("JSON");
     // `tools/servers replicated` sets this variable, and names a master that has a replica.
     let cluster =
@@ -32,12 +38,17 @@ async fn the_crate_passes_the_shared_scenarios() {
     let scenarios: Vec<_> = list(&table["scenarios"]).iter().filter(applies).collect();
     assert!(scenarios.len() >= 30, "only {} scenarios apply", scenarios.len());
     for scenario in scenarios {
-        let mut stage = Stage::new(scenario, node, language);
+        let mut server = (scenario["own_server"] == true).then(OwnServer::start);
+        let own_node = server.as_mut().map(|server| Node::given(&server.read_line()));
+        let mut stage = Stage::new(scenario, own_node.as_ref().unwrap_or(node), language);
         for step in list(&scenario["steps"]) {
             let mut step: Value = serde_json::from_str(&step.to_string().replace("$id", stage.name)).expect("JSON");
             fields(&step["except"]["rust"].clone()).for_each(|(field, value)| step[field] = value.clone());
             println!("{}: {step}", stage.name);
-            stage.perform(&step).await;
+            match &mut server {
+                Some(server) if step["do"] == "server" => server.order(text(&step["order"])),
+                _ => stage.perform(&step).await,
+            }
         }
         stage.calls.values().filter_map(|call| call.task.as_ref()).for_each(JoinHandle::abort);
     }
@@ -91,6 +102,36 @@ impl Observer for Recorder {
 
     fn lost(&self, name: &str, _: &Error) {
         self.record("lost", name);
+    }
+}
+
+/// A server that the scenario may stop.
+struct OwnServer {
+    script: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl OwnServer {
+    fn start() -> OwnServer {
+        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/conformance/own-server"));
+        let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Python");
+        OwnServer { lines: BufReader::new(script.stdout.take().expect("a pipe")).lines(), script }
+    }
+
+    fn read_line(&mut self) -> String {
+        self.lines.next().expect("the script runs").expect("text")
+    }
+
+    fn order(&mut self, line: &str) {
+        writeln!(self.script.stdin.as_ref().expect("a pipe"), "{line}").expect("the script runs");
+        assert_eq!(self.read_line(), "ok");
+    }
+}
+
+impl Drop for OwnServer {
+    fn drop(&mut self) {
+        // This closes its input.
+        let _ = self.script.wait();
     }
 }
 
@@ -182,6 +223,7 @@ fn result_of(error: &Error) -> &'static str {
         ErrorKind::Lost => "lost",
         ErrorKind::Closed => "closed",
         ErrorKind::Invalid => "invalid",
+        ErrorKind::Unknown => "unknown",
         _ => "another error",
     }
 }
@@ -202,6 +244,9 @@ struct Stage<'a> {
     recorder: Recorder,
     calls: HashMap<String, Call>,
     history: History,
+    /// How often the message of each step had been logged before the scenario began.
+    #[cfg(feature = "tracing")]
+    earlier: HashMap<&'a str, usize>,
     guard: Option<Guard>,
 }
 
@@ -213,10 +258,14 @@ impl<'a> Stage<'a> {
             proxy.delay(round_trip_ms / 2);
             proxy
         });
-        let builder = match &proxy {
+        let mut builder = match &proxy {
             Some(proxy) => Client::builder().server(proxy.url()),
+            None if scenario["own_server"] == true => Client::builder().server(node.url()),
             None => patient().server(node.url() + scenario["url_query"].as_str().unwrap_or_default()),
         };
+        if !scenario["close_timeout_ms"].is_null() {
+            builder = builder.close_timeout(duration(&scenario["close_timeout_ms"]));
+        }
         let name = text(&scenario["id"]);
         let [main, other] = clients(builder.defaults_from_env(), &recorder);
         Stage {
@@ -229,6 +278,10 @@ impl<'a> Stage<'a> {
             recorder,
             calls: HashMap::new(),
             history: History::default(),
+            #[cfg(feature = "tracing")]
+            earlier: (list(&scenario["steps"]).iter().filter_map(|step| step["message"].as_str()))
+                .map(|message| (message, crate::logging::count(&["WARN", message])))
+                .collect(),
             guard: None,
         }
     }
@@ -277,7 +330,12 @@ impl<'a> Stage<'a> {
                 }
                 (other, _) => panic!("unknown action {other}"),
             },
-            "close" => soon(self.main.close()).await.expect("a close"),
+            "close" => {
+                drop(self.guard.take_if(|_| step["drops_guard"] == true));
+                let closed = soon(self.main.close()).await;
+                let found = closed.as_ref().map_or_else(result_of, |()| "value");
+                assert_eq!(found, step["is"].as_str().unwrap_or("value"), "{closed:?}");
+            }
             "inspect" => {
                 let found = self.main.inspect(self.name).await.expect("answers");
                 assert_eq!(found.is_held(), step["held"]);
@@ -300,8 +358,11 @@ impl<'a> Stage<'a> {
             "lose" => self.main.lose_lock(self.name).expect("a holder"),
             #[cfg(feature = "tracing")]
             "logged" => {
-                let texts = ["WARN", &format!("lock={:?}", self.name), text(&step["message"])];
-                let count = || crate::logging::count(&texts) as u64;
+                let message = text(&step["message"]);
+                let count = || match key {
+                    "" => (crate::logging::count(&["WARN", message]) - self.earlier[message]) as u64,
+                    _ => crate::logging::count(&["WARN", &format!("lock={key:?}"), message]) as u64,
+                };
                 until("the warning is logged", || count() >= step["times"].as_u64().unwrap_or(1)).await;
                 assert!(step["times"].is_null() || step["times"] == count());
             }
