@@ -201,6 +201,8 @@ impl Drop for Term<'_> {
 async fn finish(guard: Guard) -> Result<(), Error> {
     let verdict = guard.check();
     let held = Arc::clone(&guard.held);
+    // After a close, the verdict is `Closed` even if the work has outlived its lock.
+    let expiry = held.notice_loss();
     let verdict = match guard.unlock().await {
         Err(error) if error.kind() == ErrorKind::Lost => verdict.and(Err(error)),
         Err(error) => {
@@ -210,7 +212,7 @@ async fn finish(guard: Guard) -> Result<(), Error> {
         Ok(()) => verdict,
     };
     // The error alone is not enough, because programs often spawn the work and never look at its result.
-    if let Some(why) = verdict.as_ref().err().filter(|why| why.kind() == ErrorKind::Lost) {
+    if let Some(why) = verdict.as_ref().err().filter(|why| why.kind() == ErrorKind::Lost).or(expiry.as_ref()) {
         held.warn_of_loss("locks were lost", format_args!("{why}"));
     }
     verdict
