@@ -33,7 +33,9 @@ func (s *leaseState) unlockOutside() (err error) {
 // fake day takes seconds at most.
 func (e *engine) pollLock(ctx context.Context, r *request, s *leaseState) error {
 	single, begun := *r, time.Now()
-	single.WaitMs = 0
+	if r.WaitMs != 0 {
+		single.WaitMs, single.Retries = 0, 0
+	}
 	for retries := int64(0); ; retries++ {
 		err := e.lock(ctx, &single, s)
 		waited := time.Since(begun)

@@ -281,8 +281,12 @@ func (m *Mutex) lock(ctx context.Context, tries int) error {
 	// Rounded up, because the client warns of a wait below a millisecond.
 	wait := (m.wait(tries) + time.Millisecond - 1).Truncate(time.Millisecond)
 	lock := func(wait time.Duration) (*redlock.Lease, error) {
-		return client.Lock(ctx, m.name, redlock.WithTTL(m.expiry), ownership, redlock.WithWait(wait),
-			redlock.WithoutWatch(), redlock.WithoutReportRemaining())
+		options := []redlock.LockOption{redlock.WithTTL(m.expiry), ownership, redlock.WithWait(wait),
+			redlock.WithoutWatch(), redlock.WithoutReportRemaining()}
+		if wait == 0 {
+			options = append(options, redlock.WithRetries(0)) // One try is one attempt, even after split votes.
+		}
+		return client.Lock(ctx, m.name, options...)
 	}
 	lease, err := lock(wait)
 	if wait > 0 && m.timeout() == libraryTimeouts && errors.Is(err, redlock.ErrNoQuorum) {
@@ -374,7 +378,7 @@ func (m *Mutex) ExtendContext(ctx context.Context) (bool, error) {
 			m.hidden.Detach() // It releases what is left of the lost lease, which must not happen to the new key.
 		}
 		lease, again := client.Lock(orBackground(ctx), m.name, redlock.WithTTL(m.expiry), redlock.WithToken(m.value), redlock.WithWait(0),
-			redlock.WithoutWatch(), redlock.WithoutReportRemaining())
+			redlock.WithRetries(0), redlock.WithoutWatch(), redlock.WithoutReportRemaining())
 		if again == nil {
 			lease.Detach()
 		}

@@ -174,6 +174,30 @@ func TestALockThatIsTakenSaysWhere(t *testing.T) {
 	}
 }
 
+func TestOneTryIsOneAttemptAlsoIfTheVotesAreSplit(t *testing.T) {
+	mutex := newRedsync(t).NewMutex(name(t))
+	for _, pool := range pools(t)[2:] {
+		rival := New(pool)
+		defer rival.Close()
+		if err := rival.NewMutex(mutex.Name()).Lock(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	client, err := mutex.client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, _ := client.Stats()
+	for range 5 {
+		if err := mutex.TryLock(); !errors.Is(err, ErrFailed) {
+			t.Fatal(err)
+		}
+	}
+	if after, err := client.Stats(); err != nil || after.Attempts != before.Attempts+5 {
+		t.Errorf("%d attempts, %v", after.Attempts-before.Attempts, err)
+	}
+}
+
 func TestAnExpiredLockIsTakenBackWhereAskedFor(t *testing.T) {
 	rs := newRedsync(t)
 	plain := rs.NewMutex(name(t), WithExpiry(200*time.Millisecond))

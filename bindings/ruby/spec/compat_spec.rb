@@ -113,6 +113,12 @@ RSpec.describe Redlock::Client do
       expect(seconds { manager.lock(name, 10_000, retry_count: 2, retry_delay: 100, retry_jitter: 0) }).to be >= 0.2
     end
 
+    it "makes no more attempts if the votes are split" do
+      URLS.last(3).each_with_index { |url, rival| Helpers.ask(url, "SET", name, rival.to_s, "PX", "30000") }
+      attempts = -> { other.__send__(:client).stats.attempts }
+      expect { other.lock(name, 10_000, retry_count: 4, retry_delay: 1, retry_jitter: 0) }.to change(&attempts).by(5)
+    end
+
     it "gets a lock that is released meanwhile" do
       info = manager.lock(name, 30_000)
       unlock_before_retry = lambda do |_attempt|
