@@ -36,7 +36,7 @@ impl Machine {
         let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
         let (round, attempt) = match &mut lock.phase {
             Phase::Voting(attempt) => (&mut self.leases[*attempt].votes, Some(*attempt)),
-            Phase::Asking(round) => (&mut **round, None),
+            Phase::Asking(explanation) => (&mut explanation.round, None),
             _ => return,
         };
         for at in late.iter() {
@@ -60,7 +60,7 @@ impl Machine {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return None };
         match &lock.phase {
             Phase::Voting(attempt) => Some((lock, &self.leases.get(*attempt)?.votes)),
-            Phase::Asking(round) => Some((lock, round)),
+            Phase::Asking(explanation) => Some((lock, &explanation.round)),
             _ => None,
         }
     }
@@ -70,15 +70,17 @@ impl Machine {
             // The attempt has its quorum, and only waits for the application's event loop.
             return None;
         }
-        self.rivals_cutoff(round, at).into_iter().chain(self.callers_cutoff(lock, round, at)).min()
+        self.rivals_cutoff(lock, round, at).into_iter().chain(self.callers_cutoff(lock, round, at)).min()
     }
 
     /// If a node has refused the attempt and a quorum is connected, the other nodes get only the node timeout to
-    /// connect. The votes may be split between several clients, which may all be waiting for this attempt's keys.
-    fn rivals_cutoff(&self, round: &Round, at: NodeId) -> Option<u64> {
+    /// connect. The votes may be split between several clients, which may all be waiting for this attempt's keys. A call
+    /// without a wait grants that time only once, and not again when it retries.
+    fn rivals_cutoff(&self, lock: &LockOp, round: &Round, at: NodeId) -> Option<u64> {
+        let is_retry = lock.params.wait_ms == Some(0) && lock.lost_races > 0;
         let has_quorum = || self.nodes.iter().filter(|node| node.is_up()).count() >= self.quorum;
         (!round.not.is_empty() && !self.is_connected(at) && has_quorum())
-            .then(|| round.asked.mono_after_ms(self.timeouts.reply_ms))
+            .then(|| round.asked.mono_after_ms(if is_retry { 0 } else { self.timeouts.reply_ms }))
     }
 
     /// Once the caller's waiting time is over, a node gets only the usual timeouts, and not the patient ones. A distant

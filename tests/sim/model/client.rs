@@ -106,7 +106,7 @@ impl Client {
                 claim: wanted.claim(fence),
                 ttl_ms: TTL_MS,
                 wait_ms: Some(if act == Act::Wait { WAIT_MS } else { 0 }),
-                retries: Some(1),
+                retries: Some(u64::from(act == Act::Wait)),
                 token: None,
                 explain: false,
                 auto_extend: false,

@@ -271,7 +271,7 @@ fn without_a_max_ttl_the_longest_ttl_so_far_decides() {
 const HOUR_MS: u64 = 3_600_000;
 
 fn named(name: &str, ttl_ms: u64) -> LockParams {
-    LockParams { claim: name.as_bytes().into(), ..one_attempt(ttl_ms) }
+    LockParams { claim: name.as_bytes().into(), retries: Some(0), ..one_attempt(ttl_ms) }
 }
 
 /// Submits an operation that all nodes confirm, except that node 2 refuses. Returns whether node 0 has counted.
@@ -293,7 +293,13 @@ fn without_a_max_ttl_a_long_time_guards_only_its_own_names() {
     let by_token = Operation::ExtendToken { key: b"daily"[..].into(), token: b"t"[..].into(), ttl_ms: HOUR_MS };
     let uses: [&dyn Fn(&mut Scripted) -> Operation; 4] = [
         &|_| Operation::Lock(named("daily", HOUR_MS)),
-        &|_| Operation::Lock(LockParams { claim: minimum.clone().claim().expect("valid"), ..one_attempt(TTL_MS) }),
+        &|_| {
+            Operation::Lock(LockParams {
+                claim: minimum.clone().claim().expect("valid"),
+                retries: Some(0),
+                ..one_attempt(TTL_MS)
+            })
+        },
         &|_| by_token.clone(),
         &|script| {
             let op = script.submit(Operation::Lock(named("daily", TTL_MS)));

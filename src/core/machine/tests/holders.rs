@@ -114,7 +114,7 @@ fn a_question_about_the_holder_that_is_refused_ends_the_attempt_all_the_same() {
 fn an_attempt_is_not_repeated_while_the_holder_is_asked_for() {
     let mut script = Scripted::connected(Config::new(3));
     script.down(2);
-    let op = script.submit(Operation::Lock(LockParams { explain: true, ..one_attempt(TTL_MS) }));
+    let op = script.submit(Operation::Lock(LockParams { explain: true, retries: Some(0), ..one_attempt(TTL_MS) }));
     script.reply(0, Reply::Not);
     script.reply(1, Reply::Done);
     script.pass_ms(NODE_TIMEOUT_MS / 2);

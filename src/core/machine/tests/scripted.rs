@@ -166,9 +166,9 @@ impl Scripted {
         op
     }
 
-    /// Starts a single attempt for the resource "r".
+    /// Starts a single attempt for the resource "r", which is not repeated after split votes.
     pub fn lock(&mut self, ttl_ms: u64) -> OpId {
-        self.submit(Operation::Lock(LockParams { fence: self.fence, ..one_attempt(ttl_ms) }))
+        self.submit(Operation::Lock(LockParams { fence: self.fence, retries: Some(0), ..one_attempt(ttl_ms) }))
     }
 
     /// The node answers its oldest request.
