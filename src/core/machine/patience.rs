@@ -33,10 +33,14 @@ impl Machine {
         (!self.timeouts.is_exact()).then(|| self.timeouts.reply_ns().saturating_add(connect_ns))
     }
 
+    /// Whether the node is connected and answers within the node timeout.
+    pub(super) fn is_prompt(&self, node: NodeId) -> bool {
+        self.nodes[node].is_up() && !self.nodes[node].is_slow()
+    }
+
     /// Whether the other nodes that are connected and answer in time are too few for a quorum.
     fn depends_on(&self, node: NodeId) -> bool {
-        let is_prompt = |other: NodeId| other != node && self.nodes[other].is_up() && !self.nodes[other].is_slow();
-        self.all_nodes().filter(is_prompt).len() < self.quorum
+        self.all_nodes().filter(|other| other != node && self.is_prompt(other)).len() < self.quorum
     }
 
     /// Whether an operation still lacks a quorum of answers to this request. That can be so although enough other nodes

@@ -1,0 +1,164 @@
+//! "Busy" means that somebody has the lock: split votes are tried again, and nodes that stall are no holder.
+
+use super::scripted::{Scripted, one_attempt};
+use crate::core::config::{Config, NODE_TIMEOUT_MS, Patience};
+use crate::core::operation::{Input, LockParams, OpId, Operation};
+use crate::core::report::Status;
+use crate::core::request::{How, NodeId, Remaining, Reply, Request};
+
+const TTL_MS: u64 = 10_000;
+
+fn lock(script: &mut Scripted, wait_ms: Option<u64>, retries: Option<u64>) -> OpId {
+    script.submit(Operation::Lock(LockParams { wait_ms, retries, ..one_attempt(TTL_MS) }))
+}
+
+/// The node answers all requests as if `holder` had the lock there. An empty one means that the lock is free.
+fn serve(script: &mut Scripted, node: NodeId, holder: &str) {
+    while let Some(request) = script.asked[node].front() {
+        let reply = match request {
+            Request::Grant { how: How::Lock, .. } if !holder.is_empty() => Reply::Not,
+            Request::Holder { .. } => Reply::Holder(holder.as_bytes().into()),
+            Request::Remaining { .. } => Reply::Remaining(Remaining::Ms(TTL_MS)),
+            _ => Reply::Done,
+        };
+        script.reply(node, reply);
+    }
+}
+
+/// The first nodes answer at once until the operation ends. Returns how long that took.
+fn serve_until_end(script: &mut Scripted, holders: &[&str]) -> u64 {
+    let mut took_ms = 0;
+    loop {
+        while script.asked[..holders.len()].iter().any(|asked| !asked.is_empty()) {
+            holders.iter().enumerate().for_each(|(node, holder)| serve(script, node, holder));
+        }
+        if !script.completed.is_empty() {
+            return took_ms;
+        }
+        took_ms += script.pass_until_due(1_000);
+        assert!(took_ms < 5_000, "it does not end");
+    }
+}
+
+#[test]
+fn split_votes_are_tried_again_three_times_unless_the_caller_allows_fewer() {
+    for (retries, attempts) in [(None, 4), (Some(u64::MAX), 4), (Some(1), 2), (Some(0), 1)] {
+        let mut script = Scripted::connected(Config::new(3)).with_high_jitter();
+        let op = lock(&mut script, Some(0), retries);
+        let took_ms = serve_until_end(&mut script, &["", "b", "c"]);
+        assert_eq!(script.failure(op).status, Status::NotAcquired);
+        assert_eq!(script.machine.stats().attempts, attempts, "{retries:?}");
+        assert_eq!(took_ms, [0, 4, 4 + 8, 4 + 8 + 16][attempts as usize - 1]);
+    }
+    let mut script = Scripted::connected(Config { retry_count: Some(0), ..Config::new(3) });
+    lock(&mut script, Some(0), None);
+    serve_until_end(&mut script, &["", "b", "c"]);
+    assert_eq!(script.machine.stats().attempts, 1, "the limit of the handle");
+}
+
+#[test]
+fn the_retry_gets_a_lock_that_the_others_have_given_up() {
+    let mut script = Scripted::connected(Config::new(3)).with_high_jitter();
+    let op = lock(&mut script, Some(0), None);
+    script.reply(0, Reply::Done);
+    script.reply(1, Reply::Not);
+    script.reply(2, Reply::Not);
+    assert!(matches!(script.asked[0].front(), Some(Request::Release { .. })), "before the pause");
+    serve_until_end(&mut script, &["", "", ""]);
+    script.lease(op);
+}
+
+#[test]
+fn a_holder_with_a_quorum_causes_no_retry() {
+    for holders in [["", "b", "b"], ["b", "b", ""]] {
+        let mut script = Scripted::connected(Config::new(3));
+        let op = lock(&mut script, Some(0), None);
+        assert_eq!(serve_until_end(&mut script, &holders), 0);
+        assert_eq!(script.failure(op).status, Status::NotAcquired);
+        assert_eq!(script.machine.stats().attempts, 1);
+    }
+}
+
+#[test]
+fn an_own_lease_causes_no_retry_although_one_of_its_nodes_is_down() {
+    let mut script = Scripted::connected(Config::new(3));
+    let own = script.lock(TTL_MS);
+    serve_until_end(&mut script, &["b", "", ""]);
+    script.lease(own);
+    (0..2).for_each(|_| script.down(2));
+    lock(&mut script, Some(0), None);
+    serve_until_end(&mut script, &["", "own"]);
+    assert_eq!(script.machine.stats().attempts, 2);
+}
+
+#[test]
+fn a_node_that_is_down_or_silent_prevents_no_retry_and_is_awaited_only_once() {
+    type Trouble = fn(&mut Scripted);
+    let troubles: [(Trouble, u64); 3] = [
+        (|script| script.down(2), 0),
+        (|script| script.handle(Input::Dialing { node: 2 }), NODE_TIMEOUT_MS),
+        (|script| script.up(2, "process 2", 86_400, 0), NODE_TIMEOUT_MS),
+    ];
+    for (trouble, awaited_ms) in troubles {
+        let mut script = Scripted::new(Config::new(3));
+        script.machine.set_patience(Patience::Full);
+        (0..2).for_each(|node| script.up(node, &format!("process {node}"), 86_400, 0));
+        trouble(&mut script);
+        let op = lock(&mut script, Some(0), None);
+        let took_ms = serve_until_end(&mut script, &["", "b"]);
+        assert_eq!(script.failure(op).status, Status::NotAcquired);
+        assert_eq!(script.machine.stats().attempts, 4);
+        assert!((awaited_ms..awaited_ms + 10).contains(&took_ms), "{took_ms} ms");
+    }
+}
+
+fn single_node() -> Scripted {
+    let mut script = Scripted::connected(Config::new(1));
+    script.machine.set_patience(Patience::Full);
+    script
+}
+
+#[test]
+fn calls_behind_an_unanswered_attempt_get_no_quorum_within_their_wait_and_a_node_timeout() {
+    for wait_ms in [20, 500] {
+        let mut script = single_node();
+        let ops = [(); 8].map(|()| lock(&mut script, Some(wait_ms), None));
+        script.attend_for_ms(wait_ms + NODE_TIMEOUT_MS, |_| {});
+        assert_eq!(ops.map(|op| script.failure(op).status), [Status::NoQuorum; 8]);
+    }
+}
+
+#[test]
+fn a_call_behind_a_slow_attempt_that_wins_is_told_that_the_lock_is_busy() {
+    let mut script = single_node();
+    let (first, second) = (lock(&mut script, None, None), lock(&mut script, Some(20), None));
+    script.attend_for_ms(30, |_| {});
+    script.reply(0, Reply::Done);
+    script.reply(0, Reply::Not);
+    script.lease(first);
+    assert_eq!(script.failure(second).status, Status::NotAcquired);
+}
+
+/// There may be thousands of them, so they must not all make an attempt.
+#[test]
+fn calls_behind_a_known_holder_end_without_an_attempt() {
+    for (is_own, is_released) in [(true, false), (true, true), (false, false)] {
+        let mut script = single_node();
+        let own = is_own.then(|| {
+            let op = script.lock(TTL_MS);
+            script.reply(0, Reply::Done);
+            script.lease(op)
+        });
+        lock(&mut script, None, None);
+        let behind = lock(&mut script, Some(50), None);
+        serve(&mut script, 0, "b");
+        script.pass_ms(49);
+        if let Some(lease) = own.filter(|_| is_released) {
+            script.submit(Operation::Unlock { lease });
+        }
+        let attempts = script.machine.stats().attempts;
+        script.pass_ms(1);
+        assert_eq!(script.failure(behind).status, Status::NotAcquired);
+        assert_eq!(script.machine.stats().attempts, attempts);
+    }
+}
