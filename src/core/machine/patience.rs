@@ -52,7 +52,7 @@ impl Machine {
             return attempt.is_some_and(|attempt| attempt.votes.done.len() + attempt.votes.not.len() < self.quorum);
         }
         let round = match call_of(reply_to).and_then(|op| self.ops.get(op)) {
-            Some(Op::Unlock(round)) => round,
+            Some(Op::Unlock(unlock)) => &unlock.round,
             Some(Op::Extend(extend)) => &extend.round,
             Some(Op::ByToken(call)) => &call.round,
             Some(Op::Inspect(inspect)) => &inspect.round,

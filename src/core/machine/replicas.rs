@@ -10,22 +10,21 @@
 //! its key is gone. A grant that too few replicas have confirmed is treated like one whose answer was lost: it does not
 //! count, but its key may exist.
 //!
-//! An answer that would end a lease needs the same confirmation. A replaced master may lack the lease's key, or still have
-//! that of an earlier holder.
+//! An answer that would end a lease, or make its release report a loss, needs the same confirmation. A replaced master may
+//! lack the lease's key, or still have that of an earlier holder.
 //!
 //! Only the success of an unlock is reported at once, because it makes no lock count.
 
 use std::sync::Arc;
 
 use super::{Context, Machine};
-use crate::core::operation::OpId;
 use crate::core::quorum::NodeSet;
-use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply, Request, RequestKind};
+use crate::core::request::{Bytes, Cause, Fault, FaultKind, NodeId, Reply, Request, RequestKind};
 use crate::core::state::connection::Connection;
 use crate::core::state::lease::Stage;
-use crate::core::state::node::Node;
+use crate::core::state::node::{LinkState, Node};
 use crate::core::state::node_timers::NodeTimer;
-use crate::core::state::ops::Op;
+use crate::core::state::ops::{Op, UnlockOp};
 use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::state::replicas::Heard;
 use crate::core::state::search::PROBE_INTERVAL_NS;
@@ -74,7 +73,12 @@ impl Machine {
                     let fault = Fault::new(FaultKind::Refused, "too many pushes before the replicas confirmed");
                     self.process_held(cx, from, Some(&fault));
                 } else if !confirmations.is_asked() {
-                    // The check of a key is sent without a `WAIT`.
+                    // The check of a key and a release are sent without a `WAIT`, and the release without a write.
+                    if let Some(release) = reply_to.and_then(ReplyTo::release).cloned()
+                        && self.nodes[from].link() == LinkState::Up
+                    {
+                        self.write_once(cx.now, NodeSet::of(from), release.claim.key(), &release.token);
+                    }
                     self.ask_replicas(cx.now, NodeSet::of(from));
                     self.nodes[from].restart_timeouts(cx.now);
                 } else if is_release && !confirmations.has_extension {
@@ -153,10 +157,10 @@ impl Machine {
         match heard {
             Heard::Reply(reply) => {
                 self.track_releases(cx.now, node, &reply);
-                let waiter = self.asker(node);
+                let wanted = self.lock_to_probe(cx.now, node, &reply);
                 self.answered(cx, node, |machine, cx| machine.node_replied(cx, node, &reply));
-                if let Some(waiter) = waiter {
-                    self.probe_for_waiter(cx, node, waiter);
+                if let Some(key) = wanted {
+                    self.probe_master(cx, node, &key);
                 }
             }
             Heard::Retry(fault) => self.answered(cx, node, |machine, cx| machine.send_again(cx, node, fault)),
@@ -164,31 +168,35 @@ impl Machine {
         }
     }
 
-    /// The operation that has sent the node's oldest request, if that is a request which waiters send.
-    fn asker(&self, node: NodeId) -> Option<OpId> {
-        match self.nodes[node].connection.in_flight.front()?.reply_to {
-            ReplyTo::Question(op) | ReplyTo::Ticket { op, .. } => Some(op),
-            ReplyTo::Vote { lease, .. } => match self.leases.get(lease)?.stage {
-                Stage::Attempt(op) => Some(op),
-                _ => None,
+    /// If `reply` to the node's oldest request refuses a lock or keeps a call waiting, and the master has not been checked
+    /// recently, returns the lock's key.
+    fn lock_to_probe(&self, now: Now, at: NodeId, reply: &Reply) -> Option<Bytes> {
+        let node = &self.nodes[at];
+        let claim = match node.connection.in_flight.front()?.reply_to {
+            ReplyTo::Vote { lease, .. } if matches!(reply, Reply::Not | Reply::Taken(_) | Reply::Free(_)) => {
+                &self.leases.get(lease).filter(|lease| matches!(lease.stage, Stage::Attempt(_)))?.claim
+            }
+            ReplyTo::Question(op) | ReplyTo::Ticket { op, .. } => match self.ops.get(op)? {
+                Op::Lock(lock) => &lock.params.claim,
+                _ => return None,
             },
-            _ => None,
-        }
+            _ => return None,
+        };
+        let checked_mono_ns = node.search.probed_mono_ns.max(node.process.met_mono_ns);
+        (now.mono_ns >= checked_mono_ns.saturating_add(PROBE_INTERVAL_NS)).then(|| claim.key().clone())
     }
 
-    /// Checks from time to time that the master which keeps `op` waiting still has its replicas. A replaced master never
+    /// Checks that the master which says that the lock `key` is taken still has its replicas. A replaced master never
     /// hears of the holder's release, and only a failed `WAIT` makes the client look for the new one.
-    fn probe_for_waiter(&mut self, cx: &mut Context<'_>, at: NodeId, op: OpId) {
-        let (Some(Op::Lock(lock)), node) = (self.ops.get(op), &mut self.nodes[at]) else { return };
-        let due_mono_ns = lock.submitted.mono_ns.max(node.search.probed_mono_ns).saturating_add(PROBE_INTERVAL_NS);
-        if cx.now.mono_ns < due_mono_ns || !node.is_up() || node.is_full() {
+    fn probe_master(&mut self, cx: &mut Context<'_>, at: NodeId, key: &Bytes) {
+        let node = &mut self.nodes[at];
+        if !node.is_up() || node.is_full() {
             return;
         }
         node.search.probed_mono_ns = cx.now.mono_ns;
         // The dummy key needs the same permission as a writer flag.
         if node.can_block_readers(cx.now) {
-            let key = lock.params.claim.key().clone();
-            self.probe_replicas(cx.now, at, &key, cx.entropy.token());
+            self.probe_replicas(cx.now, at, key, cx.entropy.token());
         } else {
             self.ask_replicas(cx.now, NodeSet::of(at));
         }
@@ -207,6 +215,11 @@ impl Machine {
         match *reply_to {
             ReplyTo::Renewal { .. } | ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. } => {
                 reply.brief() == Reply::Not
+            }
+            // The deadline shows that the lease was valid until its release. If the deadline has passed, nothing speaks
+            // against the denial, and it must not turn into a release that is merely unconfirmed.
+            ReplyTo::Release { op: Some(op), .. } => {
+                matches!((reply, self.ops.get(op)), (Reply::Not, Some(Op::Unlock(UnlockOp { has_expired: false, .. }))))
             }
             ReplyTo::Check(lease) => self.leases.get(lease).and_then(|lease| lease.is_found_by(reply)) == Some(false),
             _ => false,

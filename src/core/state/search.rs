@@ -5,7 +5,7 @@ use crate::core::time::{NS_PER_MS, Now};
 /// Minimum time between two searches for a node's master, unless a call is waiting for the search.
 pub const SEARCH_INTERVAL_NS: u64 = 1_000 * NS_PER_MS;
 
-/// How often a client that waits for a lock checks that its master still has its replicas.
+/// How often a client that is refused a lock, or waits for one, checks that its master still has its replicas.
 pub const PROBE_INTERVAL_NS: u64 = 2_000 * NS_PER_MS;
 
 /// The state of the search for a node's master. All times are on the wait clock.
@@ -20,7 +20,7 @@ pub struct MasterSearch {
     /// The time at which the client finished closing its old connection gracefully, which means after waiting for the
     /// requests in flight. While it is still waiting for them, this is the deadline of that wait.
     left_mono_ns: u64,
-    /// When a waiter last checked that the master has its replicas.
+    /// When a call for a taken lock last checked that the master has its replicas.
     pub probed_mono_ns: u64,
 }
 

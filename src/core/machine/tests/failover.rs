@@ -471,3 +471,54 @@ fn the_extension_of_a_released_lease_is_not_repeated_on_the_new_master() {
     script.answer_all(&Reply::Done, &read_only());
     assert_eq!(script.failure(extension).status, Status::Lost);
 }
+
+#[test]
+fn refused_attempts_check_every_two_seconds_that_the_master_has_replicas() {
+    let mut script = replicated();
+    for (later_ms, is_probed) in [(1_999, false), (1, true), (1_000, false), (1_000, true)] {
+        script.pass_ms(later_ms);
+        let op = script.lock(TTL_MS);
+        script.reply(0, Reply::Not);
+        assert_eq!(script.failure(op).status, Status::NotAcquired, "the caller does not wait for the check");
+        script.reply(0, CONFIRMED);
+        assert_eq!(!script.kinds().is_empty(), is_probed);
+        script.answer_all(&Reply::Done, &CONFIRMED);
+    }
+    script.pass_ms(2_000);
+    script.lock(TTL_MS);
+    script.reply(0, Reply::Not);
+    script.reply(0, CONFIRMED);
+    script.answer_all(&Reply::Done, &UNCONFIRMED);
+    assert!(!script.machine.is_connected(0), "it looks for the new master");
+}
+
+#[test]
+fn a_release_reports_a_loss_only_if_replicas_follow_the_master_that_denies_it() {
+    for (confirmation, status) in [(CONFIRMED, Status::Lost), (UNCONFIRMED, Status::NoQuorum)] {
+        let mut script = replicated();
+        let lease = script.confirmed_lock(one_attempt(TTL_MS));
+        script.down(0);
+        let unlock = script.submit(Operation::Unlock { lease });
+        script.up(0, "another master", 86_400, 0);
+        assert!(matches!(script.reply(0, Reply::Not), Request::Release { .. }));
+        assert!(script.result(unlock).is_none());
+        assert!(matches!(script.reply(0, Reply::Done), Request::Grant { ttl_ms: 1, .. }), "a write for WAIT to cover");
+        script.reply(0, confirmation);
+        assert_eq!(script.failure(unlock).status, status);
+        if status == Status::NoQuorum {
+            script.up(0, "process 0", 86_400, 0);
+            assert_eq!(script.kinds(), [RequestKind::Release], "the real master still has the key");
+        }
+    }
+}
+
+#[test]
+fn after_the_deadline_a_denied_release_is_a_loss_without_any_replica() {
+    let mut script = replicated();
+    let lease = script.confirmed_lock(one_attempt(TTL_MS));
+    script.now.lease_ns += 2 * TTL_MS * 1_000_000;
+    let unlock = script.submit(Operation::Unlock { lease });
+    script.answer_all(&Reply::Not, &UNCONFIRMED);
+    let failure = script.failure(unlock);
+    assert_eq!((failure.status, failure.nodes.len()), (Status::Lost, 1));
+}
