@@ -3,25 +3,40 @@
 //! Gateways drop connections without traffic, often silently, and a frozen or sleeping machine sends no keep-alive
 //! probes. So if the first request after a long time gets no answer, a new connection is more promising than an error.
 //! This prolongs the call, so it is done only in place of a patient timeout (`patience.rs`), never of an exact one.
+//!
+//! The server may also just have stalled, and then executes the old connection's requests when it goes on. So the last
+//! requests on that connection release the keys of the attempts in it.
+
+use std::sync::Arc;
 
 use super::{Context, Machine};
-use crate::core::operation::OpId;
+use crate::core::operation::{LeaseId, OpId};
+use crate::core::quorum::NodeSet;
 use crate::core::request::{Fault, FaultKind, NodeId};
+use crate::core::state::lease::Stage;
 use crate::core::state::ops::Op;
 use crate::core::state::pending::ReplyTo;
-use crate::core::time::NS_PER_MS;
+use crate::core::state::releases::PendingRelease;
+use crate::core::time::{NS_PER_MS, Now};
 
 /// After this time without traffic, a gateway may have forgotten a connection.
 const IDLE_NS: u64 = 60_000 * NS_PER_MS;
 
 impl Machine {
-    /// Whether the node's oldest unanswered request was the first after a long time without traffic.
-    pub(super) fn was_idle(&self, at: NodeId) -> bool {
+    /// Whether the node's oldest unanswered request was the first after a long time without traffic, and the connection
+    /// can be dropped without leaving a key. It cannot if it carries an attempt with a token that the caller chose,
+    /// because only the answer shows whether a key with that token may be deleted (`reused_tokens.rs`).
+    pub(super) fn is_worth_replacing(&self, at: NodeId) -> bool {
         let node = &self.nodes[at];
+        let needs_answer = |to: &ReplyTo| match to {
+            ReplyTo::Vote { .. } => self.takes_turns(to),
+            _ => matches!(to, ReplyTo::Abandoned(_)),
+        };
         node.connection
             .in_flight
             .front()
             .is_some_and(|first| first.queued.mono_ns.saturating_sub(node.alive_mono_ns) >= IDLE_NS)
+            && !node.connection.in_flight.iter().any(|sent| needs_answer(&sent.reply_to))
     }
 
     /// Drops the node's connection. A lock call makes another attempt, as after any lost connection. Extensions and
@@ -29,6 +44,7 @@ impl Machine {
     /// if the server had executed the first one, the call would wrongly report a lost lock.
     #[cold]
     pub(super) fn replace_idle_connection(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let withdrawn = self.withdraw_attempts(cx.now, at);
         let (node, mut repeated) = (&mut self.nodes[at], Vec::new());
         for pending in node.connection.in_flight.range_mut(node.connection.judged..) {
             let original = pending.clone();
@@ -44,5 +60,26 @@ impl Machine {
         let fault = Fault::new(FaultKind::Unreachable, "no answer on a connection that had been idle");
         self.drop_connection(cx, at, fault.clone());
         repeated.into_iter().for_each(|pending| self.repeat(cx, at, pending, fault.clone()));
+        // An attempt may still win on the other nodes. It must not restore its key here while that release may follow.
+        let node = &mut self.nodes[at];
+        for (_, release) in withdrawn.into_iter().filter(|(attempt, _)| self.leases.contains_key(*attempt)) {
+            node.releases.lose_sight(cx.now, node.connections, release);
+        }
+    }
+
+    /// Sends a release behind each attempt that the node has not answered. Returns the attempts and their releases.
+    fn withdraw_attempts(&mut self, now: Now, at: NodeId) -> Vec<(LeaseId, Arc<PendingRelease>)> {
+        let release_of = |reply_to: &ReplyTo| {
+            let ReplyTo::Vote { lease: id, .. } = *reply_to else { return None };
+            let lease = self.leases.get(id)?;
+            let is_open = matches!(lease.stage, Stage::Attempt(_)) && !lease.granted.contains(at);
+            is_open.then(|| (id, lease.release(now, &self.config, false)))
+        };
+        let withdrawn: Vec<_> =
+            self.nodes[at].connection.in_flight.iter().filter_map(|sent| release_of(&sent.reply_to)).collect();
+        for (_, release) in &withdrawn {
+            self.send(now, NodeSet::of(at), release.request(now), ReplyTo::Nobody);
+        }
+        withdrawn
     }
 }

@@ -1,8 +1,8 @@
 //! Connections, and attempts to connect, that nobody has attended for a long time.
 
-use super::scripted::Scripted;
+use super::scripted::{Scripted, one_attempt};
 use crate::core::config::{Config, PATIENT_REPLY_MS, Patience};
-use crate::core::operation::{Input, LeaseId, Operation};
+use crate::core::operation::{Input, LeaseId, LockParams, Operation};
 use crate::core::report::Status;
 use crate::core::request::{How, Reply, Request};
 
@@ -71,4 +71,59 @@ fn an_old_refusal_fails_no_call_whether_it_is_read_before_the_call_or_in_it() {
         script.reply(0, Reply::Done);
         script.lease(op);
     }
+}
+
+fn with_token(wait_ms: Option<u64>) -> Operation {
+    Operation::Lock(LockParams { wait_ms, token: Some(b"chosen"[..].into()), ..one_attempt(TTL_MS) })
+}
+
+#[test]
+fn a_server_that_has_only_stalled_finds_a_release_behind_the_attempt() {
+    let (mut script, _) = idle_for(600_000, Patience::Full);
+    script.lock(TTL_MS);
+    reconnect_after_silence(&mut script);
+    let [Request::Grant { token: set, .. }, Request::Release { token: deleted, .. }] = &script.abandoned[..] else {
+        panic!("{:?}", script.abandoned)
+    };
+    assert_eq!(set, deleted);
+}
+
+#[test]
+fn an_attempt_with_a_chosen_token_keeps_its_connection_and_leaves_no_key() {
+    for wait_ms in [50, 5_000] {
+        let (mut script, lease) = idle_for(600_000, Patience::Full);
+        script.forget(lease);
+        let op = script.submit(with_token(Some(wait_ms)));
+        script.attend_for_ms(PATIENT_REPLY_MS + 500, |_| {});
+        assert!(script.machine.is_connected(0));
+        script.reply(0, Reply::Done);
+        assert!(matches!(script.reply(0, Reply::Done), Request::Release { .. }));
+        script.attend_for_ms(500, |script| {
+            while !script.asked[0].is_empty() {
+                script.reply(0, Reply::Done);
+            }
+        });
+        assert_eq!(script.result(op).map(|result| result.is_ok()), Some(wait_ms > 50));
+    }
+}
+
+/// The old connection could not be closed on the server, so its release may still delete a key that is restored.
+#[test]
+fn an_attempt_that_wins_on_the_other_nodes_sets_no_key_where_its_release_may_follow() {
+    let mut script = Scripted::connected(Config::new(3));
+    script.machine.set_patience(Patience::Full);
+    script.pass_ms(600_000);
+    let op = script.lock(TTL_MS);
+    script.reply(1, Reply::Done);
+    script.pass_ms(50);
+    script.machine.flushed(script.now, 2);
+    script.attend_for_ms(PATIENT_REPLY_MS - 40, |_| {});
+    assert!(!script.machine.is_connected(0));
+    script.reply(2, Reply::Done);
+    let lease = script.lease(op);
+    script.up(0, "process 0", 86_400, 0);
+    let extension = script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
+    (1..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+    assert!(matches!(script.result(extension), Some(Ok(_))));
+    assert!(script.asked[0].is_empty(), "{:?}", script.asked[0]);
 }

@@ -34,6 +34,8 @@ pub struct Scripted {
     pub now: Now,
     /// The unanswered requests of each node.
     pub asked: Vec<VecDeque<Request>>,
+    /// The unanswered requests of the last connection that the machine has given up.
+    pub abandoned: Vec<Request>,
     pub completed: Vec<(OpId, Result<Completion, Failure>)>,
     /// Nodes to which a connection was to be made at once.
     pub dialled: Vec<NodeId>,
@@ -74,6 +76,7 @@ impl Scripted {
             machine,
             now,
             asked,
+            abandoned: Vec::new(),
             completed: Vec::new(),
             dialled: Vec::new(),
             views: Vec::new(),
@@ -217,7 +220,7 @@ impl Scripted {
                 Output::Send { nodes, request } => {
                     nodes.iter().for_each(|node| self.asked[node].push_back(request.clone()));
                 }
-                Output::Reset { node } => self.asked[node].clear(),
+                Output::Reset { node } => self.abandoned = self.asked[node].drain(..).collect(),
                 Output::Dial { node } => self.dialled.push(node),
                 Output::Completed { op, result } => self.completed.push((op, result)),
                 Output::Lease { lease, view } => self.views.push((lease, view)),
