@@ -98,11 +98,12 @@ impl World {
     /// A call may fail only because of what clients have done with the lock.
     pub fn check_harmless_failure(&mut self, client: usize, pending: &Pending, failure: &Failure) {
         let has = |is_meant: fn(&Outcome) -> bool| failure.nodes.iter().any(|report| is_meant(&report.outcome));
+        let wait_ms = pending.terms.wait_ms.filter(|&wait_ms| wait_ms > 0).unwrap_or(u64::MAX).min(WAIT_MIN_MS);
         let is_excused = match (pending.asked, failure.status) {
             (Asked::Ready, _) | (_, Status::Lost) => true,
             (_, Status::NotAcquired) => failure.nodes.is_empty() || has(|outcome| matches!(outcome, Outcome::Held(_))),
             // The last attempt of a call that has waited for a busy lock is cut short. Its clock may run fast.
-            (Asked::Lock { .. }, _) => (self.now - pending.submitted_ns) * 101 / 100 >= WAIT_MIN_MS * NS_PER_MS,
+            (Asked::Lock { .. }, _) => (self.now - pending.submitted_ns) * 101 / 100 >= wait_ms * NS_PER_MS,
             (Asked::Extend { claim, .. }, _) => {
                 let token = self.clients[client].claims[claim].token;
                 self.clients[client].fate(token).is_robbed

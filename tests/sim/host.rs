@@ -100,6 +100,13 @@ impl World {
         self.handle(client, Input::Down { node, fault });
     }
 
+    /// Sends what is queued for a connection that the machine gives up.
+    fn transmit_last(&mut self, client: usize, node: usize) {
+        let conn = self.clients[client].links[node].conn();
+        let last: Vec<_> = self.clients[client].unsent.extract_if(.., |(unsent, _)| Some(*unsent) == conn).collect();
+        last.into_iter().for_each(|(conn, item)| self.transmit(conn, item));
+    }
+
     fn give_up(&mut self, client: usize, node: usize) {
         self.clients[client].missed |= !self.clients[client].accepted & (1 << node);
         let now = self.clients[client].now(self.now);
@@ -172,6 +179,7 @@ impl World {
                         self.hear(conn, resource, token, &reply);
                     }
                     self.conns[conn].unanswered -= 1;
+                    self.clients[client].note_news(&reply);
                     let before = about.and_then(|(_, token)| self.before_release(client, kind, &reply, token));
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
                     self.check_warning(client, before);
@@ -192,6 +200,7 @@ impl World {
                 Message::Push(push) => {
                     tell!(self, "c{client} <- n{node} {push:?}");
                     self.conns[conn].was_flushed |= push == Push::Flush;
+                    self.clients[client].history.refusal = None;
                     self.handle(client, Input::Push { node, push });
                 }
                 Message::Moved => self.redirected(client, node),
@@ -274,6 +283,8 @@ impl World {
                 }
                 Output::Reset { node } => {
                     tell!(self, "c{client} gives up its connection to n{node}");
+                    self.transmit_last(client, node);
+                    self.check_last_requests(client, node);
                     self.give_up(client, node);
                 }
                 Output::Dial { node } => {
@@ -302,6 +313,7 @@ impl World {
                 self.note_question(client, &request);
                 self.note_departure(client, node, &request);
                 self.check_nothing_new(conn, &request);
+                self.check_memory(client, &request);
                 self.conns[conn].unanswered += 1;
                 self.clients[client].unsent.push((conn, Item::Request(request)));
             }
@@ -310,6 +322,9 @@ impl World {
     }
 
     fn completed(&mut self, client: usize, op: OpId, result: Result<Completion, Failure>) {
+        if self.ends_inside(client, op, &result) {
+            return;
+        }
         let of = &mut self.clients[client];
         let Some(at) = of.pending.iter().position(|pending| pending.op == op) else {
             if of.close.as_ref().is_some_and(|close| close.has_begun(op)) {

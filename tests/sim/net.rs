@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use redlock::core::request::{Bytes, Lineage, Push, Reply, Request, RequestKind, ServerInfo};
 
+use crate::busy::Proof;
 use crate::rng::TokenId;
 
 pub type ConnId = usize;
@@ -70,6 +71,7 @@ pub struct Conn {
     pub was_flushed: bool,
     /// It has changed data that no replica has confirmed to it yet.
     pub has_written: bool,
+    pub proof: Proof,
     /// Messages in flight, with their time of arrival.
     pub to_server: VecDeque<(u64, Item)>,
     pub to_client: VecDeque<(u64, Message)>,
@@ -107,6 +109,7 @@ impl Conn {
             unanswered: 0,
             was_flushed: false,
             has_written: false,
+            proof: Proof::default(),
             to_server: VecDeque::new(),
             to_client: VecDeque::new(),
             last_to_server: 0,

@@ -7,6 +7,7 @@ use redlock::core::request::{Bytes, How, Lineage, Reply, Request, ServerInfo, TI
 use crate::clock::Clock;
 use crate::rng::{Rng, TokenId};
 use crate::server;
+use crate::workloads::INNER_PREFIX;
 
 /// How a server currently responds to commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -418,7 +419,7 @@ pub fn about(request: &Request) -> Option<(u8, TokenId)> {
         // The key that a client sets only to give `WAIT` a write to wait for.
         Request::Grant { claim, .. } if claim.key().ends_with(b":replicas-checked") => None,
         Request::Grant { claim, token, .. } | Request::Release { claim, token } => {
-            Some((resource_of(claim.key()), TokenId::of(token)))
+            (!claim.key().starts_with(INNER_PREFIX.as_bytes())).then(|| (resource_of(claim.key()), TokenId::of(token)))
         }
         _ => None,
     }

@@ -15,6 +15,8 @@ use crate::world::{Event, World, tell};
 
 /// Only a server that says so has lost a key.
 const EVIDENCE: &str = "silence ends no lease";
+/// Nor does the word of a server that no replica follows.
+const AUTHORITY: &str = "a replaced master reports no loss";
 /// Extensions wait for a replaced master only if the lease has relied on that master.
 const PATIENCE: &str = "a new master extends its own leases";
 /// A request that a cluster has redirected is repeated within the call.
@@ -188,6 +190,24 @@ impl World {
         let is_excused = fate.is_robbed || fate.is_ambiguous || fate.is_left || fate.denied != 0;
         if !(is_excused || may_be_unfit || self.knobs.faults.iter().any(is_doubtful)) {
             self.fail(EVIDENCE, format!("{} was lost although no server has denied its key", named(token)));
+        }
+    }
+
+    /// A call has failed. If it released a valid lease, a master that was replaced must not make it report a loss.
+    pub fn check_reported_loss(&mut self, client: usize, pending: &Pending, failure: &Failure) {
+        let (Asked::Unlock { claim }, Status::Lost, [report]) = (pending.asked, failure.status, &failure.nodes[..])
+        else {
+            return;
+        };
+        let of = &self.clients[client];
+        let claim = of.claims[claim];
+        let was_valid = claim.state == LeaseState::Released && claim.valid_until_ns > pending.submitted_lease_ns;
+        let is_misled =
+            of.links[0].conn().is_some_and(|conn| self.conns[conn].is_misled && self.conns[conn].is_to_former);
+        // A server whose memory is full refuses the write for which `WAIT` would wait.
+        if was_valid && is_misled && report.outcome == Outcome::NotMine && !self.knobs.faults.contains(&Injected::Mood)
+        {
+            self.fail(AUTHORITY, format!("the release of {} failed with {failure}", named(claim.token)));
         }
     }
 

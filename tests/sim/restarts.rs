@@ -5,14 +5,15 @@ use std::ops::Range;
 
 use redlock::core::config::{Config, RestartGuard};
 use redlock::core::operation::LeaseState;
-use redlock::core::report::{Failure, Outcome};
-use redlock::core::request::{How, Lineage, MAX_NODES, Reply, Request, ServerInfo};
+use redlock::core::report::{Failure, Outcome, Status};
+use redlock::core::request::{How, Lineage, MAX_NODES, Remaining, Reply, Request, ServerInfo};
+use redlock::core::time::NS_PER_MS;
 use redlock::core::validity::upper_bound;
 
 use crate::client::{Asked, Claim, Client, Pending};
 use crate::kinds::Kinds;
 use crate::knobs::Fault;
-use crate::node::RESOURCES_MAX;
+use crate::node::{RESOURCES_MAX, about};
 use crate::rng::TokenId;
 use crate::trace::named;
 use crate::world::World;
@@ -22,6 +23,9 @@ const RESTORATION: &str = "a missing key is restored";
 
 /// The restart guard refuses a vote only while a forgotten lease of that lock may last.
 const GUARD: &str = "a guard lasts no longer than needed";
+
+/// With a single server, a client stays away from a lock that it was refused before a restart.
+const MEMORY: &str = "a refusal is remembered through a restart";
 
 /// A replica that has run for this long is older than any schedule.
 const OLD_S: u64 = 3_600;
@@ -41,6 +45,20 @@ pub struct History {
     replication_id: String,
     /// When the client last completed a handshake with each node. The server process is at least that old.
     pub connected_ns: [u64; MAX_NODES],
+    /// The last refusal by the only server, unless the client may have heard more about that lock since.
+    pub refusal: Option<Refusal>,
+}
+
+/// A refusal that did not say for how long the lock is taken.
+#[derive(Debug, Clone, Copy)]
+pub struct Refusal {
+    resource: u8,
+    /// When the refused call began.
+    asked_ns: u64,
+    /// When the client had connected to the server.
+    connected_ns: u64,
+    /// How often the server had been started.
+    starts: u32,
 }
 
 impl Client {
@@ -67,6 +85,15 @@ impl Client {
     /// The server may have lost all keys of this client, and the client is told so.
     pub fn doubt_keys(&mut self, server: usize) {
         self.fates.iter_mut().for_each(|fate| fate.doubted |= 1 << server);
+    }
+
+    /// The client reads a reply. That a key is missing on another connection says nothing about its holder.
+    pub fn note_news(&mut self, reply: &Reply) {
+        let History { refusal, connected_ns, .. } = &mut self.history;
+        refusal.take_if(|refusal| match reply {
+            Reply::Remaining(Remaining::Absent) | Reply::Done => refusal.connected_ns == connected_ns[0],
+            _ => true,
+        });
     }
 
     /// The client has connected to another process than the last time.
@@ -104,6 +131,35 @@ impl World {
     pub fn trusts_successors(&self, client: usize) -> bool {
         let is_confirmed = self.knobs.confirms && self.knobs.hides_one_in == 0;
         is_confirmed && self.goes_by_sightings(client) && !self.clients[client].history.has_seen_restart
+    }
+
+    /// A call has failed.
+    pub fn note_refusal(&mut self, client: usize, pending: &Pending, failure: &Failure) {
+        let Asked::Lock { wanted, .. } = pending.asked else { return };
+        let is_refused = failure.nodes.iter().any(|report| matches!(report.outcome, Outcome::Held(_)));
+        let is_unread =
+            failure.status == Status::NotAcquired && pending.terms.wait_ms == Some(0) && !pending.terms.explain;
+        let is_simple = self.knobs.kinds == Kinds::Plain && !self.knobs.confirms && self.knobs.hides_one_in == 0;
+        if is_refused && is_unread && is_simple && self.goes_by_sightings(client) {
+            let history = &mut self.clients[client].history;
+            let (connected_ns, starts) = (history.connected_ns[0], self.nodes[0].starts);
+            history.refusal =
+                Some(Refusal { resource: wanted.first(), asked_ns: pending.submitted_ns, connected_ns, starts });
+        }
+    }
+
+    /// A client sends a request. It must not ask a new server process for a lock whose holder may still be working.
+    pub fn check_memory(&mut self, client: usize, request: &Request) {
+        let (Request::Grant { how: How::Lock, .. }, Some((resource, _))) = (request, about(request)) else { return };
+        let History { refusal, connected_ns, .. } = self.clients[client].history;
+        let Some(refusal) = refusal.filter(|refusal| refusal.resource == resource) else { return };
+        let is_restarted = self.nodes[0].starts > refusal.starts && self.nodes[0].promotions == 0;
+        // The clocks of the simulator differ by a few percent.
+        let may_last = self.now < refusal.asked_ns + self.knobs.ttls_ms[0] * NS_PER_MS * 9 / 10;
+        let is_asking_it = |conn: usize| self.conns[conn].is_server_open && connected_ns[0] > self.nodes[0].started_ns;
+        if is_restarted && may_last && self.clients[client].links[0].conn().is_some_and(is_asking_it) {
+            self.fail(MEMORY, format!("c{client} asks for {resource} again"));
+        }
     }
 
     /// Checks that a failed lock call blames the restart guard only for nodes that could be guarded when the call began.

@@ -27,6 +27,7 @@ impl World {
             };
             self.note(format!("c{client}.{} {:?} ended: {text}", pending.worker, pending.op));
         }
+        self.check_answer(client, pending, result);
         match result {
             Ok(completion) => self.check_success(client, pending, completion),
             Err(failure) => {
@@ -35,6 +36,8 @@ impl World {
                 self.check_harmless_failure(client, pending, failure);
                 self.check_guards(client, pending, failure);
                 self.check_failover_cause(client, pending, failure);
+                self.check_reported_loss(client, pending, failure);
+                self.note_refusal(client, pending, failure);
             }
         }
     }

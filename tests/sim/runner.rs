@@ -156,6 +156,8 @@ impl Summary {
         self.faults += other.faults;
         self.guarded += other.guarded;
         self.covered += other.covered;
+        self.rounds += other.rounds;
+        self.unserved += other.unserved;
     }
 }
 
@@ -179,6 +181,7 @@ impl fmt::Display for Outcome {
             total.faults,
         )?;
         writeln!(f, "{} guarded, with {} losses of data that excuse nothing", total.guarded, total.covered)?;
+        writeln!(f, "{} rounds of a scheduled job, {} skipped by all clients", total.rounds, total.unserved)?;
         write!(
             f,
             "locked {}, not locked {}, extended {}, unlocked {}, lost {}",

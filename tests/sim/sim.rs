@@ -6,6 +6,7 @@
 //!
 //! `model/` tries small scenarios completely.
 
+mod busy;
 mod checks;
 mod client;
 mod clock;
@@ -31,6 +32,7 @@ mod trace;
 mod traffic;
 mod waiting;
 mod work;
+mod workloads;
 mod world;
 
 use knobs::Mode;
@@ -48,7 +50,16 @@ fn no_schedule_breaks_a_promise() {
     let outcome = play_all(number_from_env("SEEDS").unwrap_or(SEEDS), Mode::Promise, &only);
     println!("{outcome}");
     assert!(outcome.failure.is_none(), "a promise was broken");
-    assert!(outcome.total.locked > 0 && outcome.total.extended > 0 && outcome.total.unlocked > 0, "nothing happened");
+    assert!(outcome.total.locked > 0 && outcome.total.unlocked > 0, "nothing happened");
+    assert!(outcome.total.extended > 0 || !only.is_empty(), "nothing was extended");
+}
+
+#[test]
+fn fewer_than_one_round_in_a_hundred_has_no_winner() {
+    let outcome = play_all(number_from_env("SEEDS").unwrap_or(0).max(20 * SEEDS), Mode::Promise, "workload: Cron");
+    println!("{outcome}");
+    assert!(outcome.failure.is_none(), "a promise was broken");
+    assert!(outcome.total.unserved * 100 < outcome.total.rounds);
 }
 
 #[test]

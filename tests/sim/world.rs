@@ -6,6 +6,7 @@ use std::collections::BinaryHeap;
 
 use redlock::core::time::NS_PER_MS;
 
+use crate::busy::Contention;
 use crate::client::Client;
 use crate::knobs::{Guarding, Knobs, Mode};
 use crate::net::Conn;
@@ -68,6 +69,9 @@ pub struct Summary {
     pub guarded: u64,
     /// Restarts and failovers with losses that the guard covers.
     pub covered: u64,
+    /// How often all clients tried a free lock at once, and how often all were told that it is busy.
+    pub rounds: u64,
+    pub unserved: u64,
 }
 
 /// If a schedule has more events than this, the library causes them itself: clients may repeat an attempt each
@@ -104,6 +108,7 @@ pub struct World {
     /// Since when each resource has been free on each node; `u64::MAX`: it is not.
     pub free_since: Vec<[u64; node::RESOURCES_MAX]>,
     pub turns: [Turns; node::RESOURCES_MAX],
+    pub contention: Contention,
     /// When a client last had no connection to a server, or one that was not served in time.
     pub last_unheard_ns: u64,
     pub summary: Summary,
@@ -157,6 +162,7 @@ impl World {
             quiet_until_ns: vec![0; knobs.node_count],
             free_since: vec![[u64::MAX; node::RESOURCES_MAX]; knobs.node_count],
             turns: [Turns::default(); node::RESOURCES_MAX],
+            contention: Contention::default(),
             last_unheard_ns: 0,
             summary: Summary { guarded: u64::from(knobs.guarding != Guarding::Partly), ..Summary::default() },
             violation: None,
@@ -176,6 +182,7 @@ impl World {
             debug_assert!(at >= self.now, "time goes forward");
             self.now = at;
             self.happen(event);
+            self.note_contention();
             if self.knobs.is_peaceful || self.is_calm {
                 self.check_availability();
                 self.check_writer();
