@@ -5,8 +5,8 @@ use std::process::Command;
 use crate::behaviour::loss;
 use crate::locking::*;
 use redlock::core::report::Status;
-use redlock::engine::LeaseState;
-use support::{Cluster, SOON, TempDir, wait_for};
+use redlock::engine::{LeaseState, LockRequest, Options};
+use support::{Cluster, Node, SOON, TempDir, wait_for};
 
 const SHIM: &str = r#"
 #define _GNU_SOURCE
@@ -30,16 +30,37 @@ int clock_gettime(clockid_t id, struct timespec *time)
 }
 "#;
 
-/// The inner part of the next test. It runs in a process in which a preloaded library replaces the clocks.
-#[test]
-fn after_a_jump_of_the_clock() {
-    let Ok(urls) = std::env::var("REDLOCK_TEST_SHIMMED") else { return };
+/// Sets the clocks of a process that [`run_shimmed`] has started forward.
+fn jump(boottime_s: libc::c_long, realtime_s: libc::c_long) {
     // SAFETY: the name is NUL-terminated, and the function of the preloaded library has this type.
     let jump: extern "C" fn(libc::c_long, libc::c_long) = unsafe {
         let symbol = libc::dlsym(libc::RTLD_DEFAULT, c"shim_jump".as_ptr());
         assert!(!symbol.is_null(), "preloaded");
         std::mem::transmute(symbol)
     };
+    jump(boottime_s, realtime_s);
+}
+
+/// Runs the inner part of a test in a process in which a preloaded library replaces the clocks.
+fn run_shimmed(test: &str, urls: &[String]) {
+    let directory = TempDir::new();
+    let (source, shim) = (directory.path().join("shim.c"), directory.path().join("shim.so"));
+    std::fs::write(&source, SHIM).expect("a writable directory");
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&shim).arg(&source).arg("-ldl");
+    assert!(compiler.status().expect("cc is there").success());
+    let mut inner = Command::new(std::env::current_exe().expect("we are a file"));
+    inner.args(["--exact", &format!("clock_jumps::{test}"), "--nocapture"]);
+    inner.env("LD_PRELOAD", &shim).env("REDLOCK_TEST_SHIMMED", urls.join(","));
+    let output = inner.output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && said.contains("inner half passed"), "{said}");
+}
+
+/// The inner part of the next test.
+#[test]
+fn after_a_jump_of_the_clock() {
+    let Ok(urls) = std::env::var("REDLOCK_TEST_SHIMMED") else { return };
     let urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
     let handle = connect_with(&urls, &options());
     // Suspending a machine advances both clocks; after a pause of a virtual machine, only the wall clock is ahead.
@@ -68,16 +89,31 @@ fn after_a_jump_of_the_clock() {
 /// The machine was suspended, or its virtual machine paused, for two minutes.
 #[test]
 fn after_a_jump_of_the_clock_a_lease_goes_on_only_if_the_nodes_say_so() {
-    let (cluster, directory) = (Cluster::start(3), TempDir::new());
-    let (source, shim) = (directory.path().join("shim.c"), directory.path().join("shim.so"));
-    std::fs::write(&source, SHIM).expect("a writable directory");
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&shim).arg(&source).arg("-ldl");
-    assert!(compiler.status().expect("cc is there").success());
-    let mut inner = Command::new(std::env::current_exe().expect("we are a file"));
-    inner.args(["--exact", "clock_jumps::after_a_jump_of_the_clock", "--nocapture"]);
-    inner.env("LD_PRELOAD", &shim).env("REDLOCK_TEST_SHIMMED", cluster.urls().join(","));
-    let output = inner.output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("inner half passed"), "{said}");
+    let cluster = Cluster::start(3);
+    run_shimmed("after_a_jump_of_the_clock", &cluster.urls());
+}
+
+/// The inner part of the next test. The client is gone before the server goes on, so it cannot repeat its release.
+#[test]
+fn after_two_idle_minutes() {
+    if std::env::var_os("REDLOCK_TEST_SHIMMED").is_none() {
+        return;
+    }
+    // The server keeps the true clocks.
+    let server = Node::start_in(vec![("LD_PRELOAD", String::new())], &[]);
+    let handle = connect_with(&[server.url()], &Options::default());
+    server.stop();
+    jump(120, 120);
+    let error = handle.lock(&LockRequest { min_hold_ms: 600_000, ..request("job", 0) }).expect_err("no answer");
+    assert_eq!(error.status, Status::NoQuorum, "{error}");
+    handle.end();
+    server.cont();
+    assert!(wait_for(SOON, || calls(&server, "set") > 0), "the server executes what it had received");
+    assert!(wait_for(SOON, || server.get("job").is_none()));
+    println!("inner half passed");
+}
+
+#[test]
+fn a_replaced_idle_connection_leaves_no_key_on_a_server_that_had_only_stalled() {
+    run_shimmed("after_two_idle_minutes", &[]);
 }

@@ -206,3 +206,59 @@ fn a_close_that_does_not_wait_loses_no_release_behind_a_wait() {
     replica.cont();
     assert!(wait_for(SOON, || master.get("job").is_none() && master.get("unconfirmed").is_none()));
 }
+
+/// Promotes the replica and gives it a replica of its own, which is returned.
+fn promote(replica: &Node) -> Node {
+    assert_eq!(replica.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]), "OK");
+    assert_eq!(replica.cli(&["REPLICAOF", "NO", "ONE"]), "OK");
+    let its_replica = Node::start(&["--replicaof", "127.0.0.1", &replica.port().to_string()]);
+    await_replica(replica);
+    its_replica
+}
+
+/// The old master takes its replica for connected, and a refusal writes nothing that the replica would have to confirm.
+#[test]
+fn single_attempts_leave_a_replaced_master_that_still_has_a_released_key() {
+    let old = Node::start(&["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "50"]);
+    let network = Proxy::to(old.port());
+    let new = Node::start(&["--replicaof", "127.0.0.1", &network.port().to_string()]);
+    await_replica(&old);
+    let address = Proxy::to(old.port());
+    let scheduler = confirming(&[address.url()]);
+    old.cli(&["SET", "report", "an earlier holder", "PX", "600000"]);
+    await_replica(&old);
+    assert_eq!(scheduler.lock(&request("report", 0)).expect_err("held").status, Status::NotAcquired);
+    network.hold_to_client();
+    network.hold_to_server();
+    let _its_replica = promote(&new);
+    new.cli(&["DEL", "report"]);
+    address.lead_to(new.port());
+    assert!(wait_for(Duration::from_secs(20), || scheduler.lock(&request("report", 0)).is_ok()));
+}
+
+#[test]
+fn a_master_without_replicas_cannot_make_a_release_report_a_loss() {
+    let ((master, _replica), stale) = (pair(), Node::start(&[]));
+    stale.cli(&["SET", "report", "an earlier holder", "PX", "600000"]);
+    let address = Proxy::to(master.port());
+    let handle = confirming(&[address.url()]);
+    let lease = lock(&handle, "report");
+    address.lead_to(stale.port());
+    address.reset_all();
+    assert!(wait_for(SOON, || {
+        let _ = handle.inspect(b"report");
+        !stale.client_list().is_empty()
+    }));
+    let error = lease.unlock().expect_err("not confirmed");
+    assert!(matches!(error.status, Status::NoQuorum | Status::Unknown), "{error}");
+    address.lead_to(master.port());
+    assert!(wait_for(Duration::from_secs(20), || master.get("report").is_none()), "the release is repeated");
+}
+
+#[test]
+fn a_master_with_replicas_can_make_a_release_report_a_loss() {
+    let (master, _replica) = pair();
+    let lease = lock(&confirming(&[master.url()]), "report");
+    master.cli(&["DEL", "report"]);
+    assert_eq!(lease.unlock().expect_err("deleted").status, Status::Lost);
+}

@@ -4,6 +4,7 @@
 //! virtual time, where their limits on time are exact. With `--ignored` they also run here, on real servers, which shows that the
 //! model behaves like Redis. A test that needs more than the model offers belongs in the directory above.
 
+mod busy;
 mod closing;
 mod defaults;
 pub mod event_loop;
