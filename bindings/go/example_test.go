@@ -56,7 +56,7 @@ func ExampleClient_Lead() {
 	// <nil>
 }
 
-// A customer does not wait longer than half a second for an order that is being changed.
+// A customer does not wait longer than a second for an order that is being changed.
 func ExampleClient_Lock() {
 	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
 	if err != nil {
@@ -70,7 +70,7 @@ func ExampleClient_Lock() {
 		log.Fatal(err)
 	}
 
-	_, err = client.Lock(ctx, "example/order", redlock.WithWait(500*time.Millisecond))
+	_, err = client.Lock(ctx, "example/order", redlock.WithWait(time.Second))
 	if errors.Is(err, redlock.ErrNotAcquired) {
 		fmt.Println("somebody else changes the order")
 	}

@@ -1,4 +1,4 @@
-// Waits half a second for a lock, as in a web request. If that fails, prints how much longer the lock is held.
+// Waits two seconds for a lock, as in a web request. If that fails, prints how much longer the lock is held.
 //
 //     c++ -std=c++14 -pthread wait_with_deadline.cpp -o wait_with_deadline $(pkg-config --cflags --libs redlock)
 //     ./wait_with_deadline redis://127.0.0.1:7001 redis://127.0.0.1:7002 redis://127.0.0.1:7003
@@ -13,7 +13,7 @@ int main(int argc, char **argv)
     try {
         const redlock::client client(std::vector<std::string>(argv + 1, argv + argc));
         redlock::request what("examples/wait_with_deadline", 10s);
-        what.wait(500ms).report_remaining();
+        what.wait(2s).report_remaining();
 
         redlock::failure why;
         const redlock::lease lease = client.lock(what, why);

@@ -1,4 +1,4 @@
-"""Waits half a second for a lock, and does something else if it is not free by then."""
+"""Waits two seconds for a lock, and does something else if it is not free by then."""
 
 import logging
 import os
@@ -13,7 +13,7 @@ def ship_order(number: int) -> str:
 def ship_once(client: Client, number: int) -> str:
     lock = client.lock(f"examples/orders/{number}", ttl=10)
     try:
-        if not lock.acquire(timeout=0.5):
+        if not lock.acquire(timeout=2):
             return f"order {number} is being shipped by somebody else"
     except NoQuorumError as error:
         # This is different from a lock held by another client: the nodes could not be reached.

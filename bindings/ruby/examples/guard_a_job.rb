@@ -1,10 +1,10 @@
 # frozen_string_literal: true
 
-# A job that must not run twice at the same time. The second process skips it.
+# A job that several machines start at the same time. The first one runs it, and the others skip it.
 require "redlock/ffi"
 
 client = Redlock::FFI::Client.new(ENV.fetch("REDLOCK_NODES").split(","))
-ran = client.try_lock("jobs/nightly", ttl: 30) do |lease|
+ran = client.lock("jobs/nightly", auto_extend: true, wait: 5, min_hold: 50) do |lease|
   puts "job runs with token #{lease.token[0, 8]}..."
   true
 end

@@ -6,7 +6,7 @@ require "redlock/ffi"
 client = Redlock::FFI::Client.new(ENV.fetch("REDLOCK_NODES").split(","))
 client.lock!("orders/42", ttl: 10) do
   waiter = Thread.new do
-    client.lock!("orders/42", ttl: 10, wait: 0.3) { puts "never reached" }
+    client.lock!("orders/42", ttl: 10, wait: 1) { puts "never reached" }
   rescue Redlock::FFI::NotAcquiredError => e
     puts e.message
     puts "node 1: #{e.nodes.first.outcome}"
