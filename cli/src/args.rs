@@ -262,7 +262,7 @@ pub struct Lock {
     /// How long the lock lasts [default: $REDLOCK_TTL, or 30s]
     #[arg(short, long, value_name = "TIME")]
     pub ttl: Option<Milliseconds>,
-    /// How long to wait while another client holds the lock [default: one attempt]
+    /// How long to wait while another client holds the lock [default: not at all]
     #[arg(short, long, alias = "timeout", value_name = "TIME")]
     pub wait: Option<Milliseconds>,
     /// Exit status if another client holds the lock [default: 1]

@@ -1,4 +1,5 @@
-// A job that several machines start at the same time, but only one of them runs. The others exit.
+// A job that exits if another run of it is still at work. A scheduled job needs a wait and a minimum hold time instead, so that
+// a slow server cannot make every machine skip it: see docs/cpp.md.
 //
 //     c++ -std=c++11 -pthread guard_job.cpp -o guard_job $(pkg-config --cflags --libs redlock)
 //     ./guard_job redis://127.0.0.1:7001 redis://127.0.0.1:7002 redis://127.0.0.1:7003

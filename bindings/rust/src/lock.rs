@@ -69,7 +69,7 @@ impl Lock {
         self
     }
 
-    /// Limits the wait, which has no limit by default. [`Duration::ZERO`] makes one attempt. Unlike a timeout around the
+    /// Limits the wait, which has no limit by default. [`Duration::ZERO`] does not wait. Unlike a timeout around the
     /// future, this ends with an error that names the holder or the nodes that failed.
     #[doc(alias = "timeout")]
     pub fn wait(mut self, timeout: Duration) -> Lock {
@@ -133,7 +133,7 @@ impl Lock {
         self
     }
 
-    /// Makes one attempt, and returns `None` if the lock is taken.
+    /// Does not wait, and returns `None` if the lock is taken.
     ///
     /// # Errors
     /// Those of awaiting the lock, except for [`ErrorKind::NotAcquired`]. Nodes that fail are an error, because skipping the
