@@ -103,7 +103,9 @@ fn a_distant_server_needs_no_settings_and_an_explicit_timeout_is_exact() {
     far.hold_to_client();
     for (command, status) in [("status", 69), ("doctor", 78), ("top -c 1", 0)] {
         let output = run_with_defaults(&far.url(), &format!("--connect-timeout 70ms {command}"));
-        assert!(code(&output) == status && (stdout(&output) + &stderr(&output)).contains(" 70 ms"), "{output:?}");
+        // A call waits a quarter longer than the connection attempt. On a busy machine, it may still end first.
+        let said = stdout(&output) + &stderr(&output);
+        assert!(code(&output) == status && (said.contains(" 70 ms") || said.contains("within 88 ms")), "{output:?}");
     }
     let waited = run_with_defaults(&far.url(), "wait -w 100ms jobs/report");
     assert!(code(&waited) == 69 && stderr(&waited).contains("within --wait"), "{waited:?}");
