@@ -82,8 +82,8 @@ fn a_close_does_not_outlast_the_lease() {
     let _lease = handle.lock(&LockRequest { ttl_ms: 3_000, ..request("job", 0) }).expect("free");
     sleep_ms(2_000);
     cut_off(&proxies);
-    let _ = takes_ms(700..1_200, || handle.close(true, 15_000));
-    assert!(warnings(&handle).is_empty());
+    let error = takes_ms(700..1_200, || handle.close(true, 15_000)).expect_err("nobody has confirmed the release");
+    assert_eq!((error.status, warnings(&handle).len()), (Status::Unknown, 1));
     assert!(wait_for(Duration::from_millis(200), || cluster.holding("job") == 0));
 }
 
