@@ -326,9 +326,10 @@ impl World {
         }
         // Extends the limits of operations by the duration of the pause.
         let of = &mut self.clients[client];
-        let (now, grace_ns) = (of.now(self.now), of.grace_ns());
+        let (now, grace_ns, split_grace_ns) = (of.now(self.now), of.grace_ns(), of.split_grace_ns());
         for pending in &mut of.pending {
             if pending.must_end_mono_ns != u64::MAX {
+                let grace_ns = if pending.terms.may_split() { split_grace_ns } else { grace_ns };
                 pending.must_end_mono_ns = pending.must_end_mono_ns.max(now.mono_ns + grace_ns);
             }
         }
