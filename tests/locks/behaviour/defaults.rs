@@ -145,7 +145,9 @@ fn turns_after_a_stall(node_count: usize, pause_ms: u64) -> Vec<usize> {
             });
             let keeper = keeper_of(number + 1);
             if number == 3 {
-                in_a_pause(keeper, pause_ms, || sleep_ms(pause_ms + 3_000));
+                // Not a multiple of the waiters' intervals. One that checks for a standstill at the very moment of the release
+                // finds the lock free, and may take it.
+                in_a_pause(keeper, pause_ms, || sleep_ms(pause_ms + 3_070));
             }
         }
         lease.unlock().expect("ours");
