@@ -42,15 +42,22 @@ fn redlock(cluster: &Cluster, arguments: &[&str]) -> Command {
 
 /// The command without nodes. Unless the arguments set a node timeout, it gets one that a busy machine does not exceed.
 fn bare(arguments: &[&str]) -> Command {
+    let mut command = isolated();
+    if !arguments.contains(&"--node-timeout") {
+        command.args(["--node-timeout", "2s"]);
+    }
+    command.args(arguments);
+    command
+}
+
+/// The command without arguments, and without the variables and files that could configure it.
+fn isolated() -> Command {
     // A shell starts background jobs, such as these tests, with SIGINT ignored, and everything that they start inherits
     // this.
     // SAFETY: the default disposition has no handler.
     unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
     let mut command = Command::new(env!("CARGO_BIN_EXE_redlock"));
-    if !arguments.contains(&"--node-timeout") {
-        command.args(["--node-timeout", "2s"]);
-    }
-    command.args(arguments).stdin(Stdio::null());
+    command.stdin(Stdio::null());
     command
         .env_remove("REDLOCK_CONFIG")
         .env_remove("REDLOCK_MIN_REPLICAS")

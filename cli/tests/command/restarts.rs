@@ -1,32 +1,20 @@
 //! Jobs that end while their server is away, with the default timeouts.
 
-use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use support::Node;
 
-use crate::{PATIENT, Running, bare, code, stderr};
+use crate::{PATIENT, Running, code, isolated, stderr};
 
 const WAITING: &str = "redlock: job: waiting up to 5 s for the nodes to confirm the release\n";
-
-fn with_defaults(server: &Node, arguments: &[&str]) -> Command {
-    let usual = bare(&[]);
-    let mut command = Command::new(usual.get_program());
-    for (name, value) in usual.get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
-    command.args(["-S", &server.url()]).args(arguments);
-    command
-}
 
 /// Returns a server that has just been killed, and a job that holds a lock there.
 fn job_without_server(script: &str) -> (Node, Running) {
     let server = Node::start(&["--appendonly", "yes", "--appendfsync", "always"]);
-    let job = Running::begin(with_defaults(&server, &["run", "-w", "30s", "--ttl", "10m", "job", "sh", "-c", script]));
+    let mut command = isolated();
+    command.args(["-S", &server.url(), "run", "-w", "30s", "--ttl", "10m", "job", "sh", "-c", script]);
+    let job = Running::begin(command);
     server.kill();
     (server, job)
 }
