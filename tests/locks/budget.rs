@@ -1,7 +1,7 @@
 //! What locks cost a server while they are held and waited for. docs/performance.md states these budgets.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::replicas::await_replica;
 use crate::locking::*;
@@ -24,19 +24,20 @@ const WAITING_SECOND: Cost = Cost { commands: 55.0, bytes: 1_500.0 };
 
 const MEASURED: Duration = Duration::from_secs(3);
 
-fn number(node: &Node, name: &str) -> f64 {
-    let info = node.cli(&["INFO"]);
+fn number(info: &str, name: &str) -> f64 {
     let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     value.and_then(|value| value.trim().parse().ok()).unwrap_or_else(|| panic!("INFO has no {name}"))
 }
 
-/// What the server does while `work` runs, divided by the number that it returns.
-fn cost(node: &Node, work: impl FnOnce() -> f64) -> Cost {
-    let counters = || ["total_commands_processed", "master_repl_offset"].map(|name| number(node, name));
-    let before = counters();
-    let units = work();
-    let after = counters();
-    Cost { commands: (after[0] - before[0]) / units, bytes: (after[1] - before[1]) / units }
+/// What the server does while `work` runs, divided by `units`, which gets the seconds that have passed. The counters
+/// and the time come from the same replies, so a delay of this thread cannot add commands without adding time.
+fn cost(node: &Node, work: impl FnOnce(), units: impl FnOnce(f64) -> f64) -> Cost {
+    let before = node.cli(&["INFO"]);
+    work();
+    let after = node.cli(&["INFO"]);
+    let growth = |name| number(&after, name) - number(&before, name);
+    let units = units(growth("server_time_usec") / 1e6);
+    Cost { commands: growth("total_commands_processed") / units, bytes: growth("master_repl_offset") / units }
 }
 
 #[track_caller]
@@ -56,11 +57,8 @@ fn check_holding(node: &Node, kind: &str, held: &LockRequest) {
     let await_extension = |count| assert!(wait_for(Duration::from_secs(30), || extended() >= count));
     await_extension(1);
     let names = 1 + held.more_resources.len() as u64;
-    let measured = cost(node, || {
-        let before = extended();
-        await_extension(before + 3);
-        ((extended() - before) * names) as f64
-    });
+    let before = extended();
+    let measured = cost(node, || await_extension(before + 3), |_| ((extended() - before) * names) as f64);
     assert_within(&format!("{kind}, per extension"), measured, EXTENSION);
     lease.drop_min_hold().and_then(|()| lease.unlock()).expect("it is still held");
 }
@@ -77,12 +75,7 @@ fn check_waiting(node: &Node, kind: &str, held: &LockRequest, wanted: &LockReque
             let count = more.end;
             clients[more].iter().for_each(|waiter| _ = scope.spawn(|| waiter.lock(&wanted).map(drop)));
             let have_queued = wait_for(Duration::from_secs(30), || queued() == count);
-            let per_second = || {
-                let begun = Instant::now();
-                thread::sleep(MEASURED);
-                begun.elapsed().as_secs_f64() * names as f64
-            };
-            (count, have_queued, cost(node, per_second))
+            (count, have_queued, cost(node, || thread::sleep(MEASURED), |seconds| seconds * names as f64))
         });
         clients.iter().for_each(|waiter| _ = waiter.close(false, 0));
         measured
@@ -170,7 +163,7 @@ fn the_server_forgets_that_it_watched_a_lock_when_the_lock_is_gone() {
             assert!(has_read);
         });
     }
-    let watched = || number(&node, "tracking_total_keys");
+    let watched = || number(&node.cli(&["INFO"]), "tracking_total_keys");
     // A place in the queue may be read once more after it was left, and is forgotten when it expires.
     assert!(wait_for(Duration::from_secs(10), || watched() == 0.0), "{} keys are still watched", watched());
 }
