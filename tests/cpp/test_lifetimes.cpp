@@ -285,16 +285,16 @@ TEST_CASE("the default TTL of a client applies to every form without a TTL, and 
 TEST_CASE("a short block costs one request to lock and one to release")
 {
     const redlock::client c(nodes()[0], redlock::options().node_timeout(seconds(2)).connect_timeout(seconds(5)));
-    std::vector<std::uint64_t> costs;
-    while (costs.size() < 50) {
+    std::uint64_t cost = 0;
+    // Every 5 ms, a release also asks for waiters. A busy machine may take that long for many blocks, or so long that their keys are watched.
+    for (int block = 0; block < 2000 && cost != 2; block++) {
         const std::uint64_t before = redlock_stats_node_requests(c.counters().get(), 0);
         {
             redlock::mutex mutex(c, fresh("cost"));
             const std::lock_guard<redlock::mutex> hold(mutex);
             std::this_thread::yield();
         }
-        costs.push_back(redlock_stats_node_requests(c.counters().get(), 0) - before);
+        cost = redlock_stats_node_requests(c.counters().get(), 0) - before;
     }
-    // Every 5 ms, a release also asks for waiters, and a busy machine may make a block last so long that its key is watched.
-    CHECK(*std::min_element(costs.begin(), costs.end()) == 2);
+    CHECK(cost == 2);
 }

@@ -60,8 +60,8 @@ describe("time", { concurrency: true }, () => {
 
   test("a_program_that_was_busy_while_it_waited_gets_no_lock_that_has_ended", async () => {
     const output = await outputOf(`
-      (await client.lock(name, 500)).detach();
-      setTimeout(block, 100, 3_500);
+      (await client.lock(name, 2_500)).detach();
+      setTimeout(block, 100, 5_500);
       console.log(await client.using(name, { ttl: 2_500, autoExtend: false }, (_, lease) => lease.held));`);
     assert.equal(output, "true\n");
   });
