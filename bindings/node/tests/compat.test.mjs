@@ -40,15 +40,17 @@ for (const [what, Class] of packages) {
   test(`${what}: without_retries_split_votes_end_the_call`, () =>
     withRedlock(Class, async (redlock, name, clients) => {
       await Promise.all(clients.slice(2).map((client, rival) => client.set(name, rival, "PX", 60_000)));
-      const monitor = await clients[4].monitor();
+      const last = clients[4];
+      assert.ok(last);
+      const monitor = await last.monitor();
       /** @type {string[][]} */
       const commands = [];
       monitor.on("monitor", (_, /** @type {string[]} */ words) => commands.push(words));
       try {
         await assert.rejects(redlock.acquire([name], 5_000, { retryCount: 0 }), { name: "ExecutionError" });
-        await clients[4].echo(`${name} end`);
+        await last.echo(`${name} end`);
         await until(() => commands.some((words) => words.includes(`${name} end`)));
-        const tokens = commands.filter(([verb, key]) => /^set$/i.test(verb) && key === name).map((words) => words[2]);
+        const tokens = commands.filter(([verb, key]) => /^set$/i.test(String(verb)) && key === name).map((words) => words[2]);
         assert.ok(tokens.length <= 1, tokens.join());
       } finally {
         monitor.disconnect();
