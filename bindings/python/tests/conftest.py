@@ -50,9 +50,11 @@ def pytest_collection_modifyitems(config, items):
         items[:] = [item for item in items if item not in left_out]
 
 
-def pytest_unconfigure():
-    # Python waits for the threads that a failed test has left behind.
-    faulthandler.dump_traceback_later(30, exit=True)
+def pytest_unconfigure(config):
+    # Python waits for the threads that a failed test has left behind. A worker of xdist also waits for the other workers,
+    # and xdist ends it afterwards.
+    if not hasattr(config, "workerinput"):
+        faulthandler.dump_traceback_later(30, exit=True)
 
 
 @pytest.fixture(scope="session")
