@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import inspect
+import os
 import re
 import socket
 import sys
-from typing import Any, NoReturn
+from collections.abc import Iterator
+from typing import Any, NoReturn, TextIO
 
 import pytest
 
@@ -37,13 +40,21 @@ def servers(count: int) -> NoReturn:
     pytest.skip("starts and kills servers of its own")
 
 
+@contextlib.contextmanager
+def own_server() -> Iterator[tuple[TextIO, TextIO]]:
+    """Connects to tests/conformance/own-server, which tests/windows/run offers on a port because the script needs Unix."""
+    port = os.environ.get("OWN_SERVER_PORT") or pytest.skip("starts and kills a server of its own")
+    with socket.create_connection(("127.0.0.1", int(port))) as link, link.makefile("w") as orders, link.makefile() as answers:
+        yield orders, answers
+
+
 def environment(name: str, *packages: str) -> NoReturn:
     pytest.skip("installs packages into a virtual environment with the layout of Unix")
 
 
 def pytest_plugin_registered(plugin: Any) -> None:
     if getattr(plugin, "__name__", None) == "conftest":
-        plugin.ask, plugin.servers, plugin.environment = ask, servers, environment
+        plugin.ask, plugin.servers, plugin.own_server, plugin.environment = ask, servers, own_server, environment
 
 
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:

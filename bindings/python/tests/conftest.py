@@ -133,6 +133,14 @@ def servers(count):
             process.stdin.close()
 
 
+@contextlib.contextmanager
+def own_server():
+    """Runs tests/conformance/own-server. Returns its input and its output."""
+    command = [ROOT / "tests/conformance/own-server"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as script:
+        yield script.stdin, script.stdout
+
+
 def ask(url, *words):
     """Returns a server's reply to a command, as redis-cli prints it."""
     return subprocess.run(["redis-cli", "-u", url, *map(str, words)], check=True, capture_output=True, text=True).stdout.strip()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import subprocess
 import sys
 import threading
 import time
@@ -14,7 +13,7 @@ from typing import Any, Callable
 
 import pytest
 import redis
-from conftest import ROOT
+from conftest import ROOT, own_server
 from network import Proxy
 from patient import sitecustomize
 
@@ -51,13 +50,12 @@ class OwnServer:
     def __init__(self, stack: contextlib.ExitStack, monkeypatch: pytest.MonkeyPatch) -> None:
         for module in sitecustomize, sys.modules.get("sitecustomize", sitecustomize):
             monkeypatch.setattr(module, "ROOM_MS", 0, raising=False)
-        command, pipe = [ROOT / "tests/conformance/own-server"], subprocess.PIPE
-        self.script: Any = stack.enter_context(subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True))
-        self.url: str = self.script.stdout.readline().strip()
+        self.orders, self.answers = stack.enter_context(own_server())
+        self.url: str = self.answers.readline().strip()
 
     def order(self, line: str) -> None:
-        print(line, file=self.script.stdin, flush=True)
-        assert self.script.stdout.readline() == "ok\n"
+        print(line, file=self.orders, flush=True)
+        assert self.answers.readline() == "ok\n"
 
 
 class Recorder(Observer):
