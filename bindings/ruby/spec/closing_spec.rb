@@ -9,12 +9,12 @@ RSpec.describe "The end of a client" do
   def with_outage(program)
     script = <<~RUBY
       require "redlock/ffi"
-      client = Redlock::FFI::Client.new(#{node.urls.first.dump}).wait_ready(30)
+      client = Redlock::FFI::Client.new.wait_ready(30)
       def outage = $stdout.syswrite("now\\n") && $stdin.gets
       #{program}
     RUBY
     reader, writer = IO.pipe
-    ruby("-e", script, in: reader, err: %i[child out]) do |io|
+    ruby({ "REDIS_URL" => node.urls.first }, "-e", script, in: reader, err: %i[child out]) do |io|
       expect(io.gets).to eq "now\n"
       node.kill(0)
       writer.puts
@@ -41,18 +41,31 @@ RSpec.describe "The end of a client" do
   end
 
   context "with the manual's first recipe for shutting down" do
+    let(:url) { { "REDIS_URL" => PATIENT_URLS.first } }
     let(:recipe) do
       File.read(File.expand_path("../../../docs/ruby.md", __dir__), encoding: "UTF-8")[/^## Shutting down.*?^```ruby\n(.*?)^```/m, 1]
     end
 
     it "leaves the signals to the server, and lets its running job succeed" do
       script = <<~RUBY
-        #{WITH_CLIENT}
+        require "redlock/ffi"
         trap(:TERM) { $stopping = true }
         #{recipe}
         puts client.synchronize(#{fresh.dump}) { Process.kill(:TERM, Process.pid) && sleep(0.5) && "shipped" }, $stopping
       RUBY
-      expect(ruby("-e", script, &:read)).to eq "shipped\ntrue\n"
+      expect(ruby(url, "-e", script, &:read)).to eq "shipped\ntrue\n"
+    end
+
+    it "lets a job runner finish its queue in an earlier at_exit hook" do
+      script = <<~RUBY
+        require "redlock/ffi"
+        started, draining = Array.new(2) { Thread::Queue.new }
+        at_exit { draining.close && puts($runner.value) }
+        #{recipe}
+        $runner = Thread.new { Array.new(3) { client.synchronize(#{fresh.dump}) { started.close; draining.pop; "shipped" } } }
+        started.pop
+      RUBY
+      expect(ruby(url, "-e", script, &:read)).to eq "shipped\n" * 3
     end
 
     it "only warns if the server is gone" do

@@ -37,12 +37,18 @@ module Redlock
           pointer
         end
 
-        # Checks the option that only the gem has, and returns it.
+        # Checks an option that only the gem has, and returns it.
         def default_ttl(seconds)
           Seconds.check_unit(:default_ttl, seconds)
           raise InvalidError.new("default_ttl is out of range: 0", status: C::E_INVALID) if seconds && Seconds.to_ms(seconds).zero?
 
           seconds
+        end
+
+        # Checks the option close_timeout, and converts it. nil stands for the default.
+        def close_timeout_ms(seconds)
+          Seconds.check_unit(:close_timeout, seconds)
+          Seconds.to_ms(seconds) unless seconds.nil?
         end
 
         private
