@@ -1,17 +1,20 @@
-"""The server and the processes of one test."""
+"""The servers and the processes of one test."""
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import redis
 
+ROOT = Path(__file__).parents[2]
 URL = os.environ["REDLOCK_NODES"]
 PATIENCE_S = 120
 
@@ -46,9 +49,9 @@ class Site:
         self._processes.append(process)
         return process
 
-    def join(self, process: subprocess.Popen[bytes]) -> None:
-        """Waits for a command that is meant to end early, and must succeed."""
-        assert process.wait(PATIENCE_S) == 0
+    def join(self, process: subprocess.Popen[bytes], status: int = 0) -> None:
+        """Waits for a command that is meant to end early, with this exit status."""
+        assert process.wait(PATIENCE_S) == status
         self._processes.remove(process)
 
     def lines(self) -> list[str]:
@@ -79,3 +82,51 @@ def site(tmp_path: Path) -> Iterator[Site]:
     created = Site(tmp_path)
     yield created
     created.stop()
+
+
+class Server:
+    """A server or a Sentinel. Like a real service, it keeps its data and its rewritten configuration through a restart."""
+
+    def __init__(self, site: Site, port: int, settings: str, *arguments: str) -> None:
+        self.port = port
+        self.url = f"redis://127.0.0.1:{port}"
+        self.client = redis.Redis.from_url(self.url, decode_responses=True)
+        home = site.directory / str(port)
+        site.write(f"{port}/redis.conf", f"port {port}\nbind 127.0.0.1\ndir {home}\nlogfile log\n{settings}\n")
+        self._site = site
+        self._command = (os.environ.get("REDIS_SERVER", "redis-server"), str(home / "redis.conf"), *arguments)
+        self._process = site.start(*self._command)
+
+    def info(self) -> dict[str, Any]:
+        """Returns nothing while the server starts, or when a Sentinel closes its connections."""
+        with contextlib.suppress(redis.ConnectionError):
+            return dict(self.client.info())
+        return {}
+
+    def is_linked(self) -> bool:
+        return self.info().get("master_link_status") == "up"
+
+    def start_again(self) -> None:
+        self._site.join(self._process)
+        self._process = self._site.start(*self._command)
+
+    def stop(self) -> None:
+        self._process.terminate()
+        self._process.wait(PATIENCE_S)
+
+    def restart(self) -> None:
+        self.stop()
+        self.start_again()
+        self._site.wait_for(self.is_linked)
+
+
+@pytest.fixture
+def ports() -> Iterator[list[int]]:
+    """Six ports that stay reserved while their servers are down."""
+    with subprocess.Popen([ROOT / "tools/servers", "serve", "6"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as owner:
+        assert owner.stdout
+        reserved = [int(owner.stdout.readline().split()[0]) for _ in range(6)]
+        for number in range(6):
+            print("kill", number, file=owner.stdin, flush=True)
+            owner.stdout.readline()
+        yield reserved

@@ -2,22 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
-import os
 import re
 import signal
-import subprocess
 import sys
-from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
 
-import pytest
-import redis
+from conftest import ROOT, Server, Site
 
-from conftest import Site
-
-ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "failover.md").read_text()
 SETTINGS = "appendonly yes\nappendfsync always\nmaxmemory-policy noeviction\n"
 NAMES = ("job", "leader")
@@ -55,50 +45,6 @@ client.close()
 
 def scripts(heading: str) -> list[str]:
     return re.findall(r"```sh\n(.*?)```", PAGE.split(f"# {heading}\n")[1].split("\n##")[0], re.DOTALL)
-
-
-class Server:
-    """A server or a Sentinel. Like a real service, it keeps its data and its rewritten configuration through a restart."""
-
-    def __init__(self, site: Site, port: int, settings: str, *arguments: str) -> None:
-        self.port = port
-        self.url = f"redis://127.0.0.1:{port}"
-        self.client = redis.Redis.from_url(self.url, decode_responses=True)
-        home = site.directory / str(port)
-        site.write(f"{port}/redis.conf", f"port {port}\nbind 127.0.0.1\ndir {home}\nlogfile log\n{settings}\n")
-        self._site = site
-        self._command = (os.environ.get("REDIS_SERVER", "redis-server"), str(home / "redis.conf"), *arguments)
-        self._process = site.start(*self._command)
-
-    def info(self) -> dict[str, Any]:
-        """Returns nothing while the server starts, or when a Sentinel closes its connections."""
-        with contextlib.suppress(redis.ConnectionError):
-            return dict(self.client.info())
-        return {}
-
-    def is_linked(self) -> bool:
-        return self.info().get("master_link_status") == "up"
-
-    def start_again(self) -> None:
-        self._site.join(self._process)
-        self._process = self._site.start(*self._command)
-
-    def restart(self) -> None:
-        self._process.terminate()
-        self.start_again()
-        self._site.wait_for(self.is_linked)
-
-
-@pytest.fixture
-def ports() -> Iterator[list[int]]:
-    """Six ports that stay reserved while their servers are down."""
-    with subprocess.Popen([ROOT / "tools/servers", "serve", "6"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as owner:
-        assert owner.stdout
-        reserved = [int(owner.stdout.readline().split()[0]) for _ in range(6)]
-        for number in range(6):
-            print("kill", number, file=owner.stdin, flush=True)
-            owner.stdout.readline()
-        yield reserved
 
 
 def start_servers(site: Site, ports: list[int]) -> tuple[Server, list[Server]]:
