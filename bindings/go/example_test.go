@@ -81,7 +81,8 @@ func ExampleClient_Lock() {
 	// <nil>
 }
 
-// Long work extends its lock, stops when the lock is lost, and sends a fencing token with every write.
+// Long work extends its lock, stops when the lock is lost, and sends a fencing token with every write. Work that
+// reads must store the token first: see [redlock.Lease.Fence].
 func ExampleLease_Context() {
 	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
 	if err != nil {

@@ -64,7 +64,8 @@ func (l *Lease) Resource() string { return l.state.resource }
 func (l *Lease) Token() string { return l.state.token }
 
 // Fence returns the fencing token, which is larger than that of every earlier lease on the resource, or 0 without
-// [WithFence]. Send it with every write, and let the resource reject smaller ones.
+// [WithFence]. Store it in the resource before you read, and send it with every write. Each time, the resource must
+// atomically refuse a token that is smaller than the one it has.
 func (l *Lease) Fence() uint64 { return l.state.fence }
 
 // Remaining returns how long the lease still holds the lock, or 0 if the lease has ended. It contacts no node.

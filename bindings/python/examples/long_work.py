@@ -1,5 +1,5 @@
-"""Long work under a lock that is extended automatically. Each step checks whether the lock is still held, and each write
-carries a fencing token, so that the store can reject a writer that was paused for too long."""
+"""Long work under a lock that is extended automatically. Each step checks whether the lock is still held, and each read
+and write carries a fencing token, so that the store can reject a holder that was paused for too long."""
 
 import os
 from typing import Dict
@@ -9,18 +9,29 @@ from libredlock import Client, LockLostError
 store: Dict[str, int] = {"fence": 0, "batches": 0}
 
 
-def write(batch: int, fence: int) -> None:
+def admit(fence: int) -> None:
+    """A real store does this in one atomic step with the read or the write."""
     if fence < store["fence"]:
-        raise PermissionError(f"batch {batch} comes from an earlier holder")
-    store.update(fence=fence, batches=store["batches"] + 1)
+        raise PermissionError("a newer holder has the lock")
+    store["fence"] = fence
+
+
+def read(fence: int) -> int:
+    admit(fence)
+    return store["batches"]
+
+
+def write(batches: int, fence: int) -> None:
+    admit(fence)
+    store["batches"] = batches
 
 
 with Client(os.environ["REDIS_URL"]) as client:
     with client.lock("examples/migration", ttl=30, auto_extend=True, fence=True) as lock:
         assert lock.fence is not None
-        for batch in range(3):
+        for _ in range(3):
             lock.ensure_held()
-            write(batch, lock.fence)
+            write(read(lock.fence) + 1, lock.fence)
     print(store["batches"], "batches written")
 
     # Simulates an operator who deletes the lock.
