@@ -17,7 +17,7 @@ import java.util.concurrent.Executors;
 
 /** A distributed lock on libredlock's C API, for Java 22 and later. Threads may share a client. */
 public final class Redlock implements AutoCloseable {
-    private static final long TTL_MS = 10_000;
+    private static final long DEFAULT_TTL_MS = 10_000;
     private static final long NO_LIMIT = -1;
     /** Lets the last releases outlast a restart or a failover. */
     private static final long CLOSE_TIMEOUT_MS = 15_000;
@@ -25,8 +25,9 @@ public final class Redlock implements AutoCloseable {
     private static final Executor PLATFORM_THREADS = Executors.newCachedThreadPool(Thread.ofPlatform().daemon().factory());
 
     private final MemorySegment handle;
+    private final long ttlMs;
 
-    /** Creates a client with one URL for each independent server. */
+    /** Creates a client with one URL for each independent server. It follows REDLOCK_MIN_REPLICAS and REDLOCK_TTL. */
     public Redlock(String... urls) {
         Object options = C.OPTIONS_NEW.call();
         try (Arena arena = Arena.ofConfined()) {
@@ -36,11 +37,32 @@ public final class Redlock implements AutoCloseable {
             }
             // The JVM uses signals internally, and they must not end a wait.
             C.SET_INTERRUPTIBLE.call(options, 0);
+            ttlMs = followEnvironment(options, arena);
             MemorySegment out = arena.allocate(ADDRESS), error = arena.allocate(ADDRESS);
             check(C.NEW.call(list, (long) urls.length, options, out, error), error);
             handle = out.get(ADDRESS, 0);
         } finally {
             C.OPTIONS_FREE.call(options);
+        }
+    }
+
+    /** Sets the number of replicas in the options, and returns the TTL for locks. */
+    private static long followEnvironment(Object options, Arena arena) {
+        MemorySegment replicas = arena.allocateFrom(System.getenv().getOrDefault("REDLOCK_MIN_REPLICAS", ""));
+        MemorySegment ttl = arena.allocateFrom(System.getenv().getOrDefault("REDLOCK_TTL", ""));
+        MemorySegment out = arena.allocate(ADDRESS), error = arena.allocate(ADDRESS);
+        check(C.DEFAULTS_PARSE.call(replicas, ttl, out, error), error);
+        MemorySegment defaults = out.get(ADDRESS, 0);
+        try {
+            Object warning = C.DEFAULTS_WARNING.call(defaults);
+            if (!warning.equals(NULL)) {
+                warn(string(warning));
+            }
+            C.SET_MIN_REPLICAS.call(options, C.DEFAULTS_MIN_REPLICAS.call(defaults));
+            long ttlMs = (long) C.DEFAULTS_TTL_MS.call(defaults);
+            return ttlMs == 0 ? DEFAULT_TTL_MS : ttlMs;
+        } finally {
+            C.DEFAULTS_FREE.call(defaults);
         }
     }
 
@@ -50,7 +72,7 @@ public final class Redlock implements AutoCloseable {
         try (Arena arena = Arena.ofShared()) {
             MemorySegment bytes = arena.allocateFrom(name);
             C.SET_RESOURCE.call(request, bytes, bytes.byteSize() - 1);
-            C.SET_TTL_MS.call(request, TTL_MS);
+            C.SET_TTL_MS.call(request, ttlMs);
             C.SET_WAIT_MS.call(request, NO_LIMIT);
             C.SET_AUTO_EXTEND.call(request, 1);
             C.SET_CANCELLER.call(request, canceller);
@@ -130,9 +152,13 @@ public final class Redlock implements AutoCloseable {
     /** Returns the message of an error, and frees the error. */
     private static String takeMessage(MemorySegment errorPointer) {
         MemorySegment error = errorPointer.get(ADDRESS, 0);
-        String message = ((MemorySegment) C.ERROR_MESSAGE.call(error)).reinterpret(Long.MAX_VALUE).getString(0);
+        String message = string(C.ERROR_MESSAGE.call(error));
         C.ERROR_FREE.call(error);
         return message;
+    }
+
+    private static String string(Object pointer) {
+        return ((MemorySegment) pointer).reinterpret(Long.MAX_VALUE).getString(0);
     }
 
     private static void warn(String message) {
@@ -141,7 +167,13 @@ public final class Redlock implements AutoCloseable {
 
     /** The functions of redlock.h that this class uses: name, result (null for void) and parameters. */
     private enum C {
+        DEFAULTS_PARSE("redlock_defaults_parse", JAVA_INT, ADDRESS, ADDRESS, ADDRESS, ADDRESS),
+        DEFAULTS_MIN_REPLICAS("redlock_defaults_min_replicas", JAVA_LONG, ADDRESS),
+        DEFAULTS_TTL_MS("redlock_defaults_ttl_ms", JAVA_LONG, ADDRESS),
+        DEFAULTS_WARNING("redlock_defaults_warning", ADDRESS, ADDRESS),
+        DEFAULTS_FREE("redlock_defaults_free", null, ADDRESS),
         OPTIONS_NEW("redlock_options_new", ADDRESS),
+        SET_MIN_REPLICAS("redlock_options_set_min_replicas", JAVA_INT, ADDRESS, JAVA_LONG),
         SET_INTERRUPTIBLE("redlock_options_set_interruptible", JAVA_INT, ADDRESS, JAVA_INT),
         OPTIONS_FREE("redlock_options_free", null, ADDRESS),
         NEW("redlock_new", JAVA_INT, ADDRESS, JAVA_LONG, ADDRESS, ADDRESS, ADDRESS),

@@ -5,7 +5,7 @@ declare(strict_types=1);
 /** A distributed lock on libredlock's C API, for PHP 8.1 and later with the FFI extension. */
 final class Redlock
 {
-    private const TTL_MS = 10_000;
+    private const DEFAULT_TTL_MS = 10_000;
     private const NO_LIMIT = -1;
     /** Lets the last releases outlast a restart or a failover. */
     private const CLOSE_TIMEOUT_MS = 15_000;
@@ -15,9 +15,19 @@ final class Redlock
 
     /** The parts of redlock.h that this class uses. Handles and leases are numbers, because close() may outlive FFI's pointer types. */
     private const DECLARATIONS = <<<'C'
+        typedef struct redlock_defaults_t redlock_defaults_t;
+        typedef struct redlock_options_t redlock_options_t;
         typedef struct redlock_request_t redlock_request_t;
         typedef struct redlock_error_t redlock_error_t;
-        int32_t redlock_new(char **urls, size_t count, void *options, uintptr_t *out, redlock_error_t **error);
+        int32_t redlock_defaults_parse(const char *min_replicas, const char *ttl, redlock_defaults_t **out, redlock_error_t **error);
+        uint64_t redlock_defaults_min_replicas(redlock_defaults_t *);
+        uint64_t redlock_defaults_ttl_ms(redlock_defaults_t *);
+        const char *redlock_defaults_warning(redlock_defaults_t *);
+        void redlock_defaults_free(redlock_defaults_t *);
+        redlock_options_t *redlock_options_new(void);
+        int32_t redlock_options_set_min_replicas(redlock_options_t *, uint64_t min_replicas);
+        void redlock_options_free(redlock_options_t *);
+        int32_t redlock_new(char **urls, size_t count, redlock_options_t *, uintptr_t *out, redlock_error_t **error);
         int32_t redlock_close(uintptr_t handle, int32_t release_leases, int64_t timeout_ms, redlock_error_t **error);
         void redlock_free(uintptr_t handle);
         redlock_request_t *redlock_request_new(void);
@@ -36,12 +46,13 @@ final class Redlock
 
     private FFI $c;
     private int $handle;
+    private int $ttlMs;
     /** @var resource */
     private $requestEnd;
     /** @var list<int> the leases of the blocks that are running, the innermost last */
     private array $leases = [];
 
-    /** Creates a client with one URL for each independent server. */
+    /** Creates a client with one URL for each independent server. It follows REDLOCK_MIN_REPLICAS and REDLOCK_TTL. */
     public function __construct(string ...$urls)
     {
         $this->c = FFI::cdef(self::DECLARATIONS, getenv('REDLOCK_LIBRARY') ?: 'libredlock.so.0');
@@ -53,7 +64,13 @@ final class Redlock
             $list[$i] = FFI::addr($strings[$i][0]);
         }
         $handle = $this->c->new('uintptr_t');
-        $this->call('redlock_new', $list, count($urls), null, FFI::addr($handle));
+        $options = $this->c->redlock_options_new();
+        try {
+            $this->ttlMs = $this->followEnvironment($options);
+            $this->call('redlock_new', $list, count($urls), $options, FFI::addr($handle));
+        } finally {
+            $this->c->redlock_options_free($options);
+        }
         $this->handle = $handle->cdata;
         // exit() and fatal errors skip `finally`, and a web server's process would then extend the lock forever.
         register_shutdown_function($this->close(...));
@@ -85,12 +102,28 @@ final class Redlock
         }
     }
 
+    /** Sets the number of replicas in the options, and returns the TTL for locks. */
+    private function followEnvironment(FFI\CData $options): int
+    {
+        $defaults = $this->c->new('redlock_defaults_t *');
+        $this->call('redlock_defaults_parse', (string) getenv('REDLOCK_MIN_REPLICAS'), (string) getenv('REDLOCK_TTL'), FFI::addr($defaults));
+        try {
+            if ($warning = $this->c->redlock_defaults_warning($defaults)) {
+                error_log("redlock: warning: $warning");
+            }
+            $this->c->redlock_options_set_min_replicas($options, $this->c->redlock_defaults_min_replicas($defaults));
+            return $this->c->redlock_defaults_ttl_ms($defaults) ?: self::DEFAULT_TTL_MS;
+        } finally {
+            $this->c->redlock_defaults_free($defaults);
+        }
+    }
+
     private function lock(string $name): int
     {
         $request = $this->c->redlock_request_new();
         try {
             $this->c->redlock_request_set_resource_bytes($request, $name, strlen($name));
-            $this->c->redlock_request_set_ttl_ms($request, self::TTL_MS);
+            $this->c->redlock_request_set_ttl_ms($request, $this->ttlMs);
             $this->c->redlock_request_set_wait_ms($request, self::NO_LIMIT);
             $this->c->redlock_request_set_auto_extend($request, 1);
             $lease = $this->c->new('uintptr_t');
