@@ -223,10 +223,16 @@ async fn ten_thousand_tasks_wait() {
         })
     };
     let mut waiting: Vec<_> = (0..10_000).map(wait).collect();
-    until("all tasks wait", || Arc::strong_count(&begun) == 1).await;
+    // Each step has its own time limit, because the time for all of them depends on the machine.
+    while let left @ 2.. = Arc::strong_count(&begun) {
+        until("another task waits", || Arc::strong_count(&begun) < left).await;
+    }
     assert_eq!(threads(), before);
     let last = waiting.pop().expect("a task");
     waiting.iter().for_each(tokio::task::JoinHandle::abort);
-    drop((guard, waiting));
+    drop(guard);
+    for task in waiting {
+        assert!(soon(task).await.is_err_and(|error| error.is_cancelled()));
+    }
     drop(soon(last).await.expect("no panic").expect("the lock"));
 }
