@@ -27,6 +27,7 @@ jobs:
         with:
           distribution: temurin
           java-version: 25
+      # The suite `newest` takes the newest release of each runtime from conda-forge.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -38,7 +39,7 @@ jobs:
         with:
           name: test-logs
           path: target/test-logs
-  # The two commands of the README, on a system that has nothing else.
+  # The two commands of the README and the linters, on a system that has nothing else.
   bare:
     strategy:
       fail-fast: false
@@ -57,6 +58,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make demo
       - run: make test
+      - run: make lint
       - if: failure()
         uses: actions/upload-artifact@v7
         with:
