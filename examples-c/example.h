@@ -1,7 +1,7 @@
 /* Functions that all examples share: they read the list of nodes, print errors in full, and end a job.
  *
- * The nodes are the URLs on the command line, else those in REDLOCK_NODES (separated by commas), else three local
- * ports. */
+ * The nodes are the URLs on the command line. Without any, they come from REDLOCK_NODES, which `tools/servers` sets,
+ * else from REDLOCK_SERVERS or REDIS_URL, and else they are three local ports. */
 #ifndef EXAMPLE_H
 #define EXAMPLE_H
 
@@ -16,7 +16,7 @@
 
 typedef struct {
     const char *urls[EXAMPLE_NODES_MAX];
-    size_t count;
+    size_t count; /* 0: the library finds the nodes in the environment */
 } example_nodes_t;
 
 static inline void example_add_node(example_nodes_t *nodes, const char *url)
@@ -38,6 +38,8 @@ static inline example_nodes_t example_nodes(char **arguments)
     for (; *arguments != NULL; arguments++)
         example_add_node(&nodes, *arguments);
     if (nodes.count > 0)
+        return nodes;
+    if (list == NULL && (getenv("REDLOCK_SERVERS") != NULL || getenv("REDIS_URL") != NULL))
         return nodes;
     if (list == NULL)
         list = "redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003";
@@ -72,8 +74,10 @@ static inline redlock_t *example_connect(example_nodes_t nodes)
 {
     redlock_t *rl = NULL;
     redlock_error_t *error = NULL;
+    redlock_status_t status = nodes.count > 0 ? redlock_new(nodes.urls, nodes.count, NULL, &rl, &error)
+                                              : redlock_new_from_environment(NULL, &rl, &error);
 
-    if (redlock_new(nodes.urls, nodes.count, NULL, &rl, &error) != REDLOCK_OK) {
+    if (status != REDLOCK_OK) {
         example_complain("no handle", error);
         exit(1);
     }

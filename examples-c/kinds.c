@@ -24,17 +24,10 @@ static int with_lock(redlock_t *rl, redlock_request_t *request, const char *work
 
 int main(int argc, char **argv)
 {
-    example_nodes_t nodes = example_nodes(argv + (argc > 0));
-    redlock_t *rl = NULL;
-    redlock_error_t *error = NULL;
+    redlock_t *rl = example_connect(example_nodes(argv + (argc > 0)));
     redlock_request_t *both = redlock_request_new(), *reading = redlock_request_new();
     redlock_request_t *place = redlock_request_new(), *report = redlock_request_new(), *again = redlock_request_new();
     int lost = 0;
-
-    if (redlock_new(nodes.urls, nodes.count, NULL, &rl, &error) != REDLOCK_OK) {
-        example_complain("redlock_new", error);
-        return 1;
-    }
 
     /* All of them or none. A name that is refused is not part of the request, and would stay unlocked. */
     if (redlock_request_add_resource(both, "examples/stock/7") != REDLOCK_OK ||

@@ -1,7 +1,7 @@
 /* The smallest program: acquires a lock, works, and releases the lock.
  *
  *     cc -std=c99 quickstart.c -o quickstart $(pkg-config --cflags --libs redlock)
- *     ./quickstart redis://127.0.0.1:7001 redis://127.0.0.1:7002 redis://127.0.0.1:7003 */
+ *     REDIS_URL=redis://127.0.0.1:7001 ./quickstart */
 #include "example.h"
 
 static void ship_order(int number)

@@ -1,7 +1,10 @@
 //! Long work with a lock that is extended automatically, and with a fencing token that grows from holder to holder.
-//! `REDLOCK_NODES` lists the nodes, separated by commas:
+//! If a write depends on a read, store the token before that read.
+//!
+//! Run it on your own server, or on temporary ones, which `tools/servers` lists in `REDLOCK_NODES`:
 //!
 //! ```sh
+//! REDIS_URL=redis://127.0.0.1:7001 cargo run --example long_work
 //! tools/servers run 3 -- cargo run --example long_work
 //! ```
 
@@ -11,8 +14,10 @@ use redlock::core::report::Status;
 use redlock::engine::{Error, LeaseState, LockRequest, Options, Redlock};
 
 fn main() -> Result<(), String> {
-    let nodes = std::env::var("REDLOCK_NODES").map_err(|_| "REDLOCK_NODES is not set".to_owned())?;
-    let nodes: Vec<&str> = nodes.split(',').collect();
+    let nodes = match std::env::var("REDLOCK_NODES") {
+        Ok(list) => list.split(',').map(str::to_owned).collect(),
+        Err(_) => vec![std::env::var("REDIS_URL").map_err(|_| "REDIS_URL is not set")?],
+    };
     let locks = Redlock::new(&nodes, &Options::default()).map_err(|error| error.to_string())?;
     let result = run(&locks);
     // The timeout lets the release outlast a restart or a failover.

@@ -2,7 +2,7 @@
 // that can watch a descriptor works.
 //
 //     c++ -std=c++20 -pthread coroutines.cpp -o coroutines $(pkg-config --cflags --libs redlock)
-//     ./coroutines redis://127.0.0.1:7001 redis://127.0.0.1:7002 redis://127.0.0.1:7003
+//     REDIS_URL=redis://127.0.0.1:7001 ./coroutines     (or pass the URLs as arguments)
 #include <redlock.hpp>
 
 #include <poll.h>
@@ -48,7 +48,8 @@ task ship(redlock::event_loop &loop, int number, int &running, int &status)
 int main(int argc, char **argv)
 {
     try {
-        const redlock::client client(std::vector<std::string>(argv + 1, argv + argc));
+        const std::vector<std::string> urls(argv + 1, argv + argc);
+        const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         redlock::event_loop loop(client);
         int running = 3, status = 0;
         for (int number = 1; number <= 3; number++)

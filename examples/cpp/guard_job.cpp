@@ -2,7 +2,7 @@
 // a slow server cannot make every machine skip it: see docs/cpp.md.
 //
 //     c++ -std=c++11 -pthread guard_job.cpp -o guard_job $(pkg-config --cflags --libs redlock)
-//     ./guard_job redis://127.0.0.1:7001 redis://127.0.0.1:7002 redis://127.0.0.1:7003
+//     REDIS_URL=redis://127.0.0.1:7001 ./guard_job     (or pass the URLs as arguments)
 //
 // Start it twice at the same time: one process prints "done", the other "runs elsewhere".
 #include <redlock.hpp>
@@ -22,7 +22,8 @@ void write_report()
 int main(int argc, char **argv)
 {
     try {
-        const redlock::client client(std::vector<std::string>(argv + 1, argv + argc));
+        const std::vector<std::string> urls(argv + 1, argv + argc);
+        const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         // The lock is extended for as long as the job takes. If this machine crashes, it ends after 10 s.
         redlock::mutex mutex(client, "examples/guard_job");
 

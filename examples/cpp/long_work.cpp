@@ -1,8 +1,9 @@
 // Long work with a short ttl: the lock is extended, and the work stops as soon as the lock is lost. Every write
-// carries a fencing token, which grows from holder to holder, so that the storage can reject late writes.
+// carries a fencing token, which grows from holder to holder, so that the storage can reject late writes. If a
+// write depends on a read, store the token before that read.
 //
 //     c++ -std=c++11 -pthread long_work.cpp -o long_work $(pkg-config --cflags --libs redlock)
-//     ./long_work redis://127.0.0.1:7001 redis://127.0.0.1:7002 redis://127.0.0.1:7003
+//     REDIS_URL=redis://127.0.0.1:7001 ./long_work     (or pass the URLs as arguments)
 //
 // Run `redis-cli DEL examples/long_work` on all servers in the meantime: the work stops immediately, with exit code 3.
 #include <redlock.hpp>
@@ -25,7 +26,8 @@ void write_batch(int /* number */, std::uint64_t /* fence */)
 int main(int argc, char **argv)
 {
     try {
-        const redlock::client client(std::vector<std::string>(argv + 1, argv + argc));
+        const std::vector<std::string> urls(argv + 1, argv + argc);
+        const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         redlock::request what("examples/long_work", std::chrono::seconds(3));
         // Work that takes longer than a minute must be hanging, and should not keep the lock for ever.
         what.wait(redlock::no_limit).auto_extend().fence().max_hold(std::chrono::minutes(1));

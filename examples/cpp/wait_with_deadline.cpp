@@ -1,7 +1,7 @@
 // Waits two seconds for a lock, as in a web request. If that fails, prints how much longer the lock is held.
 //
 //     c++ -std=c++14 -pthread wait_with_deadline.cpp -o wait_with_deadline $(pkg-config --cflags --libs redlock)
-//     ./wait_with_deadline redis://127.0.0.1:7001 redis://127.0.0.1:7002 redis://127.0.0.1:7003
+//     REDIS_URL=redis://127.0.0.1:7001 ./wait_with_deadline     (or pass the URLs as arguments)
 #include <redlock.hpp>
 
 #include <iostream>
@@ -11,7 +11,8 @@ using namespace std::chrono_literals;
 int main(int argc, char **argv)
 {
     try {
-        const redlock::client client(std::vector<std::string>(argv + 1, argv + argc));
+        const std::vector<std::string> urls(argv + 1, argv + argc);
+        const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         redlock::request what("examples/wait_with_deadline", 10s);
         what.wait(2s).report_remaining();
 
