@@ -75,7 +75,8 @@ impl Lease {
     }
 
     /// The fencing token, if the lock was requested with [`Lock::fenced`](crate::Lock::fenced). It is larger than that of
-    /// every earlier holder, so the storage can reject the late writes of those.
+    /// every earlier holder, so the storage can reject the late writes of those. If a write depends on a read, store the
+    /// token before that read.
     #[must_use]
     pub fn fence(&self) -> Option<u64> {
         self.fence
