@@ -10,7 +10,7 @@
 #define WORKERS 8
 #define JOBS 20
 
-/* Only the holder of the lock on "examples/report" writes this variable. */
+/* Only the holder of the lock on "examples/totals" writes this variable. */
 static int report;
 
 typedef struct {
@@ -54,7 +54,7 @@ static void *run(void *argument)
 
         snprintf(resource, sizeof resource, "examples/jobs/%d/%d", worker->number, job);
         locked(worker, resource, do_job);
-        locked(worker, "examples/report", add_to_report);
+        locked(worker, "examples/totals", add_to_report);
     }
     return NULL;
 }
