@@ -8,13 +8,13 @@ import shutil
 import sys
 from pathlib import Path
 
-from conftest import Site
+from conftest import ROOT, Site
 
 HERE = Path(__file__).parent
-ROOT = HERE.parents[1]
 PAGE = (ROOT / "docs" / "frameworks.md").read_text()
 COPIES = 3
 BURST = 30
+SHORT_JOB = 'function writeReport() { console.log("report"); }\n'
 #: For each heading, how many code blocks the tests below run.
 RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 1, "NestJS": 1, "gocron": 1, "django-redis": 2}
 
@@ -158,30 +158,44 @@ report()
     assert site.run(sys.executable, "-c", faster("APScheduler", "scheduler.start()", stalled_run)) == "report\n"
 
 
-def javascript(site: Site, heading: str) -> str:
+def javascript(site: Site, heading: str, job: str) -> str:
     site.write("package.json", '{ "type": "module" }')
     (site.directory / "node_modules").symlink_to(Path(os.environ["RECIPES_NODE"]) / "node_modules")
-    return faster(heading, '"0 * * * * *"', '"* * * * * *"') + 'function writeReport() { console.log("report"); }\n'
+    return faster(heading, '"0 * * * * *"', '"* * * * * *"') + job
 
 
-def test_node_cron_runs_the_job_in_one_copy(site: Site) -> None:
-    site.write("app.js", javascript(site, "node-cron"))
-    check_scheduler(site, "node", "app.js")
-
-
-def test_nestjs_runs_the_job_in_one_copy(site: Site) -> None:
-    start = 'import { NestFactory } from "@nestjs/core";\nawait NestFactory.createApplicationContext(AppModule, { logger: ["error"] });\n'
-    site.write("app.ts", javascript(site, "NestJS") + start)
+def compile_nestjs(site: Site, module: str) -> None:
+    """Writes app.js, which starts the module."""
+    [enable_hooks] = re.findall(r"`(app\..*?)`", PAGE)
+    start = f"""
+import {{ NestFactory }} from "@nestjs/core";
+const app = await NestFactory.createApplicationContext(AppModule, {{ logger: ["error"] }});
+{enable_hooks};
+"""
+    site.write("app.ts", module + start)
     options = "--strict --skipLibCheck --target es2022 --module nodenext --experimentalDecorators --emitDecoratorMetadata"
     site.run("node_modules/.bin/tsc", *options.split(), "app.ts")
-    check_scheduler(site, "node", "app.js")
 
 
-def test_gocron_runs_the_job_in_one_copy(site: Site) -> None:
+def compile_gocron(site: Site) -> None:
     shutil.copytree(HERE / "gocron", site.directory, dirs_exist_ok=True)
     site.write("recipe.go", faster("gocron", '"0 * * * * *"', '"* * * * * *"'))
     site.run("go", "mod", "edit", f"-replace=github.com/libredlock/libredlock/bindings/go={ROOT}/bindings/go")
     site.run("go", "build", "-o", "app", ".")
+
+
+def test_node_cron_runs_the_job_in_one_copy(site: Site) -> None:
+    site.write("app.js", javascript(site, "node-cron", SHORT_JOB))
+    check_scheduler(site, "node", "app.js")
+
+
+def test_nestjs_runs_the_job_in_one_copy(site: Site) -> None:
+    compile_nestjs(site, javascript(site, "NestJS", SHORT_JOB))
+    check_scheduler(site, "node", "app.js")
+
+
+def test_gocron_runs_the_job_in_one_copy(site: Site) -> None:
+    compile_gocron(site)
     check_scheduler(site, "./app")
 
 
