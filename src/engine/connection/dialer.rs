@@ -1,5 +1,5 @@
 //! Makes the connections to one node: connects, logs in, and backs off between connection attempts. `failure.rs` finds
-//! out why a connection attempt has failed.
+//! out why a connection attempt has failed, and `port_check.rs` notices early that a server is back.
 
 use std::sync::Arc;
 
@@ -22,8 +22,10 @@ use super::probe::Probe;
 use super::registration::Registration;
 use super::renewal::Renewal;
 use super::route::Route;
+use port_check::PortCheck;
 
 mod failure;
+mod port_check;
 
 /// The state of the current connection attempt.
 enum Phase {
@@ -106,6 +108,10 @@ pub(super) struct Dialer {
     /// Since when the connection attempt whose failure was just reported may have been over, on the wait clock.
     pub(super) failed_mono_ns: Option<u64>,
     phase: Phase,
+    /// The time between two port checks; `None` if this client makes none at the moment.
+    pub(super) port_check_interval_ms: Option<u64>,
+    /// `Some` only during the back-off.
+    port_check: Option<PortCheck>,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
     abandoned: Option<Identity>,
@@ -130,6 +136,8 @@ impl Dialer {
             is_needed: false,
             failed_mono_ns: None,
             phase: Phase::Resting { until_mono_ns: 0 },
+            port_check_interval_ms: None,
+            port_check: None,
             abandoned: None,
             abandoned_importer: None,
             redial: Redial::default(),
@@ -172,12 +180,12 @@ impl Dialer {
     /// Advances the connection attempt by one step, without blocking. Returns `Some` if this step has begun a
     /// connection attempt or has ended one with a failure.
     pub(super) fn advance(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
+        if matches!(self.phase, Phase::Resting { until_mono_ns } if now.mono_ns < until_mono_ns) {
+            return self.check_port(now, registration);
+        }
+        self.end_port_checks(registration);
         match &mut self.phase {
-            Phase::Resting { until_mono_ns } | Phase::Unprovided { until_mono_ns, .. }
-                if now.mono_ns < *until_mono_ns =>
-            {
-                None
-            }
+            Phase::Unprovided { until_mono_ns, .. } if now.mono_ns < *until_mono_ns => None,
             Phase::Unprovided { fault, .. } => {
                 let fault = self.renewal.with_failure(fault.clone());
                 self.phase = Phase::Resting { until_mono_ns: self.redial.ended(now) };
@@ -192,14 +200,7 @@ impl Dialer {
             }
             Phase::Resting { .. } => {
                 self.endpoint = self.route.depart();
-                self.connect_timeout_ns = self.timeouts.dial_ns();
-                let stream = Stream::dial(&self.endpoint);
-                self.redial.dialled(now);
-                let (since_mono_ns, timeout_ns) = (now.mono_ns, self.connect_timeout_ns);
-                let next_address_mono_ns = next_address_mono_ns(now, &stream, since_mono_ns, timeout_ns);
-                self.phase = Phase::Connecting { stream, since_mono_ns, next_address_mono_ns };
-                registration.interest_changed();
-                Some(Dialled::Begun)
+                Some(self.begin_attempt(now, registration, Stream::dial(&self.endpoint)))
             }
             Phase::Connecting { .. } => self.connect(now, registration),
             Phase::Greeting { .. } => None,
@@ -217,6 +218,16 @@ impl Dialer {
                 }
             }
         }
+    }
+
+    fn begin_attempt(&mut self, now: Now, registration: &mut Registration, stream: Stream) -> Dialled {
+        self.connect_timeout_ns = self.timeouts.dial_ns();
+        self.redial.dialled(now);
+        let (since_mono_ns, timeout_ns) = (now.mono_ns, self.connect_timeout_ns);
+        let next_address_mono_ns = next_address_mono_ns(now, &stream, since_mono_ns, timeout_ns);
+        self.phase = Phase::Connecting { stream, since_mono_ns, next_address_mono_ns };
+        registration.interest_changed();
+        Dialled::Begun
     }
 
     fn connect(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
@@ -395,7 +406,8 @@ impl Dialer {
     /// nothing to poll, for example during the back-off.
     pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         match &self.phase {
-            Phase::Resting { .. } | Phase::Unprovided { .. } => None,
+            Phase::Resting { .. } => self.port_check.as_ref()?.stream.as_ref()?.interest(),
+            Phase::Unprovided { .. } => None,
             Phase::Connecting { stream, .. } => stream.interest(),
             Phase::Greeting { channel, .. } => channel.interest(),
             Phase::Probing { probe, .. } => probe.interest(),
@@ -408,9 +420,8 @@ impl Dialer {
     pub(super) fn deadline_mono_ns(&self) -> Option<u64> {
         match &self.phase {
             Phase::Resting { until_mono_ns: u64::MAX } => None,
-            Phase::Resting { until_mono_ns }
-            | Phase::Unprovided { until_mono_ns, .. }
-            | Phase::Probing { until_mono_ns, .. } => Some(*until_mono_ns),
+            Phase::Resting { until_mono_ns } => Some(self.next_port_check_mono_ns().min(*until_mono_ns)),
+            Phase::Unprovided { until_mono_ns, .. } | Phase::Probing { until_mono_ns, .. } => Some(*until_mono_ns),
             Phase::Connecting { since_mono_ns, next_address_mono_ns, .. } => {
                 Some(since_mono_ns.saturating_add(self.connect_timeout_ns).min(*next_address_mono_ns))
             }
@@ -444,6 +455,7 @@ impl Dialer {
 
     /// Ends any connection attempt in progress, and schedules no further one.
     pub(super) fn close(&mut self, registration: &mut Registration) {
+        self.end_port_checks(registration);
         registration.withdraw();
         self.take_phase();
     }

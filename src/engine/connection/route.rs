@@ -78,6 +78,7 @@ pub(super) struct Route {
     /// `FAILOVER_NS` after this time, unless the client has ever reached the node's master.
     replica_since_mono_ns: Option<u64>,
     has_met_master: bool,
+    has_met_cluster: bool,
 }
 
 impl Route {
@@ -98,6 +99,7 @@ impl Route {
             master_for_s: 0,
             replica_since_mono_ns: None,
             has_met_master: false,
+            has_met_cluster: false,
         }
     }
 
@@ -118,6 +120,11 @@ impl Route {
         self.master_for_s = 0;
         self.last = self.current;
         Arc::clone(&self.seeds[self.last].endpoint)
+    }
+
+    /// Whether the URL alone says where the node is, without Sentinels or a cluster.
+    pub(super) fn is_direct(&self) -> bool {
+        self.sentinels.is_none() && !self.has_met_cluster && self.place.is_none()
     }
 
     /// Returns the login for the Sentinels if the current connection leads to a Sentinel, and otherwise `None`.
@@ -173,6 +180,7 @@ impl Route {
         members: Option<Vec<ServerAddress>>,
     ) -> Result<(), Fault> {
         self.hops = 0;
+        self.has_met_cluster |= members.is_some();
         match members {
             _ if self.sentinels.is_some() => {}
             Some(members) => self.remember(members),

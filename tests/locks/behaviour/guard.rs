@@ -4,7 +4,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::locking::{has_lost, up_count, usual_options};
+use crate::locking::{has_lost, request, up_count, usual_options};
 use crate::test;
 use redlock::core::report::{Outcome, Status};
 use redlock::engine::{Error, Lease, LeaseState, LockRequest, Options, Redlock, RestartGuard};
@@ -150,6 +150,33 @@ fn a_held_lock_is_set_again_on_servers_that_have_lost_it() {
         assert_eq!((lease.state(), lease.node_count_held()), (LeaseState::Held, node_count), "{mode:?}");
         lease.unlock().expect("still ours");
     }
+}
+
+#[test]
+fn a_holder_restores_its_key_as_soon_as_its_only_server_is_back() {
+    let cluster = Cluster::start(1);
+    let handle = connect(&cluster, &Options::default());
+    let lease = handle.lock(&LockRequest { ttl_ms: 60_000, auto_extend: true, ..request("job", 0) }).expect("free");
+    // The back-off has reached a second by then.
+    for outage_ms in [1_400, 1_700, 2_000] {
+        cluster[0].kill();
+        sleep(Duration::from_millis(outage_ms));
+        cluster[0].restart();
+        assert!(wait_for(Duration::from_millis(200), || cluster.holding("job") == 1), "after {outage_ms} ms");
+    }
+    lease.unlock().expect("still ours");
+}
+
+#[test]
+fn a_refusal_by_a_holder_that_the_client_has_released_keeps_nobody_away_after_a_restart() {
+    let cluster = Cluster::start(1);
+    let handle = connect(&cluster, &Options::default());
+    let wanted = LockRequest { ttl_ms: 3_600_000, ..request("job", 0) };
+    let lease = handle.lock(&wanted).expect("free");
+    assert_eq!(handle.lock(&wanted).expect_err("held").status, Status::NotAcquired);
+    lease.unlock().expect("still ours");
+    cluster[0].restart();
+    handle.lock(&LockRequest { wait_ms: 5_000, ..wanted }).expect("nobody holds it");
 }
 
 #[test]

@@ -1,0 +1,61 @@
+//! Checks during the back-off whether a server that has refused a connection is listening again. `core/machine/renew.rs`
+//! decides which clients do so, and how often.
+//!
+//! A port check connects to the server's last address, without a name look-up. If the server accepts, the connection goes on
+//! as an ordinary attempt. A check that fails is not reported, and does not delay the next attempt.
+
+use super::{Dialer, Dialled, Phase};
+use crate::core::time::Now;
+use crate::engine::connection::registration::Registration;
+use crate::net::stream::{Stage, Stream};
+
+/// The port checks between two connection attempts.
+pub(super) struct PortCheck {
+    /// The check in progress.
+    pub(super) stream: Option<Stream>,
+    /// When the next check begins, on the wait clock, provided that the previous one has been refused by then.
+    next_mono_ns: u64,
+}
+
+impl Dialer {
+    /// Schedules the first check if the connection attempt that is failing now was refused.
+    pub(super) fn plan_port_check(&mut self, now: Now) {
+        let is_refused = matches!(&self.phase, Phase::Connecting { stream, .. } if stream.was_refused());
+        if let Some(interval_ms) = self.port_check_interval_ms.filter(|_| is_refused && self.route.is_direct()) {
+            self.port_check = Some(PortCheck { stream: None, next_mono_ns: now.mono_after_ms(interval_ms) });
+        }
+    }
+
+    /// When to begin the next check, on the wait clock; `u64::MAX` if none is scheduled.
+    pub(super) fn next_port_check_mono_ns(&self) -> u64 {
+        self.port_check.as_ref().filter(|check| check.stream.is_none()).map_or(u64::MAX, |check| check.next_mono_ns)
+    }
+
+    /// Begins or continues a check. Returns `Some` if it has become a connection attempt.
+    pub(super) fn check_port(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
+        let Some(interval_ms) = self.port_check_interval_ms else {
+            self.end_port_checks(registration);
+            return None;
+        };
+        let check = self.port_check.as_mut()?;
+        if check.stream.is_none() && check.next_mono_ns <= now.mono_ns {
+            check.stream = Some(Stream::dial_last_address(&self.endpoint));
+            check.next_mono_ns = now.mono_after_ms(interval_ms);
+            registration.interest_changed();
+        }
+        let stream = check.stream.take_if(|stream| stream.drive().is_err() || stream.stage() != Stage::Connecting)?;
+        registration.withdraw();
+        if !stream.was_refused() {
+            self.port_check = None;
+        }
+        (stream.stage() != Stage::Failed).then(|| self.begin_attempt(now, registration, stream))
+    }
+
+    /// Aborts the check in progress, and schedules no further one.
+    pub(super) fn end_port_checks(&mut self, registration: &mut Registration) {
+        if let Some(mut stream) = self.port_check.take().and_then(|check| check.stream) {
+            registration.withdraw();
+            stream.abandon();
+        }
+    }
+}
