@@ -1,11 +1,13 @@
 //! The option `min_replicas`, on masters with real replicas.
 
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
+use crate::behaviour::closing::warnings;
 use crate::behaviour::event_loop::{next_lease, submit};
 use crate::locking::*;
 use redlock::core::report::Status;
-use redlock::engine::{ExtraOptions, LockRequest, Options, Redlock};
+use redlock::engine::{ExtraOptions, Lease, LockRequest, Options, Redlock};
 use support::{Node, Proxy, SOON, resource, wait_for};
 
 /// Starts a master and its replica. A master sends nothing new before the replica's first acknowledgement.
@@ -205,6 +207,45 @@ fn a_close_that_does_not_wait_loses_no_release_behind_a_wait() {
     handle.close(true, 0).expect("it does not wait");
     replica.cont();
     assert!(wait_for(SOON, || master.get("job").is_none() && master.get("unconfirmed").is_none()));
+}
+
+/// Takes the lock "job" with the default timeouts, because only with those does a close outlast a failover.
+fn holding_with_defaults(url: String) -> (Redlock, Lease) {
+    let mut extra = ExtraOptions::default();
+    extra.min_replicas = 1;
+    let handle = connect_with_extra(&[url], &Options::default(), &extra);
+    let lease = handle.lock(&LockRequest { ttl_ms: 600_000, ..request("job", 30_000) }).expect("free");
+    (handle, lease)
+}
+
+#[test]
+fn a_close_does_not_trust_a_replaced_master() {
+    let (old, new) = pair();
+    let address = Proxy::to(old.port());
+    let (handle, _lease) = holding_with_defaults(address.url());
+    let _its_replica = promote(&new);
+    thread::scope(|scope| {
+        let closing = scope.spawn(|| handle.close(true, 60_000));
+        assert!(wait_for(SOON, || old.get("job").is_none()));
+        assert!(!wait_for(Duration::from_secs(3), || closing.is_finished()), "no replica has the release");
+        address.lead_to(new.port());
+        closing.join().expect("no panic").expect("confirmed");
+    });
+    assert_eq!((new.get("job"), warnings(&handle)), (None, Vec::new()));
+}
+
+#[test]
+fn only_a_close_with_a_timeout_waits_for_replicas_that_are_gone_and_warns() {
+    let warning = "1 lock may stay taken: too few replicas have confirmed the release";
+    for (timeout_ms, least_ms, expected) in [(3_000, 3_000, &[warning][..]), (-1, 0, &[])] {
+        let (master, replica) = pair();
+        let (handle, _lease) = holding_with_defaults(master.url());
+        replica.kill();
+        let begun = Instant::now();
+        handle.close(true, timeout_ms).expect("the master has confirmed the release");
+        assert!((least_ms..60_000).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
+        assert_eq!(warnings(&handle), expected);
+    }
 }
 
 /// Promotes the replica and gives it a replica of its own, which is returned.

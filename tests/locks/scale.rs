@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::behaviour::{event_loop, loss};
+use crate::behaviour::{closing, event_loop, loss};
 use crate::locking::*;
 use redlock::core::report::Status;
 use redlock::engine::{Error, Event, Lease, LeaseState, LockRequest, Redlock, Value, Work};
@@ -58,6 +58,23 @@ fn owed_releases_leave_in_a_time_that_does_not_grow_with_the_square_of_the_lease
     assert!(wait_for(3 * SOON, is_paid), "{} are owed still", pending_releases(&handle));
     let used = cpu_time(libc::CLOCK_PROCESS_CPUTIME_ID) - begun;
     assert!(used < Duration::from_secs(8), "{used:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_close_warns_also_of_the_releases_beyond_its_limit() {
+    let cluster = Cluster::start(1);
+    let handle = connect_with(&cluster.urls(), &options());
+    let mut leases = Vec::new();
+    while leases.len() < 70_000 {
+        for number in leases.len()..leases.len() + 500 {
+            handle.submit_lock(&LockRequest { ttl_ms: 600_000, ..request(&number.to_string(), -1) }).expect("valid");
+        }
+        leases.extend(await_all(&handle, 500));
+    }
+    cluster[0].kill();
+    assert_eq!(handle.close(true, 2_000).expect_err("the server is gone").status, Status::Unknown);
+    assert_eq!(closing::warnings(&handle), ["70000 locks may stay taken: too few nodes have confirmed the release"]);
 }
 
 #[test]

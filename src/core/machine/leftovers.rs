@@ -28,7 +28,8 @@ pub struct Leftovers {
     /// Like `granted`, but a release counts only once the node's replicas have it too, so that no failover can undo it.
     pub unreplicated: usize,
     /// Whether a granted lock stays taken unless the process outlasts an outage. A master that answers has freed the lock
-    /// even if its replicas are away, while one that is gone will be replaced by a replica.
+    /// even if its replicas are away, while one that is gone will be replaced by a replica. This is for the Rust crate's
+    /// exit, which may have no time limit.
     pub needs_nodes: bool,
 }
 
@@ -49,7 +50,7 @@ impl Machine {
         if !self.may_block(is_owed) {
             return Leftovers::default();
         }
-        let down = self.all_nodes().filter(|at| !self.is_connected(at));
+        let blocks = self.blocks_lock();
         let mut locks = HashMap::<_, Keys, RandomState>::default();
         for (at, node) in self.nodes.iter().enumerate() {
             let of_master = node.unconfirmed_releases().map(|release| (release, true));
@@ -64,14 +65,29 @@ impl Machine {
                 }
             }
         }
-        let blocks =
-            |nodes: NodeSet| !nodes.is_empty() && self.rules_out_quorum(nodes.without(down).len() + down.len());
         let count = |is_meant: &dyn Fn(&Keys) -> bool| locks.values().filter(|keys| is_meant(keys)).count();
         let granted = count(&|keys| keys.is_granted && blocks(keys.on_masters));
         let unreplicated = count(&|keys| keys.is_granted && blocks(keys.on_replicas));
         let is_gone = |node: &Node| node.answered_releases.unfinished() > 0 && !node.is_up();
         let needs_nodes = granted > 0 || unreplicated > 0 && self.nodes.iter().any(is_gone);
         Leftovers { unconfirmed: count(&|keys| blocks(keys.on_masters)), granted, unreplicated, needs_nodes }
+    }
+
+    /// The number of granted locks that may stay taken because their releases were dropped from a full list. Waiting does not
+    /// help them, so [`Machine::leftovers`] leaves them out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dropped_releases(&self, now: Now) -> usize {
+        // Each node drops its oldest releases, so the nodes are assumed to have dropped the same ones.
+        let (dropped, blocks) = (|at: usize| self.nodes[at].releases.dropped(now), self.blocks_lock());
+        let are_blocked = |count: &usize| blocks(self.all_nodes().filter(|at| dropped(at) >= *count));
+        self.all_nodes().iter().map(dropped).filter(are_blocked).max().unwrap_or(0)
+    }
+
+    /// Returns a test of whether a lock stays taken if the given nodes keep its key.
+    fn blocks_lock(&self) -> impl Fn(NodeSet) -> bool {
+        let down = self.all_nodes().filter(|at| !self.is_connected(at));
+        move |nodes| !nodes.is_empty() && self.rules_out_quorum(nodes.without(down).len() + down.len())
     }
 
     /// Like [`Machine::leftovers`], for a process that is about to end. While a granted lock would stay taken, this also

@@ -24,7 +24,7 @@ fn behind_proxies(cluster: &Cluster) -> (Vec<Proxy>, Vec<String>) {
     (proxies, urls)
 }
 
-fn warnings(handle: &Redlock) -> Vec<String> {
+pub fn warnings(handle: &Redlock) -> Vec<String> {
     let reports = std::iter::from_fn(|| handle.next_report().expect("a handle of this process"));
     reports.filter(|report| report.subject == Subject::LeftBehind).map(|report| report.message).collect()
 }

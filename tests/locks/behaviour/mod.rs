@@ -5,7 +5,7 @@
 //! model behaves like Redis. A test that needs more than the model offers belongs in the directory above.
 
 mod busy;
-mod closing;
+pub mod closing;
 mod defaults;
 pub mod event_loop;
 mod extension;
