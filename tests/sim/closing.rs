@@ -182,12 +182,19 @@ impl World {
         tell!(self, "c{client} has closed: {left:?}");
         let has_room = of.knobs.config.limits == Default::default();
         let had_time = of.close.as_ref().is_some_and(|close| close.outlasts_outages) && !is_over;
-        for claim in self.released_by(client).into_iter().filter(|_| has_room) {
+        let (dropped, is_gone) = (of.machine.dropped_releases(of.now(self.now)), !of.machine.is_connected(0));
+        let released = self.released_by(client);
+        let blocked = released.iter().filter(|claim| self.is_worth_freeing(client, claim) && self.is_blocked_by(claim));
+        if self.nodes.len() == 1 && !self.knobs.confirms && blocked.count() > left.granted + dropped {
+            return self.fail(HONESTY, format!("c{client} counts too few locks: {left:?} and {dropped} dropped"));
+        }
+        for claim in released.into_iter().filter(|_| has_room) {
             let (token, is_worth_freeing) = (named(claim.token), self.is_worth_freeing(client, &claim));
             if self.is_blocked_by(&claim) && (left.unconfirmed == 0 || is_worth_freeing && left.granted == 0) {
                 self.fail(HONESTY, format!("{token} keeps its lock taken, and c{client} reports {left:?}"));
-            } else if had_time && is_worth_freeing && (self.is_blocked_by(&claim) || self.would_return(client, &claim))
-            {
+            } else if is_worth_freeing && is_gone && self.would_return(&claim) && !left.needs_nodes {
+                self.fail(HONESTY, format!("a failover would bring {token} back, and c{client} reports {left:?}"));
+            } else if had_time && is_worth_freeing && (self.is_blocked_by(&claim) || self.would_return(&claim)) {
                 self.fail(PERSISTENCE, format!("c{client} gives up early, and {token} keeps its lock taken"));
             } else if self.knobs.is_peaceful && !is_over && self.keepers(&claim).count() > 0 {
                 self.fail(THOROUGHNESS, format!("{token} is left on a node"));
@@ -195,12 +202,11 @@ impl World {
         }
     }
 
-    /// Whether the client has lost its only master, whose replica still has the key.
-    fn would_return(&self, client: usize, claim: &Claim) -> bool {
+    /// Whether the replica of the only master still has the key, so that a failover would bring it back.
+    fn would_return(&self, claim: &Claim) -> bool {
         let node = &self.nodes[0];
         let has_key = |data| node.keys_in(data).any(|key| key.token == claim.token);
-        let is_gone = self.nodes.len() == 1 && !self.clients[client].machine.is_connected(0);
-        self.knobs.confirms && is_gone && node.replica.as_ref().is_some_and(has_key)
+        self.knobs.confirms && self.nodes.len() == 1 && node.replica.as_ref().is_some_and(has_key)
     }
 
     /// The close goes on waiting.

@@ -73,12 +73,19 @@ impl World {
             }
             return self.link_failed(client, node, "no connection in time");
         }
+        if let Phase::Resting { until_mono_ns } = link.phase
+            && self.clients[client].now(self.now).mono_ns < until_mono_ns
+            && !self.check_port(client, node)
+        {
+            return;
+        }
         let (conn, last_to_server) = (self.conns.len(), self.now + self.connection_delay_ns(client, node));
         self.conns.push(Conn { last_to_server, ..Conn::new(client, node, self.server_of(node)) });
         let of = &mut self.clients[client];
         let now = of.now(self.now);
         let since_mono_ns = now.mono_ns;
         of.links[node].redial.dialled(now);
+        of.links[node].port_check_mono_ns = None;
         let kill = of.links[node].abandoned;
         of.links[node].phase = Phase::Greeting { conn, since_mono_ns, is_prolonged: false };
         tell!(self, "c{client} dials n{node}: connection {conn}");
@@ -180,6 +187,7 @@ impl World {
                     }
                     self.conns[conn].unanswered -= 1;
                     self.clients[client].note_news(&reply);
+                    self.note_freed_lock(client, kind, &reply, about);
                     let before = about.and_then(|(_, token)| self.before_release(client, kind, &reply, token));
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
                     self.check_warning(client, before);
@@ -205,7 +213,12 @@ impl World {
                 }
                 Message::Moved => self.redirected(client, node),
                 Message::End => {
+                    let is_refused = matches!(self.clients[client].links[node].phase, Phase::Greeting { .. })
+                        && !self.nodes[self.conns[conn].server].is_up;
                     self.link_failed(client, node, "connection closed by the server");
+                    if is_refused {
+                        self.plan_port_check(client, node);
+                    }
                 }
             }
             if self.violation.is_some() {

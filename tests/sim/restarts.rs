@@ -6,7 +6,7 @@ use std::ops::Range;
 use redlock::core::config::{Config, RestartGuard};
 use redlock::core::operation::LeaseState;
 use redlock::core::report::{Failure, Outcome, Status};
-use redlock::core::request::{How, Lineage, MAX_NODES, Remaining, Reply, Request, ServerInfo};
+use redlock::core::request::{How, Lineage, MAX_NODES, Remaining, Reply, Request, RequestKind, ServerInfo};
 use redlock::core::time::NS_PER_MS;
 use redlock::core::validity::upper_bound;
 
@@ -26,6 +26,9 @@ const GUARD: &str = "a guard lasts no longer than needed";
 
 /// With a single server, a client stays away from a lock that it was refused before a restart.
 const MEMORY: &str = "a refusal is remembered through a restart";
+
+/// The holder of a lock that the client has freed itself cannot be working any more.
+const FREEDOM: &str = "a released lock is not avoided after a restart";
 
 /// A replica that has run for this long is older than any schedule.
 const OLD_S: u64 = 3_600;
@@ -47,6 +50,8 @@ pub struct History {
     pub connected_ns: [u64; MAX_NODES],
     /// The last refusal by the only server, unless the client may have heard more about that lock since.
     pub refusal: Option<Refusal>,
+    /// For each resource, when the client learned that it had deleted its key, unless it may have seen a holder since.
+    freed_ns: [Option<u64>; RESOURCES_MAX],
 }
 
 /// A refusal that did not say for how long the lock is taken.
@@ -148,6 +153,21 @@ impl World {
         }
     }
 
+    /// A client reads a reply. If it confirms a release on the connection of the grant, no restart lies between them.
+    pub fn note_freed_lock(&mut self, client: usize, kind: RequestKind, reply: &Reply, about: Option<(u8, TokenId)>) {
+        let is_simple = self.knobs.kinds == Kinds::Plain && !self.knobs.confirms && self.goes_by_sightings(client);
+        let Client { history, claims, .. } = &mut self.clients[client];
+        match (kind, reply, about) {
+            (RequestKind::Release, Reply::Done, Some((resource, token))) if is_simple => {
+                let is_recent =
+                    claims.iter().any(|claim| claim.token == token && claim.since_ns > history.connected_ns[0]);
+                history.freed_ns[usize::from(resource)] = is_recent.then_some(self.now);
+            }
+            (RequestKind::Release, ..) | (_, Reply::Done | Reply::Remaining(Remaining::Absent), _) => {}
+            _ => history.freed_ns.fill(None),
+        }
+    }
+
     /// A client sends a request. It must not ask a new server process for a lock whose holder may still be working.
     pub fn check_memory(&mut self, client: usize, request: &Request) {
         let (Request::Grant { how: How::Lock, .. }, Some((resource, _))) = (request, about(request)) else { return };
@@ -177,7 +197,10 @@ impl World {
             && !self.goes_by_sightings(client);
         let is_over = |node: usize| is_by_ttl && history.connected_ns[node] + guard_ns < pending.submitted_ns;
         let mut guarded = failure.nodes.iter().filter(|report| matches!(report.outcome, Outcome::Guarded(_)));
-        if let Some(report) = guarded.find(|report| self.trusts_successors(client) || is_over(report.node)) {
+        let is_freed = history.freed_ns[usize::from(wanted.first())].is_some_and(|at_ns| at_ns < pending.submitted_ns);
+        if is_freed && let Some(report) = guarded.next() {
+            self.fail(FREEDOM, format!("c{client} reports {report:?}"));
+        } else if let Some(report) = guarded.find(|report| self.trusts_successors(client) || is_over(report.node)) {
             self.fail(GUARD, format!("c{client} reports {report:?}"));
         }
     }

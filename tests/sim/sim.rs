@@ -21,6 +21,7 @@ mod mixed;
 mod model;
 mod net;
 mod node;
+mod port_checks;
 mod recovery;
 mod replicas;
 mod restarts;
