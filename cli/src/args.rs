@@ -35,6 +35,8 @@ pub struct Connection {
     #[arg(long, value_name = "FILE", global = true)]
     pub config: Option<PathBuf>,
     /// Text to put before each lock name to form its Redis key
+    ///
+    /// All clients of a lock need the same prefix. While a deployment changes it, each lock can have two holders.
     #[arg(short = 'k', long, value_name = "TEXT", global = true)]
     pub prefix: Option<String>,
     /// User name for nodes whose URL has neither a user name nor a password
@@ -110,10 +112,9 @@ pub enum Command {
     ///
     /// With a name, the exit status is 1 if the lock is free.
     ///
-    /// Without a name, the nodes are searched with SCAN. With a --prefix, every string key under it counts as a lock.
-    /// Without one, a key must expire and contain an owner token of this library, which is a version 4 UUID without
-    /// dashes, or 16 bytes in Base64 for redsync. Plain locks whose caller chose the token are then listed only while
-    /// somebody waits for them.
+    /// Without a name, the nodes are searched with SCAN. A key counts as a lock if it expires and contains an owner
+    /// token of this library, which is a version 4 UUID without dashes, or 16 bytes in Base64 for redsync. Plain locks
+    /// whose caller chose the token are listed only while somebody waits for them, or with --any-token.
     Status(Status),
     /// Wait until nobody holds a lock, without acquiring it
     Wait(Wait),
@@ -306,6 +307,12 @@ pub struct Status {
     #[arg(long, value_name = "NUMBER", default_value_t = crate::search::KEYS_MAX, conflicts_with = "name")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub max_keys: u64,
+    /// List every string key under the prefix as a lock, whatever its value and expiry
+    ///
+    /// Use this only if no application data has the same prefix. Its values would be printed as owner tokens, and
+    /// `redlock unlock` would delete it. Without a prefix, this option has no effect.
+    #[arg(long, conflicts_with = "name")]
+    pub any_token: bool,
     /// Name of the lock [default: list all locks]
     pub name: Option<String>,
 }

@@ -13,7 +13,7 @@ use crate::exit::{self, Failure, Outcome};
 use crate::holders::{State, is_blocked, rows, state, to_json};
 use crate::nodes;
 use crate::probe::is_refusal;
-use crate::search::{Budget, PERMISSIONS, Search, without_braces};
+use crate::search::{Budget, Mode, PERMISSIONS, Search, without_braces};
 use crate::session::{Session, Wake};
 use crate::settings::Settings;
 
@@ -25,29 +25,42 @@ type Locks = BTreeMap<Vec<u8>, Inspection>;
 /// Why nodes could not be searched, by their index.
 type Errors = BTreeMap<usize, String>;
 
-pub fn list(connection: &Connection, keys_max: u64) -> Outcome {
+pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome {
     let settings = Settings::gather(connection)?;
     let redlock = settings.connect()?;
     let urls = redlock.urls();
-    let mut search = Search::new(urls.len(), &settings.options.key_prefix);
+    let prefix = &settings.options.key_prefix;
+    // The list prints values as owner tokens, and scripts release what it lists.
+    let mode = if any_token && !prefix.is_empty() { Mode::Lenient } else { Mode::Strict };
+    let mut search = Search::new(urls.len(), prefix, mode);
     search.advance(&redlock, nodes::await_quorum(&redlock)?, Budget { keys: keys_max, until: None });
     let errors = errors(&search)?;
     let locks = held(&mut Session::new(redlock)?, &search)?;
+    let left_out = search.left_out();
     let mut out = io::stdout().lock();
     if connection.json {
         let locks: Vec<_> = locks.iter().map(|(name, seen)| to_json(&String::from_utf8_lossy(name), seen)).collect();
         let node =
             |(node, url)| json!({ "url": url, "answered": !errors.contains_key(&node), "error": errors.get(&node) });
         let nodes: Vec<_> = urls.iter().enumerate().map(node).collect();
-        writeln!(out, "{}", json!({ "locks": locks, "complete": search.is_complete(), "nodes": nodes }))?;
+        let list =
+            json!({ "locks": locks, "complete": search.is_complete(), "keys_left_out": left_out, "nodes": nodes });
+        writeln!(out, "{list}")?;
     } else if !locks.is_empty() {
         draw(&mut out, &locks)?;
-    } else if !connection.quiet && search.is_complete() {
+    } else if !connection.quiet && search.is_complete() && left_out == 0 {
         writeln!(out, "no locks are held")?;
     }
     if !connection.quiet {
         for (&node, error) in &errors {
             exit::tell(format_args!("node {} {} could not be searched: {error}", node + 1, urls[node]));
+        }
+        if left_out > 0 {
+            let keys = if left_out == 1 { "key" } else { "keys" };
+            exit::tell(format_args!(
+                "left out {left_out} {keys} under the prefix that may be application data: if only locks use this prefix, \
+                 pass --any-token"
+            ));
         }
     }
     if !search.is_complete() {

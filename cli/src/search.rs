@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::client::Client;
 use crate::nodes;
 use crate::probe::{Answer, Probe};
-pub use keys::without_braces;
-use keys::{Key, UNREAD, is_of_holder, token_in};
+use keys::{Key, UNREAD, token_in};
+pub use keys::{Mode, without_braces};
 pub use scanner::Budget;
 use scanner::{Scanner, Values};
 
@@ -25,6 +25,7 @@ pub const PERMISSIONS: &str = "+scan and +getrange as well as +pttl";
 /// A search, and the result of its last round.
 pub struct Search {
     prefix: Vec<u8>,
+    mode: Mode,
     pub nodes: Vec<Node>,
     /// The round has examined all keys of the nodes that could be searched.
     pub has_seen_all_keys: bool,
@@ -47,17 +48,17 @@ pub struct Usage {
 }
 
 impl Search {
-    pub fn new(node_count: usize, prefix: &[u8]) -> Search {
+    pub fn new(node_count: usize, prefix: &[u8], mode: Mode) -> Search {
         let nodes = (0..node_count).map(|_| Node { scanner: None, reconnects: 0, values: Ok(Values::new()) });
-        Search { prefix: prefix.to_vec(), nodes: nodes.collect(), has_seen_all_keys: false }
+        Search { prefix: prefix.to_vec(), mode, nodes: nodes.collect(), has_seen_all_keys: false }
     }
 
     /// Runs one round. `servers` says where the nodes are now.
     pub fn advance(&mut self, client: &Client, servers: Vec<Answer<nodes::Server>>, budget: Budget) {
         let mut keys: BTreeSet<Vec<u8>> = self.keys().into_iter().cloned().collect();
-        let prefix = &self.prefix[..];
+        let (prefix, mode) = (&self.prefix[..], self.mode);
         let scans = nodes::in_parallel(self.nodes.iter_mut().zip(servers), |(node, server)| {
-            let scan = node.follow(client, server).and_then(|scanner| scanner.scan(prefix, budget));
+            let scan = node.follow(client, server, mode).and_then(|scanner| scanner.scan(prefix, budget));
             let unread = |found: &[Vec<u8>]| found.iter().map(|key| (key.clone(), UNREAD.to_vec())).collect();
             node.values = scan.as_ref().map(|(found, _)| unread(found)).map_err(String::clone);
             scan.ok()
@@ -70,7 +71,7 @@ impl Search {
         let awaited: BTreeSet<_> = waiters.flat_map(|key| key.names).map(|name| [prefix, name].concat()).collect();
         let keys: Vec<Vec<u8>> = keys.union(&awaited).cloned().collect();
         let is_of_lock = |(key, value): &(Vec<u8>, Vec<u8>)| {
-            is_of_holder(value, prefix)
+            mode.is_of_holder(value, prefix)
                 || awaited.contains(key)
                 || Key::parse(key, prefix).is_some_and(|key| key.is_waiter)
         };
@@ -91,6 +92,13 @@ impl Search {
     /// The keys of holders and waiters that any node has.
     pub fn keys(&self) -> BTreeSet<&Vec<u8>> {
         self.nodes.iter().flat_map(|node| &node.values).flat_map(Values::keys).collect()
+    }
+
+    /// How many keys under the prefix a strict search has left out. One that several nodes have counts once.
+    pub fn left_out(&self) -> usize {
+        let scanners = self.nodes.iter().flat_map(|node| &node.scanner);
+        let left_out: BTreeSet<_> = scanners.flat_map(|scanner| &scanner.left_out).collect();
+        left_out.difference(&self.keys()).count()
     }
 
     /// The names that may be locked, without the prefix.
@@ -137,16 +145,15 @@ impl Node {
 
     /// The server's answer, if the user may search the node but may not inspect the keys.
     pub fn refusal(&self) -> Option<&String> {
-        let scanner = self.scanner.as_ref()?;
-        scanner.pttl_refusal.as_ref().or(scanner.getrange_refusal.as_ref())
+        self.scanner.as_ref()?.refusal()
     }
 
     /// Returns a scanner for the server that is the node now. One slow answer does not restart the scan.
-    fn follow(&mut self, client: &Client, server: Answer<nodes::Server>) -> Answer<&mut Scanner> {
+    fn follow(&mut self, client: &Client, server: Answer<nodes::Server>, mode: Mode) -> Answer<&mut Scanner> {
         let server = server?;
         let scanner = match self.scanner.take().filter(|_| self.reconnects == server.reconnects) {
             Some(scanner) => scanner,
-            None => Scanner::new(Probe::open(&server.contact, client.timeouts())?),
+            None => Scanner::new(Probe::open(&server.contact, client.timeouts())?, mode),
         };
         self.reconnects = server.reconnects;
         Ok(self.scanner.insert(scanner))

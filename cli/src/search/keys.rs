@@ -49,10 +49,26 @@ pub fn without_braces(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(b"{")?.strip_suffix(b"}")
 }
 
-/// Whether a key with this value counts as a holder's. Under a prefix, any value does, because the caller or another
-/// library may have chosen the token.
-pub fn is_of_holder(value: &[u8], prefix: &[u8]) -> bool {
-    !prefix.is_empty() || value == UNREAD || token_in(value).is_some()
+/// What a search does with a key that could be either a lock or the application's data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// Leaves it out. A lock must expire, and have a waiter or a token in a known format.
+    Strict,
+    /// Counts it as a lock if it is under a prefix, or if the user may not read it.
+    Lenient,
+}
+
+impl Mode {
+    /// Whether neither a key's value nor its expiry matters. The caller or another library may have chosen the token,
+    /// and redis-py's locks do not expire by default.
+    pub fn accepts_any_key(self, prefix: &[u8]) -> bool {
+        self == Mode::Lenient && !prefix.is_empty()
+    }
+
+    /// Whether a key with this value counts as a holder's.
+    pub fn is_of_holder(self, value: &[u8], prefix: &[u8]) -> bool {
+        self.accepts_any_key(prefix) || value == UNREAD || token_in(value).is_some()
+    }
 }
 
 /// Returns the owner token in a value, if this library or one of its compatibility layers may have written it.

@@ -1,11 +1,11 @@
 //! Reads the keys of one node, a bounded number at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use redis::{FromRedisValue, Value};
 
-use super::keys::{Key, UNREAD, VALUE_BYTES, is_of_holder};
+use super::keys::{Key, Mode, UNREAD, VALUE_BYTES};
 use crate::probe::{Answer, Probe, code, is_refusal};
 
 /// How many keys a node examines for one SCAN.
@@ -30,25 +30,30 @@ pub struct Budget {
 /// A connection to a node, and how far its keys have been scanned.
 pub struct Scanner {
     pub probe: Probe,
+    mode: Mode,
     cursor: u64,
     page_keys: u64,
     /// The server has not refused `CLIENT NO-TOUCH`, which exists since Redis 7.2.
     has_no_touch: bool,
-    /// The server's answer, if the user may not call PTTL. The search then does without it.
-    pub pttl_refusal: Option<String>,
+    /// The server's answer, if the user may not call PTTL. A lenient search then does without it.
+    pttl_refusal: Option<String>,
     /// The same for GETRANGE.
-    pub getrange_refusal: Option<String>,
+    getrange_refusal: Option<String>,
+    /// The keys under the prefix whose value or lack of an expiry does not fit a lock.
+    pub left_out: BTreeSet<Vec<u8>>,
 }
 
 impl Scanner {
-    pub fn new(probe: Probe) -> Scanner {
+    pub fn new(probe: Probe, mode: Mode) -> Scanner {
         Scanner {
             probe,
+            mode,
             cursor: 0,
             page_keys: PAGE_KEYS,
             has_no_touch: true,
             pttl_refusal: None,
             getrange_refusal: None,
+            left_out: BTreeSet::new(),
         }
     }
 
@@ -69,11 +74,22 @@ impl Scanner {
             let is_over = self.cursor == 0 || budget.until.is_some_and(|until| until <= Instant::now());
             keys_left = if is_over { 0 } else { keys_left.saturating_sub(self.page_keys) };
             if keys_left == 0 || batch.len() >= BATCH_KEYS || batch.iter().map(Vec::len).sum::<usize>() >= BATCH_BYTES {
-                let values = self.read(&std::mem::take(&mut batch), prefix)?;
-                found.extend(values.into_iter().filter_map(|(key, value)| is_of_holder(&value, prefix).then_some(key)));
+                for (key, value) in self.read(&std::mem::take(&mut batch), prefix)? {
+                    match self.mode.is_of_holder(&value, prefix) {
+                        true => found.push(key),
+                        false => self.leave_out(&key, prefix),
+                    }
+                }
             }
         }
         Ok((found, is_from_start && self.cursor == 0 && budget.keys > 0))
+    }
+
+    /// Without a prefix, other keys are to be expected, and are not recorded.
+    fn leave_out(&mut self, key: &[u8], prefix: &[u8]) {
+        if !prefix.is_empty() {
+            self.left_out.insert(key.to_vec());
+        }
     }
 
     fn next_page(&mut self, pattern: &str) -> Answer<Vec<Vec<u8>>> {
@@ -94,25 +110,33 @@ impl Scanner {
         }
     }
 
+    /// The server's answer, if the user may not inspect the keys.
+    pub fn refusal(&self) -> Option<&String> {
+        self.pttl_refusal.as_ref().or(self.getrange_refusal.as_ref())
+    }
+
     /// Whether [`Scanner::read`] can tell which keys exist. Otherwise it returns all of them.
     pub fn can_check_keys(&self) -> bool {
         self.pttl_refusal.is_none() || self.getrange_refusal.is_none()
     }
 
-    /// Reads the keys that may belong to locks. Without a prefix, these are only the keys that expire. Unlike a value,
+    /// Reads the keys that may belong to locks. Usually these are only the keys that expire. Unlike a value,
     /// an expiry can be read on every server without resetting the key's idle time, on which eviction depends.
     pub fn read(&mut self, keys: &[Vec<u8>], prefix: &[u8]) -> Answer<Values> {
         let (mut values, last_byte) = (Values::new(), (VALUE_BYTES - 1).to_string());
-        // redis-py's locks do not expire by default.
-        let may_be_lock = |left_ms: i64| left_ms >= 0 || (left_ms == NO_EXPIRY && !prefix.is_empty());
         for batch in keys.chunks(2 * BATCH_KEYS) {
             // The probe may have connected again since the last batch.
             self.has_no_touch = self.has_no_touch && self.probe.ask::<Value>(&["CLIENT", "NO-TOUCH", "ON"]).is_ok();
             let mut batch = Vec::from_iter(batch);
             let queries: Vec<_> = batch.iter().map(|key| [b"PTTL", &key[..]]).collect();
-            if let Some(expiries) = if_permitted(&mut self.probe, &mut self.pttl_refusal, &queries)? {
-                let keys = batch.into_iter().zip(expiries);
-                batch = keys.filter_map(|(key, left_ms)| may_be_lock(left_ms?).then_some(key)).collect();
+            if let Some(expiries) = if_permitted::<i64, 2>(&mut self.probe, &mut self.pttl_refusal, &queries)? {
+                for (key, left_ms) in std::mem::take(&mut batch).into_iter().zip(expiries) {
+                    match left_ms {
+                        Some(NO_EXPIRY) if !self.mode.accepts_any_key(prefix) => self.leave_out(key, prefix),
+                        Some(NO_EXPIRY | 0..) => batch.push(key),
+                        _ => {}
+                    }
+                }
             }
             let queries: Vec<_> = batch.iter().map(|key| [b"GETRANGE", &key[..], b"0", last_byte.as_bytes()]).collect();
             let keys = batch.into_iter().cloned();
@@ -122,7 +146,10 @@ impl Scanner {
                 None => values.extend(keys.map(|key| (key, UNREAD.to_vec()))),
             }
         }
-        Ok(values)
+        match self.refusal() {
+            Some(refusal) if self.mode == Mode::Strict => Err(refusal.clone()),
+            _ => Ok(values),
+        }
     }
 }
 

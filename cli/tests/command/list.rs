@@ -1,6 +1,6 @@
 //! `redlock status` without a name.
 
-use crate::{bare, code, json, redlock, stderr, stdout};
+use crate::{Running, await_waiter, bare, code, json, redlock, stderr, stdout};
 use support::{Cluster, cluster_mode};
 
 /// An owner token of a client without a label.
@@ -116,6 +116,65 @@ fn the_keys_of_the_application_are_not_listed() {
     succeed(&cluster, "lock other:[l]*:job");
     assert_eq!(names(&cluster, "--json"), ["[l]*:job", "other:[l]*:job"]);
     assert_eq!(names(&cluster, "--json -k [l]*:"), ["job"]);
+}
+
+#[test]
+fn application_data_under_the_prefix_is_counted_but_not_shown() {
+    let cluster = Cluster::start(3);
+    for node in cluster.iter() {
+        node.cli(&["SET", "shop:session", "private", "EX", "600"]);
+        node.cli(&["SET", "shop:invoice", "10452"]);
+        node.cli(&["SET", "shop:api-key", TOKEN]);
+        node.cli(&["SET", "other:shop:page", "html"]);
+    }
+    let status = |options: &[&str]| redlock(&cluster, &["status", "-k", "shop:"]).args(options).output().unwrap();
+    let output = status(&[]);
+    assert_eq!((code(&output), stdout(&output).as_str()), (0, ""));
+    assert!(stderr(&output).contains("left out 3 keys") && stderr(&output).contains("--any-token"), "{output:?}");
+
+    succeed(&cluster, "lock -k shop: report");
+    assert_eq!(names(&cluster, "--json -k shop:"), ["report"]);
+    let output = status(&["--json", "-q"]);
+    assert_eq!((&json(&output)["keys_left_out"], stderr(&output).as_str()), (&3.into(), ""));
+    assert!(!stdout(&output).contains("private") && !stdout(&output).contains(TOKEN), "{output:?}");
+
+    assert_eq!(names(&cluster, "--json -k shop: --any-token"), ["api-key", "invoice", "report", "session"]);
+    assert_eq!(json(&status(&["--json", "--any-token"]))["keys_left_out"], 0);
+    assert_eq!(names(&cluster, "--json --any-token"), ["shop:report"]);
+    assert_eq!(code(&status(&["--any-token", "report"])), 64);
+}
+
+#[test]
+fn the_keys_of_locks_do_not_count_as_left_out() {
+    for prefix in ["l:", "{l}:"] {
+        let cluster = Cluster::start(1);
+        let permit = "lock --limit 2 permit";
+        for line in ["lock --fence plain", "lock -s read", "lock a -a b", permit, permit, "run --min-hold 1m rest true"]
+        {
+            succeed(&cluster, &format!("-k {prefix} {line}"));
+        }
+        let chosen = format!("{prefix}chosen");
+        cluster[0].cli(&["SET", &chosen, "task-1", "EX", "600"]);
+        let _waiter = Running::start(redlock(&cluster, &["-k", prefix, "run", "chosen", "true"]));
+        await_waiter(&cluster, &chosen);
+        let output = redlock(&cluster, &["-k", prefix, "status", "--json"]).output().unwrap();
+        assert_eq!((&json(&output)["keys_left_out"], stderr(&output).as_str()), (&0.into(), ""));
+    }
+}
+
+#[test]
+fn a_node_that_refuses_to_show_its_keys_does_not_turn_them_into_locks() {
+    let cluster = Cluster::start(3);
+    for node in cluster.iter() {
+        node.cli(&["SET", "shop:session", "private", "EX", "600"]);
+        node.cli(&["SET", "shop:api-key", TOKEN]);
+        node.cli(&["SET", "shop:report", TOKEN, "EX", "600"]);
+    }
+    for refused in ["-getrange", "-pttl"] {
+        cluster[0].cli(&["ACL", "SETUSER", "default", "+@all", refused]);
+        assert_eq!(names(&cluster, "--json -k shop:"), ["report"], "{refused}");
+        assert_eq!(names(&cluster, "--json"), ["shop:report"], "{refused}");
+    }
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn under_a_prefix_a_lock_may_have_any_token() {
         cluster[0].cli(&["SET", &format!("{prefix}chosen"), "task-1", "EX", "600"]);
         cluster[0].cli(&["SET", &format!("{prefix}permanent"), "task-2"]);
         cluster[0].cli(&["SET", &format!("cache:{prefix}page"), "html", "EX", "600"]);
-        let listed = run(&["status"]);
+        let listed = run(&["status", "--any-token"]);
         let names: Vec<_> = listed["locks"].as_array().unwrap().iter().map(|lock| &lock["name"]).collect();
         assert_eq!(names, ["chosen", "fenced", "permanent"]);
         assert_eq!(run(&["top", "-c", "1"])["locks"], json!({ format!("{prefix}*"): 3 }));

@@ -17,14 +17,13 @@ fn run(url: &str, line: &str) -> Output {
     bare(&["-S", url, "-k", PREFIX, "--json"]).args(line.split(' ')).output().unwrap()
 }
 
-/// Gives the server locks, other keys with long names, and an eviction policy by which the doctor's answer identifies it.
+/// Gives the server locks, keys of an application, and an eviction policy by which the doctor's answer identifies it.
 fn fill(server: &Node) {
     for line in ["jobs/report", "--limit 3 video/convert", "--limit 3 video/convert"] {
         assert_eq!(code(&run(&server.url(), &format!("lock -t 10m {line}"))), 0);
     }
-    let counters =
-        "for i = 1, 1200 do redis.call('SET', KEYS[1] .. string.rep('q', 300) .. i .. ':redlock-fence', 1) end";
-    server.cli(&["EVAL", counters, "1", &format!("{PREFIX}page/")]);
+    let cache = "for i = 1, 1200 do redis.call('SET', KEYS[1] .. string.rep('q', 300) .. i, 'html', 'EX', 600) end";
+    server.cli(&["EVAL", cache, "1", &format!("{PREFIX}page/")]);
     assert_eq!(server.cli(&["DBSIZE"]), "1203");
     server.cli(&["CONFIG", "SET", "maxmemory", "100mb"]);
     server.cli(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
@@ -37,9 +36,15 @@ fn examine(url: &str, run: impl Fn(&str, &str) -> Output) {
     let locks: Vec<_> =
         locks.map(|lock| (lock["name"].as_str().unwrap(), lock["holders"].as_array().unwrap().len())).collect();
     assert_eq!(locks, [("jobs/report", 1), ("video/convert", 2)], "{url}");
+    assert_eq!(status["keys_left_out"], 1200, "{url}");
+    // `top` counts every key under the prefix.
     let top = json(&run(url, "top -c 1"));
-    assert_eq!(top["locks"], json!({ "{locks}:jobs/*": 1, "{locks}:video/*": 2 }), "{url}: {top}");
-    assert!(status["complete"] == true && top["complete"] == true && top["nodes"][0]["keys"] == 3, "{url}: {top}");
+    assert_eq!(
+        top["locks"],
+        json!({ "{locks}:jobs/*": 1, "{locks}:page/*": 1200, "{locks}:video/*": 2 }),
+        "{url}: {top}"
+    );
+    assert!(status["complete"] == true && top["complete"] == true && top["nodes"][0]["keys"] == 1203, "{url}: {top}");
     let doctor = json(&run(url, "doctor"));
     let findings = doctor["findings"].as_array().unwrap().iter();
     let is_telling =
