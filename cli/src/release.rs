@@ -9,7 +9,7 @@ use redlock::engine::Error;
 use crate::exit::{self, Failure};
 use crate::session::Session;
 
-/// How long an unconfirmed release is kept up. It counts from a terminating signal if there was one, because Docker kills
+/// How long an unconfirmed release is kept up. It counts from a request to stop if there was one, because Docker kills
 /// the process ten seconds after that.
 const RESTART: Duration = Duration::from_secs(5);
 /// The same with `min_replicas`, always counted from the release.
@@ -25,8 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 pub struct End {
     /// Too few nodes have confirmed the first attempt to release the lock.
     pub has_failed: bool,
-    /// When the first terminating signal arrived.
-    pub signalled: Option<Instant>,
+    /// When the first terminating signal other than SIGHUP arrived.
+    pub asked_to_stop: Option<Instant>,
 }
 
 /// Lets the library repeat the release of a lease, until a signal arrives or the time is up. Returns whether the lock is
@@ -37,8 +37,12 @@ pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&st
         true => begun + FAILOVER,
         // The user has chosen how long a node may delay the command.
         false if session.redlock.timeouts().is_exact() => return Ok(false),
-        false => end.signalled.unwrap_or(begun) + RESTART,
+        false => end.asked_to_stop.unwrap_or(begun) + RESTART,
     };
+    if until <= begun {
+        // No time is left for a restart, but the ordinary close still replaces a broken connection.
+        return Ok(session.redlock.close().is_ok());
+    }
     let mut say = Some(say);
     loop {
         let (left, now) = (session.redlock.pursue_releases()?, Instant::now());

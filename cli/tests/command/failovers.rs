@@ -5,7 +5,7 @@ use std::process::Command;
 use support::proxy::Proxy;
 use support::{Node, SOON, wait_for};
 
-use crate::{PATIENT, Running, bare, code, stderr, stdout};
+use crate::{PATIENT, Running, bare, code, isolated, stderr, stdout};
 
 /// A master and its replica behind one address.
 struct Service {
@@ -88,6 +88,23 @@ fn a_signal_ends_the_wait_for_a_release_and_leaves_the_status_of_the_job() {
     job.signal(libc::SIGTERM);
     let output = job.finish();
     assert!(code(&output) == 7 && stderr(&output).contains("may stay held"), "{output:?}");
+    assert!(begun.elapsed().as_secs() < 5);
+}
+
+/// With the default timeouts, a close of the library could wait for the replicas once more.
+#[test]
+fn nothing_waits_for_absent_replicas_after_a_signal() {
+    let service = Service::start();
+    let mut command = isolated();
+    command.args(["-S", &service.master.url(), "--min-replicas", "1", "--connect-timeout", "20s"]);
+    command.args(["run", "--ttl", "10m", "job", "sh", "-c", PATIENT]);
+    let mut job = Running::begin(command);
+    service.replica.kill();
+    drop(job.0.stdin.take());
+    job.await_message("waiting up to");
+    let begun = std::time::Instant::now();
+    job.signal(libc::SIGTERM);
+    assert_eq!((code(&job.finish()), service.master.get("job")), (7, None));
     assert!(begun.elapsed().as_secs() < 5);
 }
 

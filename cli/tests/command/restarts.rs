@@ -3,7 +3,8 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use support::Node;
+use support::proxy::Proxy;
+use support::{Node, SOON, wait_for};
 
 use crate::{PATIENT, Running, code, isolated, stderr};
 
@@ -60,4 +61,39 @@ fn the_wait_for_a_restart_counts_from_an_earlier_terminating_signal() {
     let output = job.end();
     assert!(code(&output) == 7 && begun.elapsed().as_secs() < 4, "{output:?}");
     assert!(!stderr(&output).contains("waiting") && stderr(&output).contains("may stay held"), "{output:?}");
+}
+
+#[test]
+fn a_reload_does_not_shorten_the_wait_for_a_restart() {
+    let (server, mut job) = job_without_server(&format!("trap '' HUP; {PATIENT}"));
+    job.signal(libc::SIGHUP);
+    job.await_delivery();
+    sleep(Duration::from_secs(5));
+    job.signal(libc::SIGTERM);
+    job.await_message("waiting up to");
+    server.restart();
+    assert_eq!((code(&job.finish()), server.get("job")), (128 + libc::SIGTERM, None));
+}
+
+#[test]
+fn a_job_that_stops_slowly_frees_its_lock_although_the_connection_breaks() {
+    let server = Node::start(&[]);
+    let proxy = Proxy::to(server.port());
+    let mut command = isolated();
+    command.args(["-S", &proxy.url(), "run", "-w", "30s", "--ttl", "10m", "job", "sh", "-c"]);
+    command.arg(format!("trap '' TERM; {PATIENT}"));
+    let mut job = Running::begin(command);
+    job.signal(libc::SIGTERM);
+    job.await_delivery();
+    sleep(Duration::from_secs(5));
+    // The release is lost with its connection, and only a new one reaches the server.
+    proxy.close_over(&["EVAL", "EVALSHA", "DELEX", "DELIFEQ"]);
+    let accepted = proxy.accepted();
+    proxy.hold_to_client();
+    drop(job.0.stdin.take());
+    assert!(wait_for(SOON, || proxy.accepted() > accepted), "it does not connect again");
+    proxy.close_over(&[]);
+    proxy.release();
+    let output = job.finish();
+    assert_eq!((code(&output), stderr(&output).as_str(), server.get("job")), (7, "", None));
 }
