@@ -59,6 +59,9 @@ fn every_configuration_file_in_the_manual_is_accepted() {
         let mut command = redlock(&cluster, &["--config", "redlock.toml", "--restart-guard", "off", "status", "free"]);
         let output = command.current_dir(directory.path()).output().unwrap();
         assert_eq!(code(&output), 1, "{text}: {output:?}");
+        let mut command = redlock(&cluster, &["--config", "redlock.toml", "run", "-n", "job", "true"]);
+        let output = command.current_dir(directory.path()).output().unwrap();
+        assert_eq!(code(&output), 0, "a server that has just started grants no lock with {text}: {output:?}");
     }
 }
 
