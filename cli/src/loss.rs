@@ -14,8 +14,6 @@ use crate::session::Session;
 
 /// Shorter delays are caused by a busy machine.
 const PAUSE_NS: u64 = 250_000_000;
-/// A loss that comes later after a pause has another reason.
-const RECENT_NS: u64 = 1_000_000_000;
 
 /// Smaller steps of the clock are corrections.
 const STEP_NS: u64 = 1_000_000_000;
@@ -26,9 +24,10 @@ const STEP_RECENT_NS: u64 = 60_000_000_000;
 pub struct Pauses {
     /// When this process should do something next.
     due_ns: u64,
-    /// How long the last pause took, and when it ended.
-    pause_ns: u64,
-    ended_ns: u64,
+    /// The last known deadline of the lock.
+    deadline_ns: u64,
+    /// The length of a pause in which that deadline has passed. Any other pause cannot explain a loss.
+    pause: Option<Milliseconds>,
     /// When the machine started, by the wall clock.
     started_ns: u64,
     /// How far that clock was last set forward, and when this was noticed.
@@ -42,24 +41,34 @@ fn start_of_machine_ns() -> u64 {
     u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX).saturating_sub(boottime_ns())
 }
 
+fn after_ms(time_ns: u64, ms: u64) -> u64 {
+    time_ns.saturating_add(ms.saturating_mul(1_000_000))
+}
+
 impl Pauses {
-    pub fn new() -> Pauses {
-        let started_ns = start_of_machine_ns();
-        Pauses { due_ns: u64::MAX, pause_ns: 0, ended_ns: 0, started_ns, step_ns: 0, stepped_ns: 0 }
+    /// Begins to watch over a lock with this much time left.
+    pub fn new(left_ms: Option<u64>) -> Pauses {
+        let (due_ns, started_ns) = (boottime_ns(), start_of_machine_ns());
+        let deadline_ns = after_ms(due_ns, left_ms.unwrap_or(0));
+        Pauses { due_ns, deadline_ns, pause: None, started_ns, step_ns: 0, stepped_ns: 0 }
     }
 
-    /// This process sleeps until then, at most.
+    /// This process sleeps until then, at most. The sleep is added to the time of the last [`Pauses::is_awake`], so that
+    /// a pause since then is noticed too.
     pub fn sleeps_until(&mut self, due: Instant) {
         let left = due.saturating_duration_since(Instant::now());
-        self.due_ns = boottime_ns().saturating_add(u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
+        self.due_ns = self.due_ns.saturating_add(u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// This process is awake. Call this also after work that may have stopped it, such as Ctrl-Z.
-    pub fn is_awake(&mut self) {
+    /// This process is awake. Call this also after work that may have stopped it, such as Ctrl-Z. `left_ms` returns the
+    /// lock's remaining time. It is read after the clock, because the process can be stopped between the two.
+    pub fn is_awake(&mut self, left_ms: impl FnOnce() -> Option<u64>) {
         let now_ns = boottime_ns();
         let late_ns = now_ns.saturating_sub(self.due_ns);
-        if late_ns > PAUSE_NS {
-            (self.pause_ns, self.ended_ns) = (late_ns, now_ns);
+        if let Some(left_ms @ 1..) = left_ms() {
+            (self.deadline_ns, self.pause) = (after_ms(now_ns, left_ms), None);
+        } else if late_ns > PAUSE_NS && now_ns >= self.deadline_ns {
+            self.pause.get_or_insert(Milliseconds(late_ns / 1_000_000));
         }
         self.due_ns = now_ns;
         let started_ns = start_of_machine_ns();
@@ -76,9 +85,9 @@ impl Pauses {
         is_recent.then_some(Milliseconds(self.step_ns / 1_000_000))
     }
 
-    fn recent_pause(&self) -> Option<Milliseconds> {
-        let is_recent = self.pause_ns > 0 && boottime_ns().saturating_sub(self.ended_ns) < RECENT_NS;
-        is_recent.then_some(Milliseconds(self.pause_ns / 1_000_000))
+    /// Describes the pause in which the lock has run out, if there was one.
+    pub fn explanation(&self) -> Option<String> {
+        self.pause.map(|pause| format!("this process was stopped or the machine suspended for {pause} or more"))
     }
 }
 
@@ -92,9 +101,6 @@ pub fn reason(
     pauses: &Pauses,
     patience: Duration,
 ) -> String {
-    if let Some(pause) = pauses.recent_pause() {
-        return format!("this process was stopped or the machine suspended for {pause} or more");
-    }
     let until = Instant::now() + patience;
     let step = pauses.recent_step().map(|step| format!("the clock of this machine was set forward by {step}"));
     let mut told: Vec<String> = step.into_iter().collect();
@@ -142,5 +148,33 @@ fn of_node(token: Option<&[u8]>, node: &InspectedNode, note: Option<String>) -> 
         Some(found) => {
             Some(label_of(found).map_or("held by another client".to_owned(), |label| format!("held by {label}")))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Pauses before the first sleep, and then finds that the lock has ended.
+    fn paused_while_awake(left_ms: u64) -> Pauses {
+        let mut pauses = Pauses::new(Some(left_ms));
+        std::thread::sleep(Duration::from_nanos(PAUSE_NS + 1));
+        pauses.sleeps_until(Instant::now());
+        pauses.is_awake(|| None);
+        pauses
+    }
+
+    #[test]
+    fn a_pause_beyond_the_deadline_explains_a_loss_until_the_lock_is_extended() {
+        let mut pauses = paused_while_awake(100);
+        pauses.is_awake(|| Some(0));
+        assert!(pauses.explanation().is_some());
+        pauses.is_awake(|| Some(100));
+        assert_eq!(pauses.explanation(), None);
+    }
+
+    #[test]
+    fn a_pause_that_ends_before_the_deadline_explains_nothing() {
+        assert_eq!(paused_while_awake(600_000).explanation(), None);
     }
 }

@@ -154,6 +154,17 @@ fn a_loss_is_told_with_its_reason() {
     assert_lost(&job.finish(), "node 1: held by web-3:812");
 }
 
+#[test]
+fn a_pause_is_named_even_if_the_nodes_are_slow_to_confirm_the_loss() {
+    let cluster = Cluster::start(1);
+    let job = Running::begin(redlock(&cluster, &["run", "-t", "2s", "job", "sh", "-c", PATIENT]));
+    job.stop(libc::SIGSTOP);
+    assert!(wait_for(SOON, || cluster.holding("job") == 0));
+    cluster[0].stop();
+    job.signal(libc::SIGCONT);
+    assert_lost(&job.finish(), "this process was stopped");
+}
+
 /// Without announcements, only the release shows the loss. The option recommended for cron must not hide it.
 #[test]
 fn a_loss_that_is_noticed_after_the_job_is_told_like_any_other() {
