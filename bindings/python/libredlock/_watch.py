@@ -9,6 +9,7 @@ import time
 from typing import Any, Protocol, Set
 
 from ._arguments import now
+from ._green import outside_hub
 
 #: The pause between two rounds, in seconds.
 ROUND = 0.5
@@ -47,7 +48,7 @@ class Watcher:
         """Watches an object until it needs no more looks."""
         self._watched.add(watched)
         if self._pid != os.getpid() and allows_threads():
-            self._start()
+            outside_hub(self._start)
 
     def stand_in(self) -> None:
         """Does a round in the caller's thread, if there is no thread for it."""
@@ -55,6 +56,9 @@ class Watcher:
             self._round()
 
     def _start(self) -> None:
+        if self._pid == os.getpid():
+            # The hub has put off several starts.
+            return
         try:
             self._pid = os.getpid()
             threading.Thread(target=self._run, name="redlock-watch", daemon=True).start()

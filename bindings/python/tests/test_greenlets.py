@@ -282,6 +282,56 @@ with client.lock(name, ttl=30):
     assert run(program) == "['INFO', 'INFO'] 2\n"
 
 
+#: The signal arrives while all greenlets wait, so that its handler runs in the hub.
+CLOSING_HANDLER = """
+import greenlet, logging, signal
+
+def close(*_):
+    if greenlet.getcurrent() is hub:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        client.close(release=True)
+
+def signal_soon():
+    signal.setitimer(signal.ITIMER_REAL, 0.03, 0.03)
+
+[hub] = join([spawn(lambda: greenlet.getcurrent().parent)])
+signal.signal(signal.SIGALRM, close)
+"""
+
+
+def test_a_signal_handler_in_the_hub_stops_a_leader(run):
+    program = """
+def schedule(term):
+    signal_soon()
+    term.stop.wait()
+
+try:
+    client.lead(name, schedule, ttl=600)
+except ClosedError:
+    with Client(urls, node_timeout_ms=2000).lock(name, wait=20):
+        print("free")
+"""
+    assert run(CLOSING_HANDLER + program) == "free\n"
+
+
+def test_one_thread_logs_the_blocks_that_outlive_a_close_in_the_hub(run):
+    program = """
+class Keep(logging.Handler):
+    def emit(self, record):
+        lines.append(record.getMessage())
+
+lines = []
+logging.getLogger("libredlock").addHandler(Keep())
+try:
+    with client.lock(name, ttl=3, auto_extend=True), client.lock(name + "-2", ttl=3, auto_extend=True):
+        signal_soon()
+        until(lambda: sum("expired after the close" in line for line in lines) == 2)
+except LockLostError:
+    print([thread.name for thread in threading.enumerate()].count("redlock-watch"))
+"""
+    assert run(CLOSING_HANDLER + program) == "1\n"
+
+
 APPLICATION = """
 import os, time
 from pathlib import Path
