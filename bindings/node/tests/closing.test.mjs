@@ -70,6 +70,42 @@ test("a_close_uses_its_timeout_while_the_event_loop_goes_on", withServers(1, asy
   await resumed;
 }));
 
+/**
+ * A program that exits right after this call, whose function closes the client while its server delays writes.
+ * @param {string} call
+ * @param {number} outage
+ * @param {number} timeout
+ */
+const closingUnder = (call, outage, timeout) => `
+  const url = process.env.REDIS_URL;
+  const [client, stop] = [new (require("libredlock").Client)(url, { defaultTtl: 600000 }), new AbortController()];
+  const work = async () => {
+    require("node:child_process").execFileSync("redis-cli", ["-u", url, "CLIENT", "PAUSE", "${outage}", "WRITE"]);
+    stop.abort();
+    await client.close({ timeout: ${timeout} });
+  };
+  client.${call}.catch(() => process.exit(3));`;
+
+const LAST_CALLS = {
+  leader: 'lead("job", work)',
+  function: 'using("job", work)',
+  failed_function: 'using("job", () => work().then(() => Promise.reject(new Error())))',
+  aborted_function: 'using("job", { signal: stop.signal }, work)',
+  outer_function: 'using("job", () => client.using("inner", work))',
+};
+
+test("the_last_function_waits_for_a_close_with_a_timeout", { concurrency: true }, async (t) => {
+  await Promise.all(Object.entries(LAST_CALLS).map(([what, call]) => t.test(what, withServers(1, async ([url]) => {
+    const { error, code } = await run(closingUnder(call, 6000, 60_000), { bare: true, env: { REDIS_URL: url } });
+    assert.deepEqual([code, error.includes("may stay taken"), ask(url, "DBSIZE")], [3, false, "0"], error);
+  }))));
+});
+
+test("the_last_function_returns_after_the_warning_of_a_close_that_gives_up", withServers(1, async ([url]) => {
+  const { error, code } = await run(closingUnder(LAST_CALLS.leader, 600_000, 2000), { bare: true, env: { REDIS_URL: url } });
+  assert.deepEqual([code, error.match(/may stay taken/g)?.length], [3, 1], error);
+}));
+
 test("a_close_connects_again_after_an_outage", async () => {
   /** @type {import("node:net").Socket[]} */
   const sockets = [];
