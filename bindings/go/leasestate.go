@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -45,6 +46,8 @@ type leaseState struct {
 	ended      error // nil while it is held
 	// hasReturned means that the function of Do or Lead has ended.
 	hasReturned atomic.Bool
+	// lateLoss says why the lock was lost after Shutdown had ended the lease.
+	lateLoss *capi.Failure
 	// loss says why the lease was lost.
 	loss   *capi.Failure
 	ctx    context.Context
@@ -144,8 +147,32 @@ func (s *leaseState) lose(why *capi.Failure) {
 		// In a goroutine of its own, because the caller is driving the library.
 		go s.engine.logLimited("locks were lost", slog.LevelWarn, "redlock: "+why.Message, "resource", s.resource)
 	}
+	s.noteLateLoss(why)
 	s.mu.Unlock()
 	s.end(ErrLost, why)
+}
+
+// noteLateLoss records a loss during Shutdown. It needs the mutex.
+func (s *leaseState) noteLateLoss(why *capi.Failure) {
+	// A closed handle reports all its leases as lost, although their keys stay.
+	if s.ended == ErrClosed && s.lateLoss == nil && !s.engine.isHalted.Load() {
+		s.lateLoss = why
+	}
+}
+
+// checkLoss returns an error if the lock has been lost, before or during Shutdown. It also records an expiry whose event has yet to arrive.
+func (s *leaseState) checkLoss() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	bubble.Outside(func() {
+		if s.handle.Valid() && s.handle.RemainingMs() <= 0 {
+			s.noteLateLoss(&capi.Failure{Message: phrase(capi.Lost) + ": it ended during the shutdown, while its function was running"})
+		}
+	})
+	if why := cmp.Or(s.loss, s.lateLoss); why != nil {
+		return newError("hold", s.resource, capi.Lost, why)
+	}
+	return nil
 }
 
 // isReachable reports whether the calling goroutine may cancel the lease's context and call its observer.

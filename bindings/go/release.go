@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/url"
 	"slices"
@@ -33,7 +34,17 @@ func waitsForReplicas(urls []string, c *config) bool {
 func (l *Lease) finish(ctx context.Context) error {
 	s := l.state
 	s.hasReturned.Store(true)
+	var loss error
+	if s.engine.isClosing.Load() {
+		// The release of a closed client does not wait for the nodes, and reports only the close.
+		if loss = s.checkLoss(); loss != nil {
+			s.report.released(loss)
+		}
+	}
 	err := l.release(ctx, s.engine.releaseGrace)
+	if loss != nil && hasStatus(err, ErrClosed) {
+		return errors.Join(err, loss)
+	}
 	if !hasStatus(err, ErrNoQuorum, ErrUnknown, ErrCanceled) {
 		return err
 	}

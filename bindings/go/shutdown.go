@@ -12,7 +12,8 @@ import (
 )
 
 // Shutdown closes the client and releases its locks. A function that runs in [Client.Do] or [Client.Lead] is told to stop through
-// its context, and its lock is released as soon as it returns.
+// its context, and its lock is released as soon as it returns. The error of that call matches [ErrClosed], and also [ErrLost] if the
+// lock was lost in the meantime.
 //
 // Give ctx a deadline. Until then, Shutdown waits for these functions and keeps extending their locks. It uses the remaining time to
 // get the releases through, also while a server restarts or fails over. Without a deadline, the extensions stop at once, and Shutdown
@@ -85,6 +86,10 @@ func (e *engine) beginRelease(leases []*leaseState) {
 		var unfinished *capi.Failure
 		if !e.awaitFunctions(leases) {
 			unfinished = unknown("a function is still running, and its lock has expired")
+			for _, s := range leases {
+				// The function gets this error when it returns, and the handle is gone by then.
+				_ = s.checkLoss()
+			}
 		}
 		timeoutMs, isFirst := e.shutdown.beginClose()
 		if !isFirst {

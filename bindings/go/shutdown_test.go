@@ -57,7 +57,53 @@ func TestShutdownWithoutADeadlineFailsAfterTheTTL(t *testing.T) {
 	c := client(t, redlock.WithLogger(nil))
 	_, finish := hold(c, t.Name(), redlock.WithTTL(shortTTL))
 	is(t, c.Shutdown(context.Background()), redlock.ErrUnknown)
-	is(t, finish(), redlock.ErrClosed)
+	is(t, finish(), redlock.ErrClosed, redlock.ErrLost)
+}
+
+func TestShutdownDoesNotHideALoss(t *testing.T) {
+	t.Parallel()
+	type form func(*redlock.Client, context.Context, string, func(context.Context) error, ...redlock.LockOption) error
+	for name, call := range map[string]form{"Do": (*redlock.Client).Do, "Lead": (*redlock.Client).Lead} {
+		for _, when := range []string{"before", "during", "never"} {
+			t.Run(name+"/"+when, func(t *testing.T) {
+				t.Parallel()
+				var log lockedBuffer
+				c, other := client(t, logTo(&log)), client(t)
+				loseIf := func(isDue bool) {
+					if isDue {
+						found, err := other.Inspect(t.Context(), t.Name())
+						is(t, err, nil)
+						is(t, other.UnlockToken(t.Context(), t.Name(), found.Token), nil)
+						eventually(t, "the loss is logged", func() bool { return strings.Contains(log.String(), "lost") })
+					}
+				}
+				down := make(chan error, 1)
+				err := call(c, t.Context(), t.Name(), func(work context.Context) error {
+					loseIf(when == "before")
+					witness := lock(t, c, t.Name()+"/witness", redlock.WithTTL(time.Minute))
+					go func() { down <- c.Shutdown(within(t, time.Hour)) }()
+					<-witness.Done()
+					<-work.Done()
+					loseIf(when == "during")
+					return nil
+				})
+				if is(t, err, redlock.ErrClosed); errors.Is(err, redlock.ErrLost) != (when != "never") {
+					t.Error(err)
+				}
+				is(t, <-down, nil)
+			})
+		}
+	}
+}
+
+func TestCloseIsNoLoss(t *testing.T) {
+	t.Parallel()
+	c := client(t)
+	_, finish := hold(c, t.Name())
+	is(t, c.Close(), nil)
+	if err := finish(); !errors.Is(err, redlock.ErrClosed) || errors.Is(err, redlock.ErrLost) {
+		t.Error(err)
+	}
 }
 
 func TestShutdownWaitsForAFunctionThatHasShutDownItsClient(t *testing.T) {
