@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use redis::{FromRedisValue, Value};
+use redlock::redis::queue;
 
 use super::keys::{Key, Mode, UNREAD, VALUE_BYTES};
 use crate::probe::{Answer, Probe, code, is_refusal};
@@ -85,9 +86,9 @@ impl Scanner {
         Ok((found, is_from_start && self.cursor == 0 && budget.keys > 0))
     }
 
-    /// Without a prefix, other keys are to be expected, and are not recorded.
+    /// Without a prefix, other keys are to be expected, and are not recorded. A queue of waiters is the library's own key.
     fn leave_out(&mut self, key: &[u8], prefix: &[u8]) {
-        if !prefix.is_empty() {
+        if !prefix.is_empty() && !key.ends_with(queue::SUFFIX) {
             self.left_out.insert(key.to_vec());
         }
     }
