@@ -139,7 +139,7 @@ fn a_loss_is_told_with_its_reason() {
     let cluster = Cluster::start(1);
     let name = resource("job");
     for stop in [libc::SIGSTOP, libc::SIGTSTP] {
-        let job = Running::begin(redlock(&cluster, &["run", "-t", "2s", &name, "sh", "-c", PATIENT]));
+        let job = Running::begin(redlock(&cluster, &["run", "-t", "4s", "--grace", "1s", &name, "sh", "-c", PATIENT]));
         job.stop(stop);
         assert!(wait_for(SOON, || cluster.holding(&name) == 0));
         job.signal(libc::SIGCONT);
@@ -157,7 +157,7 @@ fn a_loss_is_told_with_its_reason() {
 #[test]
 fn a_pause_is_named_even_if_the_nodes_are_slow_to_confirm_the_loss() {
     let cluster = Cluster::start(1);
-    let job = Running::begin(redlock(&cluster, &["run", "-t", "2s", "job", "sh", "-c", PATIENT]));
+    let job = Running::begin(redlock(&cluster, &["run", "-t", "4s", "--grace", "1s", "job", "sh", "-c", PATIENT]));
     job.stop(libc::SIGSTOP);
     assert!(wait_for(SOON, || cluster.holding("job") == 0));
     cluster[0].stop();
