@@ -17,9 +17,10 @@ import (
 func init() {
 	settings.WaitsForReplicas = func(client any) bool { return client.(*Client).engine.waitsForReplicas }
 	settings.MayExpire = LockOption(func(r *request) { r.mayExpire = true })
+	settings.Base64Tokens = Option(func(c *config) { c.base64Tokens = true })
 }
 
-// waitsForReplicas reports whether min_replicas is set for some node. The library has already accepted the URLs.
+// waitsForReplicas reports whether min_replicas is set for some node. It leaves malformed URLs to the library.
 func waitsForReplicas(urls []string, c *config) bool {
 	return c.numbers["min_replicas"] > 0 || slices.ContainsFunc(urls, func(address string) bool {
 		_, query, _ := strings.Cut(address, "?")

@@ -3,6 +3,7 @@ package redlock
 import (
 	"cmp"
 	"crypto/rand"
+	"encoding/base64"
 	"fmt"
 	"slices"
 	"time"
@@ -47,6 +48,15 @@ func (c *Client) LoseLock(resource string) error {
 	return nil
 }
 
+func (e *engine) pretendToken() string {
+	if !e.base64Tokens {
+		return rand.Text()
+	}
+	var random [16]byte
+	rand.Read(random[:])
+	return base64.StdEncoding.EncodeToString(random[:])
+}
+
 // pretendLock gives the lease a token, but no handle of the library.
 func (e *engine) pretendLock(r *request, s *leaseState) error {
 	status, failure := int32(capi.Closed), (*capi.Failure)(nil)
@@ -60,7 +70,7 @@ func (e *engine) pretendLock(r *request, s *leaseState) error {
 		return newError("lock", r.Resource, capi.NotAcquired, &capi.Failure{Message: "not acquired: the test mode is TestFail"})
 	}
 	e.tag++
-	s.tag, s.token = e.tag, cmp.Or(r.Token, rand.Text())
+	s.tag, s.token = e.tag, cmp.Or(r.Token, e.pretendToken())
 	if r.Fence {
 		s.fence = e.tag
 	}

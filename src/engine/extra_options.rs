@@ -30,6 +30,8 @@ pub struct ExtraOptions {
     pub exact_node_timeout: bool,
     /// Connecting never takes longer than [`Options::connect_timeout_ms`], even if that has its default value.
     pub exact_connect_timeout: bool,
+    /// Generated owner tokens are 16 random bytes in Base64, like those of redsync. They carry no [`Options::label`].
+    pub base64_tokens: bool,
 }
 
 impl ExtraOptions {

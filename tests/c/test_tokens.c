@@ -318,12 +318,47 @@ static void waiting_for_the_nodes_tells_which_are_missing(void **state)
     redlock_free(rl);
 }
 
+/* Other clients recognise a waiter's key by its hexadecimal ticket. */
+static void base64_tokens_leave_the_keys_of_waiters_as_they_are(void **state)
+{
+    cluster_t *cluster = cluster_start(1);
+    redlock_options_t *options = fixture_options();
+    redlock_request_t *request = REQUEST(60000, -1, "job");
+    redlock_t *holder, *waiter;
+    redlock_lease_t *lease;
+    char *text;
+
+    (void)state;
+    OK(redlock_options_use_base64_tokens(options));
+    holder = fixture_handle(cluster, redlock_options_copy(options));
+    waiter = fixture_handle(cluster, options);
+    lease = fixture_take(holder, "job", 60000);
+    text = cluster_cli(cluster, 0, "GET", "job", NULL);
+    assert_string_equal(text, redlock_lease_token(lease, NULL));
+    assert_int_equal(strlen(text), 24);
+    OK(redlock_submit_lock(waiter, request, NULL));
+    do {
+        assert_true(redlock_lease_remaining_ms(lease) > 0);
+        OK(redlock_process(waiter));
+        free(text);
+        text = cluster_cli(cluster, 0, "KEYS", "*:redlock-queue:*", NULL);
+    } while (strchr(text, ':') == NULL);
+    assert_int_equal(strspn(strrchr(text, ':') + 1, "0123456789abcdef"), 16);
+    free(text);
+    redlock_request_free(request);
+    redlock_free(waiter);
+    fixture_release(lease);
+    redlock_free(holder);
+    cluster_end(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(another_process_can_extend_and_release_by_token),
         cmocka_unit_test(resources_and_tokens_may_hold_any_bytes),
         cmocka_unit_test(a_request_is_reusable_and_makes_a_new_token_each_time),
+        cmocka_unit_test(base64_tokens_leave_the_keys_of_waiters_as_they_are),
         cmocka_unit_test(retries_end_a_wait_before_its_time),
         cmocka_unit_test(an_inspection_shows_the_holder_and_changes_nothing),
         cmocka_unit_test(a_key_without_end_is_seen_as_such),

@@ -139,7 +139,8 @@ func (c *clients) withTimeout(atLeast time.Duration) (*redlock.Client, error) {
 
 func (c *clients) open(timeout time.Duration) (*redlock.Client, error) {
 	// With a default TTL of its own, the client does not read REDLOCK_TTL.
-	options := []redlock.Option{redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay), redlock.WithDefaultTTL(defaultExpiry)}
+	options := []redlock.Option{redlock.WithRetryDelay(minRetryDelay, maxRetryDelay-minRetryDelay), redlock.WithDefaultTTL(defaultExpiry),
+		settings.Base64Tokens.(redlock.Option)}
 	if timeout != libraryTimeouts {
 		options = append(options, redlock.WithNodeTimeout(timeout))
 	}

@@ -14,12 +14,10 @@ package redsync
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"math"
-	mathrand "math/rand/v2"
+	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -109,24 +107,13 @@ func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 		rs: r, name: name, expiry: defaultExpiry, tries: defaultTries,
 		driftFactor: defaultDriftFactor, timeoutFactor: defaultTimeoutFactor,
 		delay: func(int) time.Duration {
-			return minRetryDelay + mathrand.N(maxRetryDelay-minRetryDelay)
+			return minRetryDelay + rand.N(maxRetryDelay-minRetryDelay)
 		},
 	}
 	for _, option := range options {
 		option.Apply(m)
 	}
 	return m
-}
-
-func (m *Mutex) newValue() (string, error) {
-	if m.genValue != nil {
-		return m.genValue()
-	}
-	b := make([]byte, 16)
-	if _, err := rand.Read(b); err != nil {
-		return "", err
-	}
-	return base64.StdEncoding.EncodeToString(b), nil
 }
 
 // Option configures a mutex.
@@ -174,7 +161,8 @@ func WithTimeoutFactor(factor float64) Option {
 	return OptionFunc(func(m *Mutex) { m.timeoutFactor, m.hasTimeoutFactor = factor, true })
 }
 
-// WithGenValueFunc sets the function that generates the value of the lock.
+// WithGenValueFunc sets the function that generates the value of the lock. With such a value, an attempt whose reply is lost can
+// leave its key until the expiry, because the value may also be in use elsewhere.
 func WithGenValueFunc(f func() (string, error)) Option {
 	return OptionFunc(func(m *Mutex) { m.genValue = f })
 }
@@ -269,10 +257,10 @@ func (m *Mutex) lock(ctx context.Context, tries int) error {
 	if err != nil {
 		return err
 	}
-	// The library repeats releases only with replicas, and only for tokens that it has generated.
+	// Only with a token that it has generated can the library clean up after a lost reply, and with replicas repeat a release.
 	hides, ownership := m.genValue == nil && settings.WaitsForReplicas(client), settings.MayExpire.(redlock.LockOption)
-	if !hides {
-		value, err := m.newValue()
+	if m.genValue != nil {
+		value, err := m.genValue()
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::core::entropy::Entropy;
-use crate::core::request::Bytes;
+use crate::core::request::{Bytes, TICKET_BYTES};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::sys;
 
@@ -15,15 +15,24 @@ const TOKENS_PER_CALL: usize = 16;
 /// both copies would make the same owner tokens from the bytes that are left in memory.
 const KEPT_NS: u64 = NS_PER_MS;
 
+/// How the random bytes of an owner token are written.
+#[derive(Debug)]
+pub enum TokenFormat {
+    /// The 32 hexadecimal digits of a UUID.
+    Hex,
+    /// The same, followed by `@` and the client's label (its readable name).
+    Labelled(Box<str>),
+    /// 24 characters of Base64.
+    Base64,
+}
+
 /// The source of randomness. The random bytes of owner tokens come from the kernel, and jitter comes from a generator
 /// that is seeded per handle. A forked child cannot repeat its parent's random values, because the library refuses all
 /// calls that the child makes on the parent's handle.
 #[derive(Debug)]
 pub struct SystemEntropy {
     jitter: StdRng,
-    /// The text that follows the random part of each owner token: `@` and the client's label (its readable name), or
-    /// nothing if there is no label.
-    suffix: Box<[u8]>,
+    format: TokenFormat,
     bytes: [u8; TOKENS_PER_CALL * TOKEN_BYTES],
     /// How many of the random bytes that were fetched in advance are still unused. They are `bytes[..left]`.
     left: usize,
@@ -34,17 +43,15 @@ pub struct SystemEntropy {
 const TOKEN_BYTES: usize = size_of::<uuid::Bytes>();
 
 impl SystemEntropy {
-    /// Creates the source of randomness for one handle. If `label` is given, every owner token ends with `@` and the
-    /// label.
+    /// Creates the source of randomness for one handle.
     #[must_use]
-    pub fn new(label: Option<&str>) -> SystemEntropy {
+    pub fn new(format: TokenFormat) -> SystemEntropy {
         let mut seed = <StdRng as SeedableRng>::Seed::default();
         sys::random(&mut seed);
-        let suffix = label.map(|label| format!("@{label}").into_bytes().into()).unwrap_or_default();
         let jitter = StdRng::from_seed(seed);
         SystemEntropy {
             jitter,
-            suffix,
+            format,
             bytes: [0; TOKENS_PER_CALL * TOKEN_BYTES],
             left: 0,
             bought_mono_ns: 0,
@@ -74,13 +81,49 @@ impl SystemEntropy {
 
 impl Entropy for SystemEntropy {
     fn token(&mut self) -> Bytes {
-        let mut text = uuid::Uuid::encode_buffer();
-        let token = uuid::Builder::from_random_bytes(self.fresh()).into_uuid();
-        let random = token.simple().encode_lower(&mut text).as_bytes();
-        if self.suffix.is_empty() { Bytes::from(random) } else { [random, &self.suffix].concat().into() }
+        let (random, mut text) = (self.fresh(), uuid::Uuid::encode_buffer());
+        match &self.format {
+            TokenFormat::Hex => hex(random, &mut text).into(),
+            TokenFormat::Labelled(label) => [hex(random, &mut text), b"@", label.as_bytes()].concat().into(),
+            TokenFormat::Base64 => base64(random)[..].into(),
+        }
+    }
+
+    /// Always hexadecimal, because that is how all clients recognise the keys of waiters.
+    fn ticket(&mut self) -> Bytes {
+        hex(self.fresh(), &mut uuid::Uuid::encode_buffer())[..TICKET_BYTES].into()
     }
 
     fn up_to(&mut self, most: u64) -> u64 {
         self.jitter.random_range(0..=most)
+    }
+}
+
+/// Writes the digits of a version 4 UUID into `text`, and returns them.
+#[inline]
+fn hex(random: uuid::Bytes, text: &mut [u8]) -> &[u8] {
+    uuid::Builder::from_random_bytes(random).into_uuid().simple().encode_lower(text).as_bytes()
+}
+
+/// Encodes with the standard alphabet and padding (RFC 4648, section 4).
+#[inline(never)]
+fn base64(random: uuid::Bytes) -> [u8; 24] {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let (mut bits, mut text) = (u128::from_be_bytes(random), [b'='; 24]);
+    for digit in &mut text[..22] {
+        *digit = ALPHABET[(bits >> (u128::BITS - 6)) as usize];
+        bits <<= 6;
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base64_has_the_standard_alphabet_and_padding() {
+        assert_eq!(&base64(*b"0123456789abcdef"), b"MDEyMzQ1Njc4OWFiY2RlZg==");
+        assert_eq!(&base64([0xfb; 16]), b"+/v7+/v7+/v7+/v7+/v7+w==");
     }
 }

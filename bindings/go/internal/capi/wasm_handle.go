@@ -79,6 +79,13 @@ func (o Options) SetNumber(name string, value int64) int32 {
 	return o.status("redlock_options_set_"+name, o.p, uint64(value))
 }
 
+// UseBase64Tokens makes generated tokens look like those of redsync.
+func (o Options) UseBase64Tokens() {
+	o.Enter()
+	defer o.Leave()
+	o.Call("redlock_options_use_base64_tokens", o.p)
+}
+
 // SplitServers returns the URLs in a list as people write it into a variable.
 func (o Options) SplitServers(list string) []string {
 	o.Enter()
