@@ -20,8 +20,9 @@ use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, Fault, FaultKind, NodeId, Reply, Request};
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::state::node::LinkState;
-use crate::core::state::pending::{Parked, ReplyTo};
+use crate::core::state::pending::{Parked, Pending, ReplyTo};
 use crate::core::state::releases::{PendingRelease, deletes};
+use crate::core::state::request_index::Topic;
 use crate::core::state::round::Refusals;
 use crate::core::time::Now;
 
@@ -48,10 +49,12 @@ impl Machine {
     /// granted the attempt. On nodes that have not answered yet, the keys are deleted later if the answer is a grant.
     pub(super) fn abandon_with_callers_token(&mut self, now: Now, attempt: LeaseId, lease: &Lease) {
         let release = lease.release(now, &self.config, false);
+        let is_vote = |sent: &Pending| matches!(sent.reply_to, ReplyTo::Vote { lease, .. } if lease == attempt);
         for node in lease.may_hold().without(lease.granted).iter() {
-            let mut asked = self.nodes[node].connection.in_flight.iter_mut().rev().map(|sent| &mut sent.reply_to);
-            if let Some(vote) = asked.find(|to| matches!(to, ReplyTo::Vote { lease, .. } if *lease == attempt)) {
-                *vote = ReplyTo::Abandoned(Arc::clone(&release));
+            if let Some(at) = self.nodes[node].find_in_flight([Topic::Vote(attempt)], is_vote) {
+                let connection = &mut self.nodes[node].connection;
+                connection.in_flight[at].reply_to = ReplyTo::Abandoned(Arc::clone(&release));
+                connection.index.enter(at, &connection.in_flight[at].reply_to);
             }
         }
         self.clean_up(now, lease.granted, &release);
@@ -110,23 +113,30 @@ impl Machine {
     /// Applies the rules for chosen tokens to the earlier lease and the releases with this token, in case the library has
     /// generated it. Above all, a new master must not get those releases again, because they would delete the new key.
     pub(super) fn cede_token(&mut self, claim: &Claim, token: &Bytes) {
+        if self.callers_tokens.attempts == self.stats.attempts {
+            // This handle has never generated a token.
+            return;
+        }
         if let Some(holder) = self.holder_with(claim, token)
             && !std::mem::replace(&mut self.leases[holder].is_callers_token, true)
         {
             self.callers_tokens.insert(&self.leases[holder].claim, token, holder);
         }
+        let is_ceded = |release: &PendingRelease| !release.is_callers_token && release.token == *token;
+        let is_meant = |sent: &Pending| matches!(&sent.reply_to, ReplyTo::Release { release, .. } if is_ceded(release));
         for node in &mut self.nodes {
             node.answered_releases.forget_token(token);
-            let sent = node.connection.in_flight.iter_mut().map(|sent| &mut sent.reply_to);
-            let asked = sent.chain(node.parked.iter_mut().map(|parked| &mut parked.reply_to));
-            let releases = asked.filter_map(|reply_to| match reply_to {
+            while let Some(at) = node.find_in_flight([Topic::GeneratedRelease(token)], is_meant)
+                && let ReplyTo::Release { release, .. } = &mut node.connection.in_flight[at].reply_to
+            {
+                Arc::make_mut(release).is_callers_token = true;
+            }
+            let parked = node.parked.iter_mut().filter_map(|parked| match &mut parked.reply_to {
                 ReplyTo::Release { release, .. } => Some(release),
                 _ => None,
             });
-            for release in releases.chain(node.releases.pending_mut()) {
-                if !release.is_callers_token && release.token == *token {
-                    Arc::make_mut(release).is_callers_token = true;
-                }
+            for release in parked.chain(node.releases.pending_mut()).filter(|release| is_ceded(release)) {
+                Arc::make_mut(release).is_callers_token = true;
             }
         }
     }
@@ -134,8 +144,8 @@ impl Machine {
     /// Decides when to send a request that sets a key with a token that the caller chose. Returns `Ok(true)` to send it
     /// now, and `Ok(false)` if it must wait for the connection or for an earlier release with that token. Returns `Err`
     /// if the request must fail on this node.
-    fn is_its_turn(&self, now: Now, at: NodeId, request: &Request) -> Result<bool, Fault> {
-        let node = &self.nodes[at];
+    fn is_its_turn(&mut self, now: Now, at: NodeId, request: &Request) -> Result<bool, Fault> {
+        let node = &mut self.nodes[at];
         if let Some(fault) = node.refusal_of(now, request) {
             return Err(fault);
         }
@@ -144,7 +154,8 @@ impl Machine {
         if node.releases.pending().iter().any(|release| is_owed(release) && !release.is_obsolete(now)) {
             return Err(Fault::new(FaultKind::Refused, "has not confirmed an earlier release with this token"));
         }
-        Ok(!node.connection.in_flight.iter().filter_map(|sent| sent.reply_to.release()).any(is_owed))
+        let topics = claim.names().map(|key| Topic::Release { key, token });
+        Ok(node.find_in_flight(topics, |sent| sent.reply_to.release().is_some_and(is_owed)).is_none())
     }
 
     /// Handles the answer to a release, or to the SET of a failed attempt, if the caller chose the token. Deletes the

@@ -14,6 +14,8 @@ use crate::core::request::Bytes;
 #[derive(Debug, Clone, Default)]
 pub struct CallersTokens {
     users: HashMap<(Bytes, Bytes), Vec<LeaseId>, RandomState>,
+    /// How many attempts have had a token that the caller chose.
+    pub attempts: u64,
 }
 
 impl CallersTokens {

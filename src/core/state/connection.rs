@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use super::pending::Pending;
 use super::renewals::Renewals;
 use super::replicas::Confirmations;
+use super::request_index::RequestIndex;
 
 /// How promptly a node answers, compared with the default node timeout (`machine/patience.rs`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -22,6 +23,8 @@ pub enum Pace {
 pub struct Connection {
     /// Unanswered requests, oldest first.
     pub in_flight: VecDeque<Pending>,
+    /// Relies on requests being added only at the back of `in_flight`, and removed only at its front.
+    pub index: RequestIndex,
     /// How many requests at the front of `in_flight` have timed out. While there are any, the node is suspect and gets
     /// no new locks.
     pub judged: usize,

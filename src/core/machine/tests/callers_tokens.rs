@@ -222,3 +222,26 @@ fn an_ended_lease_deletes_no_keys_of_a_newer_lease_or_attempt_with_its_token() {
         assert_eq!(releasing(&script), []);
     }
 }
+
+/// With this many requests in flight, the earlier use of the token is found through the index.
+#[test]
+fn an_attempt_waits_for_an_earlier_use_of_its_token_among_many_other_requests() {
+    const OTHERS: usize = 600;
+    for is_cancelled in [false, true] {
+        let mut script = Scripted::connected(Config::new(1));
+        let first = script.submit(lock_with_token(&claim(&["a", "c"])));
+        if !is_cancelled {
+            script.reply(0, Reply::Done);
+            let lease = script.lease(first);
+            script.submit(Operation::Unlock { lease });
+        }
+        for other in 0..OTHERS {
+            script.submit(lock_with_token(&claim(&[&other.to_string()])));
+        }
+        cancel(&mut script, first);
+        script.submit(lock_with_token(&claim(&["b", "c"])));
+        assert_eq!(script.asked[0].len(), 1 + OTHERS, "only the last attempt is held back");
+        script.reply(0, Reply::Not);
+        assert_eq!(script.asked[0].back().and_then(Request::claim), Some(&claim(&["b", "c"])));
+    }
+}
