@@ -8,6 +8,9 @@ use super::error::Error;
 use super::options::{MIN_REPLICAS_RANGE, TTL_MS_RANGE};
 use super::servers::unquoted;
 
+/// The maximum length of a value, which is checked before the value is copied.
+const VALUE_BYTES_MAX: usize = 1 << 20;
+
 /// The values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. [`Redlock::new`](super::Redlock::new) does not read the
 /// environment, so the caller parses these values and applies them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,6 +41,11 @@ impl Defaults {
     /// # Errors
     /// [`Status::Config`], with the name of the variable, for any other wrong value.
     pub fn parse(min_replicas: Option<&[u8]>, ttl: Option<&[u8]>) -> Result<Defaults, Error> {
+        for (name, value) in [(Defaults::MIN_REPLICAS, min_replicas), (Defaults::TTL, ttl)] {
+            if value.is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
+                return Err(Error::plain(Status::Config, format!("{name} is longer than {VALUE_BYTES_MAX} bytes")));
+            }
+        }
         let mut defaults = Defaults::default();
         if let Some(text) = trimmed(min_replicas) {
             let replicas = text.parse().ok().filter(|replicas| MIN_REPLICAS_RANGE.contains(replicas));

@@ -1,9 +1,14 @@
-//! Range checks for numbers passed by C.
+//! Checks of the numbers and texts that C passes. The length of a text is checked before the text is copied, because a
+//! failed allocation would abort the process.
 
+use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use super::read::invalid;
 use crate::engine::{Error, in_range};
+
+/// The maximum length of a text that has no limit of its own, far above any real password, path or name.
+pub(super) const TEXT_BYTES_MAX: usize = 1 << 20;
 
 /// Returns `value` if it is within `range`; otherwise an error with `name`.
 pub(super) fn checked(value: u64, range: &RangeInclusive<u64>, name: &str) -> Result<u64, Error> {
@@ -13,11 +18,36 @@ pub(super) fn checked(value: u64, range: &RangeInclusive<u64>, name: &str) -> Re
 
 /// Returns the bytes if there are 1 to `most`; otherwise an error with `name`.
 pub(super) fn checked_length<'a>(given: &'a [u8], most: usize, name: &str) -> Result<&'a [u8], Error> {
-    match given.len() {
-        0 => Err(invalid(format!("{name} is empty"))),
-        length if length > most => Err(invalid(format!("{name} has {length} bytes; at most {most} are allowed"))),
-        _ => Ok(given),
+    if given.is_empty() {
+        return Err(invalid(format!("{name} is empty")));
     }
+    bounded(given, most, name)
+}
+
+/// Returns the bytes if there are at most `most`; otherwise an error with `name`.
+#[inline]
+pub(super) fn bounded<'a>(given: &'a [u8], most: usize, name: &str) -> Result<&'a [u8], Error> {
+    if given.len() > most { Err(too_long(given.len(), most, name)) } else { Ok(given) }
+}
+
+#[cold]
+fn too_long(length: usize, most: usize, name: &str) -> Error {
+    invalid(format!("{name} has {length} bytes; at most {most} are allowed"))
+}
+
+/// Returns the text if it is UTF-8 of at most `most` bytes; otherwise an error with `name`.
+pub(super) fn utf8<'a>(given: &'a [u8], most: usize, name: &str) -> Result<&'a str, Error> {
+    str::from_utf8(bounded(given, most, name)?).map_err(|_| invalid(format!("{name} is not UTF-8")))
+}
+
+/// Copies an optional text that [`utf8`] accepts.
+pub(super) fn text(given: Option<&[u8]>, most: usize, name: &str) -> Result<Option<String>, Error> {
+    given.map(|given| utf8(given, most, name).map(str::to_owned)).transpose()
+}
+
+/// Returns the beginning of a text that only appears in messages, so that its length need not fail a call.
+pub(super) fn truncated(given: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(&given[..given.len().min(TEXT_BYTES_MAX)])
 }
 
 /// Converts 0 or 1 to a `bool`.

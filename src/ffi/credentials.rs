@@ -35,15 +35,14 @@ use std::ffi::c_char;
 use std::ptr::NonNull;
 use std::time::Duration;
 
-use super::arguments::check_timeout;
+use super::arguments::{check_timeout, text, truncated};
 use super::canceller::redlock_canceller_t;
 use super::error::redlock_error_t;
 use super::handle::{on_handle, redlock_t};
-use super::options::text;
 use super::pointer::{optional, optional_string, put_number, share, string};
 use super::read::{invalid, read};
 use super::status::redlock_status_t;
-use crate::engine::{Credentials, Error, Lifetime, Redlock, Secret};
+use crate::engine::{Credentials, Error, Lifetime, PASSWORD_BYTES_MAX, Redlock, Secret};
 
 /// redlock_set_credentials(), redlock_fail_credentials(): every node of the handle.
 pub const REDLOCK_ALL_NODES: i32 = -1;
@@ -79,8 +78,8 @@ pub unsafe extern "C" fn redlock_set_credentials(
         };
         // SAFETY: each is NULL or a string.
         let (username, password) = unsafe { (optional_string(username), optional_string(password)) };
-        let username = username.map(|given| text(given, "username")).transpose()?;
-        let password = password.map(|given| text(given, "password").map(Secret::new)).transpose()?;
+        let username = text(username, PASSWORD_BYTES_MAX, "username")?;
+        let password = text(password, PASSWORD_BYTES_MAX, "password")?.map(Secret::new);
         engine.set_credentials(one_or_all(node)?, &Credentials { username, password, lifetime })
     };
     // SAFETY: a live handle or NULL.
@@ -105,7 +104,7 @@ pub unsafe extern "C" fn redlock_fail_credentials(
     let fail = |engine: &Redlock| {
         // SAFETY: NULL or a string.
         let reason = unsafe { string(reason, "reason") }?;
-        engine.fail_credentials(one_or_all(node)?, &String::from_utf8_lossy(reason))
+        engine.fail_credentials(one_or_all(node)?, &truncated(reason))
     };
     // SAFETY: a live handle or NULL.
     unsafe { on_handle(rl, error, fail) }

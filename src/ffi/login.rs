@@ -5,11 +5,11 @@
 use std::ffi::c_char;
 use std::path::PathBuf;
 
-use super::arguments::yes_or_no;
-use super::options::{redlock_options_t, set, set_extra, text};
+use super::arguments::{TEXT_BYTES_MAX, bounded, text, yes_or_no};
+use super::options::{redlock_options_t, set, set_extra};
 use super::pointer::optional_string;
 use super::status::redlock_status_t;
-use crate::engine::{ExtraOptions, Options, Secret};
+use crate::engine::{Error, ExtraOptions, Options, PEM_BYTES_MAX, Secret};
 
 /// Sets the user name for nodes whose URL contains neither user name nor password.
 ///
@@ -21,7 +21,7 @@ pub unsafe extern "C" fn redlock_options_set_username(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: NULL or a string.
-        engine.username = unsafe { optional_string(username) }.map(|given| text(given, "username")).transpose()?;
+        engine.username = text(unsafe { optional_string(username) }, TEXT_BYTES_MAX, "username")?;
         Ok(())
     };
     // SAFETY: live options that no other thread uses, or NULL.
@@ -38,7 +38,7 @@ pub unsafe extern "C" fn redlock_options_set_password(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: NULL or a string.
-        let given = unsafe { optional_string(password) }.map(|given| text(given, "password")).transpose()?;
+        let given = text(unsafe { optional_string(password) }, TEXT_BYTES_MAX, "password")?;
         engine.password = given.map(Secret::new);
         Ok(())
     };
@@ -60,7 +60,7 @@ pub unsafe extern "C" fn redlock_options_set_password_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: NULL or a string.
-        engine.password_file = unsafe { optional_string(password_file) }.map(path);
+        engine.password_file = checked_path(unsafe { optional_string(password_file) }, "password_file")?;
         Ok(())
     };
     // SAFETY: live options that no other thread uses, or NULL.
@@ -98,7 +98,7 @@ pub unsafe extern "C" fn redlock_options_set_tls_ca_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: NULL or a string.
-        engine.tls_ca_file = unsafe { optional_string(tls_ca_file) }.map(path);
+        engine.tls_ca_file = checked_path(unsafe { optional_string(tls_ca_file) }, "tls_ca_file")?;
         Ok(())
     };
     // SAFETY: live options that no other thread uses, or NULL.
@@ -115,7 +115,7 @@ pub unsafe extern "C" fn redlock_options_set_tls_cert_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: NULL or a string.
-        engine.tls_cert_file = unsafe { optional_string(tls_cert_file) }.map(path);
+        engine.tls_cert_file = checked_path(unsafe { optional_string(tls_cert_file) }, "tls_cert_file")?;
         Ok(())
     };
     // SAFETY: live options that no other thread uses, or NULL.
@@ -132,7 +132,7 @@ pub unsafe extern "C" fn redlock_options_set_tls_key_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: NULL or a string.
-        engine.tls_key_file = unsafe { optional_string(tls_key_file) }.map(path);
+        engine.tls_key_file = checked_path(unsafe { optional_string(tls_key_file) }, "tls_key_file")?;
         Ok(())
     };
     // SAFETY: live options that no other thread uses, or NULL.
@@ -149,7 +149,7 @@ pub unsafe extern "C" fn redlock_options_set_tls_ca_pem(
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
         // SAFETY: NULL or a string.
-        let given = unsafe { optional_string(tls_ca_pem) }.map(|given| text(given, "tls_ca_pem")).transpose()?;
+        let given = text(unsafe { optional_string(tls_ca_pem) }, PEM_BYTES_MAX, "tls_ca_pem")?;
         extra.tls_ca_pem = given;
         Ok(())
     };
@@ -167,7 +167,7 @@ pub unsafe extern "C" fn redlock_options_set_tls_cert_pem(
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
         // SAFETY: NULL or a string.
-        let given = unsafe { optional_string(tls_cert_pem) }.map(|given| text(given, "tls_cert_pem")).transpose()?;
+        let given = text(unsafe { optional_string(tls_cert_pem) }, PEM_BYTES_MAX, "tls_cert_pem")?;
         extra.tls_cert_pem = given;
         Ok(())
     };
@@ -186,7 +186,7 @@ pub unsafe extern "C" fn redlock_options_set_tls_key_pem(
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
         // SAFETY: NULL or a string.
-        let given = unsafe { optional_string(tls_key_pem) }.map(|given| text(given, "tls_key_pem")).transpose()?;
+        let given = text(unsafe { optional_string(tls_key_pem) }, PEM_BYTES_MAX, "tls_key_pem")?;
         extra.tls_key_pem = given.map(Secret::new);
         Ok(())
     };
@@ -207,6 +207,10 @@ pub unsafe extern "C" fn redlock_options_set_tls_insecure(
         |engine: &mut Options| yes_or_no(tls_insecure, "tls_insecure").map(|value| engine.tls_insecure = value);
     // SAFETY: live options that no other thread uses, or NULL.
     unsafe { set(options, change) }
+}
+
+fn checked_path(given: Option<&[u8]>, name: &str) -> Result<Option<PathBuf>, Error> {
+    given.map(|given| bounded(given, TEXT_BYTES_MAX, name).map(path)).transpose()
 }
 
 #[cfg(unix)]

@@ -24,6 +24,7 @@
 use std::ffi::c_char;
 use std::ptr;
 
+use super::arguments::truncated;
 use super::handle::redlock_t;
 use super::pointer::{Object, Terminated, give, optional, optional_string, share, take};
 use super::read::read;
@@ -111,7 +112,8 @@ pub unsafe extern "C" fn redlock_expects_reports(rl: *const redlock_t) -> i32 {
 /// Applies the limit of the reports to a warning of the program. The warnings that are left out
 /// come back from redlock_next_report() as a summary.
 ///
-/// topic: completes the words "12 more" in that summary, as in "jobs were skipped".
+/// topic: completes the words "12 more" in that summary, as in "jobs were skipped". It is cut off
+/// after 1 MiB.
 ///
 /// Returns 1 if the warning may be logged, and 0 if it was counted instead. Returns 1 if rl is NULL,
 /// closed or belongs to the parent process, or if topic is NULL. Since 0.5.0.
@@ -120,7 +122,7 @@ pub unsafe extern "C" fn redlock_admit_report(rl: *const redlock_t, topic: *cons
     // SAFETY: NULL or a string.
     let topic = unsafe { optional_string(topic) };
     // SAFETY: a live handle or NULL.
-    unsafe { ask(rl, |engine| Some(engine.admit_report(&String::from_utf8_lossy(topic?)))) }.map_or(1, i32::from)
+    unsafe { ask(rl, |engine| Some(engine.admit_report(&truncated(topic?)))) }.map_or(1, i32::from)
 }
 
 /// Returns the next report about a blocking or submitted call that is waiting for a lock; never

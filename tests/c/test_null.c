@@ -1,5 +1,8 @@
-/* Passes NULL to every function. tests/c/null-calls generates the calls from the description of the header, so that no
- * new function can be forgotten. test_arguments.c checks the values that functions return for an object that is NULL. */
+/* Passes NULL and huge texts to every function. tests/c/null-calls generates the calls from the description of the header,
+ * so that no new function can be forgotten. test_arguments.c checks the values that functions return for an object that is
+ * NULL. */
+#include <sys/resource.h>
+
 #include "support/fixture.h"
 
 /* Every output of a call points here, and no call may write it. */
@@ -44,10 +47,49 @@ static void null_is_refused_where_the_header_forbids_it_and_harmless_elsewhere(v
     redlock_options_free(options);
 }
 
+static long peak_memory(void)
+{
+    struct rusage usage;
+
+    assert_int_equal(getrusage(RUSAGE_SELF, &usage), 0);
+    return usage.ru_maxrss;
+}
+
+/* A copy would abort a process whose memory is limited. Sanitizers do not work under such a limit, so this test looks at
+ * the peak instead. */
+static void a_huge_text_is_never_copied(void **state)
+{
+    enum { HUGE_BYTES = 64 << 20 };
+    struct fixture *f = *state;
+    redlock_t *rl = f->rl;
+    redlock_options_t *options = redlock_options_new();
+    redlock_request_t *request = REQUEST(30000, 0, "x");
+    long peak = peak_memory(), one_copy;
+    char *text = calloc(HUGE_BYTES + 1, 1);
+    const char *huge = text;
+
+    assert_non_null(text);
+    memset(output, 'o', sizeof output);
+    memset(text, 'a', HUGE_BYTES);
+    assert_int_equal(strlen(text), HUGE_BYTES);
+    one_copy = peak_memory() - peak;
+#define HUGE_CALL(call, result) \
+    (peak = peak_memory(), expect((call) == (result), #call, "has a wrong result"), \
+     expect(peak_memory() - peak <= one_copy / 2, #call, "copies the text"))
+    /* Once as UTF-8, and once as a text that would have to be converted. */
+    for (int round = 0; round < 2; round++, text[0] = '\xff') {
+#include "null_calls.h"
+    }
+    free(text);
+    redlock_request_free(request);
+    redlock_options_free(options);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(null_is_refused_where_the_header_forbids_it_and_harmless_elsewhere),
+        cmocka_unit_test(a_huge_text_is_never_copied),
     };
 
     /* Otherwise redlock_new_from_environment() would connect to these servers. */
