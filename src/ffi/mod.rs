@@ -109,13 +109,19 @@
 //! redlock_error_free(). All other outputs are written only on success.
 //!
 //! On success `*error` is unchanged, and on failure the old value is overwritten, not freed. A loop
-//! therefore frees each error before the next call:
+//! therefore frees each error before the next call. This one repeats only while the lock is busy,
+//! because an error such as a wrong password does not go away:
 //!
 //! ```c
-//! while (redlock_lock(rl, "orders/42", 10000, 5000, &lease, &err) != REDLOCK_OK) {
+//! while ((status = redlock_hold(rl, "orders/42", 5000, &lease, &err)) == REDLOCK_E_NOT_ACQUIRED) {
 //!     fprintf(stderr, "%s\n", redlock_error_message(err));
 //!     redlock_error_free(err);
 //!     err = NULL;
+//! }
+//! if (status != REDLOCK_OK) {
+//!     fprintf(stderr, "%s\n", redlock_error_message(err));
+//!     redlock_error_free(err);
+//!     return 1;
 //! }
 //! ```
 //!
@@ -129,8 +135,8 @@
 //! # Units and numbering
 //!
 //! The unit of a number is part of its name. `ttl_ms` is the lifetime of the key on the nodes.
-//! `wait_ms` is how long the caller is willing to wait while others hold the lock: 0 makes one
-//! attempt, -1 waits without limit. The time of a lease continues to run while the machine is
+//! `wait_ms` is how long the caller is willing to wait while others hold the lock: 0 does not
+//! wait, -1 waits without limit. The time of a lease continues to run while the machine is
 //! suspended. Parameters and results count nodes from 0, in the order of the URLs; messages count
 //! them from 1.
 //!

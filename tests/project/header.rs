@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::{env, fs};
 
-use support::TempDir;
+use support::{Node, TempDir};
 
 const WARNINGS: [&str; 3] = ["-Wall", "-Wextra", "-pedantic"];
 const C_COMPILERS: [&str; 2] = ["gcc", "clang"];
@@ -156,6 +156,25 @@ fn header_and_library_are_of_one_version() {
     for compiler_name in available(&C_COMPILERS) {
         output_of(compiler_name, "c99", &root().join("tests/project/header/version.c"), "");
     }
+}
+
+#[test]
+fn the_retry_loop_of_the_header_outlasts_a_busy_lock_and_ends_on_a_wrong_password() {
+    let header = committed_header();
+    let lines = header.lines().skip_while(|line| !line.starts_with("//     while ("));
+    let example: Vec<&str> = lines.map_while(|line| line.strip_prefix("//     ")).collect();
+    let (server, folder) = (Node::start(&[]), TempDir::new());
+    let source = folder.path().join("retry.c");
+    fs::write(&source, include_str!("header/retry.c").replace("/* the loop */", &example.join("\n")))
+        .expect("writable");
+    let mut program = built("cc", "c99", &source, &server.url(), &folder);
+    assert_eq!(stdout(&mut program), "locked with call 3\n");
+
+    server.cli(&["CONFIG", "SET", "requirepass", "right"]);
+    let output = program.env("REDLOCK_PASSWORD", "wrong").output().expect("a program");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!((output.status.code(), said.lines().count()), (Some(1), 1), "{said}");
+    assert!(said.contains("WRONGPASS"), "{said}");
 }
 
 /// The headers of the event loops are system headers. They require POSIX, which a strict standard hides.

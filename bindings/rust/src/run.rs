@@ -43,12 +43,15 @@ impl Lock {
     /// is never dropped because of a loss. It should stop soon after [`Lease::check`] fails or [`Lease::lost`] completes.
     ///
     /// ```
+    /// # async fn store_fence_then_read(_: Option<u64>) -> u32 { 0 }
     /// # async fn write(_: u32, _: Option<u64>) {}
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), libredlock::Error> {
     /// # let locks = libredlock::Client::from_env()?;
     /// let export = |lease: libredlock::Lease| async move {
-    ///     for page in (0..100).take_while(|_| lease.check().is_ok()) {
+    ///     // The storage refuses both calls if it has seen a higher fencing token.
+    ///     let next_page = store_fence_then_read(lease.fence()).await;
+    ///     for page in (next_page..100).take_while(|_| lease.check().is_ok()) {
     ///         write(page, lease.fence()).await;
     ///     }
     /// };
