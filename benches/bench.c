@@ -1,4 +1,4 @@
-/* Measures this library against hand-written floors on the same servers: interleaved rounds, medians, ratios, goals.
+/* Measures the library with a failed node, and how its time and memory grow.
  *
  * REDLOCK_NODES and REDLOCK_TEST_PIDS name the servers: five, and a sixth that is stopped and killed. `benches/run`
  * starts them. A missed goal does not make the run fail, but a failed lock operation does. */
@@ -14,8 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "calls.h"
-#include "contended.h"
+#include "bursts.h"
 #include "contestants.h"
 #include "growth.h"
 #include "report.h"
@@ -29,10 +28,7 @@ struct bench {
     pid_t spare;               /* 0: there is none */
     unsigned rounds;
     double seconds;
-    unsigned processes; /* 0 and -1: the scenario's defaults */
-    int hold_ms;
-    int floor_only;
-    const char *tools; /* the folder of delay_proxy and rss_quickstart */
+    const char *tools; /* the folder of rss_quickstart */
     const char *library_file, *plain_library_file;
     struct report *report;
 };
@@ -49,27 +45,11 @@ static long connections(const struct bench *bench)
     return sum;
 }
 
-static int take_part(const struct bench *bench, const struct contestant *contestant)
-{
-    return contestant->open != NULL && !(bench->floor_only && contestant->letter == 'L');
-}
-
-/* Prints a message if a scenario is skipped because the library is missing. */
-static int library_takes_part(struct bench *bench)
-{
-    int there = !bench->floor_only && contestant_library("", 'L', 1).open != NULL;
-    if (!there)
-        report_note(bench->report, "left out: needs the library");
-    return there;
-}
-
 /* Connects and warms up the contestants one after the other, so that the servers can attribute each connection. */
 static int contest_open(struct bench *bench, struct contestant *contestant, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         struct contestant *c = &contestant[i];
-        if (!take_part(bench, c))
-            continue;
         long before = connections(bench);
         if (c->open(c, c->nodes != NULL ? c->nodes : &bench->nodes) != 0 || c->run(c, 0.1, &c->round[0]) != 0)
             return -1;
@@ -85,80 +65,16 @@ static int contest_run(struct bench *bench, struct contestant *contestant, size_
     for (unsigned round = 0; round < bench->rounds; round++) {
         for (size_t i = 0; i < count; i++) {
             struct contestant *c = &contestant[(start + i) % count];
-            if (take_part(bench, c) && c->run(c, bench->seconds, &c->round[round]) != 0)
+            if (c->run(c, bench->seconds, &c->round[round]) != 0)
                 return -1;
         }
     }
-    for (size_t i = 0; i < count; i++) {
-        if (take_part(bench, &contestant[i]))
-            report_contestant(bench->report, &contestant[i]);
-    }
+    for (size_t i = 0; i < count; i++)
+        report_contestant(bench->report, &contestant[i]);
     return 0;
-}
-
-static void contest_close(struct bench *bench, struct contestant *contestant, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (take_part(bench, &contestant[i]))
-            contestant[i].close(&contestant[i]);
-    }
-}
-
-static int contest(struct bench *bench, struct contestant *contestant, size_t count)
-{
-    int result = contest_open(bench, contestant, count);
-    if (result == 0)
-        result = contest_run(bench, contestant, count);
-    contest_close(bench, contestant, count);
-    return result;
-}
-
-static void ratio(struct bench *bench, const struct contestant *of, const struct contestant *to, enum metric metric,
-                  enum goal goal, double limit)
-{
-    if (take_part(bench, of) && take_part(bench, to))
-        report_ratio(bench->report, of, to, metric, goal, limit);
 }
 
 /* ---- scenarios ------------------------------------------------------------------------------------------------- */
-
-static int scenario_self(struct bench *bench)
-{
-    struct contestant c[] = {contestant_floor("floor", 'f', 1), contestant_floor("floor again", 'g', 1)};
-    if (contest(bench, c, 2) != 0)
-        return -1;
-    ratio(bench, &c[1], &c[0], METRIC_LATENCY, GOAL_NONE, 0);
-    ratio(bench, &c[1], &c[0], METRIC_CPU, GOAL_NONE, 0);
-    return 0;
-}
-
-static int scenario_one(struct bench *bench)
-{
-    struct contestant c[] = {contestant_floor("floor", 'f', 1), contestant_library("library", 'L', 1)};
-    if (contest(bench, c, 2) != 0)
-        return -1;
-    ratio(bench, &c[1], &c[0], METRIC_LATENCY, GOAL_AT_MOST, 1.05);
-    ratio(bench, &c[1], &c[0], METRIC_P99, GOAL_NONE, 0);
-    ratio(bench, &c[1], &c[0], METRIC_CPU, GOAL_AT_MOST, 1.10);
-    return 0;
-}
-
-static int scenario_fenced(struct bench *bench)
-{
-    struct contestant c[] = {contestant_library("library", 'L', 1), contestant_fenced("library, fenced", 'F')};
-    if (!library_takes_part(bench))
-        return 0;
-    if (contest(bench, c, 2) != 0)
-        return -1;
-    report_changes_between_runs(bench->report, 0.06);
-    ratio(bench, &c[1], &c[0], METRIC_LATENCY, GOAL_AT_MOST, 1.15);
-    return 0;
-}
-
-static int scenario_calls(struct bench *bench)
-{
-    return library_takes_part(bench) ? calls_measure(&bench->nodes, bench->report) : 0;
-}
 
 /* The floor always uses the five healthy nodes. The others use the spare as the fifth node, and the fault affects
  * it. */
@@ -180,13 +96,14 @@ static int with_fault(struct bench *bench, int fault, int mend)
         kill(bench->spare, mend);
     else
         bench->spare = 0;
-    contest_close(bench, c, 3);
+    for (size_t i = 0; i < 3; i++)
+        c[i].close(&c[i]);
     if (result != 0)
         return -1;
-    ratio(bench, &c[1], &c[0], METRIC_LATENCY, GOAL_AT_MOST, 1.15);
-    ratio(bench, &c[1], &c[0], METRIC_P99, GOAL_NONE, 0);
-    ratio(bench, &c[1], &c[2], METRIC_LATENCY, GOAL_NONE, 0);
-    ratio(bench, &c[2], &c[0], METRIC_LATENCY, GOAL_NONE, 0);
+    report_ratio(bench->report, &c[1], &c[0], METRIC_LATENCY, GOAL_AT_MOST, 1.15);
+    report_ratio(bench->report, &c[1], &c[0], METRIC_P99, GOAL_NONE, 0);
+    report_ratio(bench->report, &c[1], &c[2], METRIC_LATENCY, GOAL_NONE, 0);
+    report_ratio(bench->report, &c[2], &c[0], METRIC_LATENCY, GOAL_NONE, 0);
     return 0;
 }
 
@@ -230,128 +147,6 @@ static int end_tool(pid_t pid, FILE *output, int input)
     return waitpid(pid, &status, 0) == pid && status == 0 ? 0 : -1;
 }
 
-static int scenario_far(struct bench *bench)
-{
-    char program[PATH_MAX], target[NODES_MAX][96], *argv[NODES_MAX + 3] = {program, "5000"};
-    struct contestant c[] = {contestant_floor("floor", 'f', 1), contestant_library("library", 'L', 1)};
-    struct node_set far = bench->nodes;
-    FILE *ports;
-    int keep;
-
-    snprintf(program, sizeof program, "%s/delay_proxy", bench->tools);
-    for (size_t i = 0; i < far.count; i++) {
-        snprintf(target[i], sizeof target[i], "%s:%u", far.node[i].host, (unsigned)far.node[i].port);
-        argv[2 + i] = target[i];
-    }
-    pid_t proxy = start_tool(argv, &ports, &keep);
-    int result = proxy < 0 ? -1 : 0;
-    for (size_t i = 0; i < far.count && result == 0; i++) {
-        unsigned port;
-        result = fscanf(ports, "%u", &port) == 1 ? 0 : -1;
-        if (result == 0) {
-            strcpy(far.node[i].host, "127.0.0.1");
-            nodes_set_port(&far.node[i], (uint16_t)port);
-        }
-    }
-    c[0].nodes = c[1].nodes = &far;
-    if (result == 0)
-        result = contest(bench, c, 2);
-    if (proxy > 0)
-        end_tool(proxy, ports, keep);
-    if (result != 0)
-        return -1;
-    ratio(bench, &c[1], &c[0], METRIC_LATENCY, GOAL_AT_MOST, 1.02);
-    ratio(bench, &c[1], &c[0], METRIC_P99, GOAL_NONE, 0);
-    return 0;
-}
-
-static int many(struct bench *bench, unsigned threads, double goal)
-{
-    struct contestant c[] = {contestant_floor("own sockets per thread", 'f', threads),
-                             contestant_library("library, one handle", 'L', threads),
-                             contestant_floor_tasks("one thread, multiplexed", 'm', threads)};
-    if (contest(bench, c, 3) != 0)
-        return -1;
-    ratio(bench, &c[1], &c[0], METRIC_THROUGHPUT, GOAL_AT_LEAST, goal);
-    ratio(bench, &c[1], &c[2], METRIC_THROUGHPUT, GOAL_NONE, 0);
-    ratio(bench, &c[2], &c[0], METRIC_THROUGHPUT, GOAL_NONE, 0);
-    if (take_part(bench, &c[1]))
-        report_value(bench->report, "connections of the library", (double)c[1].connections, "", GOAL_EXACTLY,
-                     (double)bench->nodes.count);
-    return 0;
-}
-
-static int scenario_threads8(struct bench *bench)
-{
-    return many(bench, 8, 2.0);
-}
-
-static int scenario_threads64(struct bench *bench)
-{
-    return many(bench, 64, 6.0);
-}
-
-static int scenario_threads1000(struct bench *bench)
-{
-    struct contestant c[] = {contestant_library("64 threads", 'L', 64), contestant_library("1000 threads", 'M', 1000)};
-    if (!library_takes_part(bench))
-        return 0;
-    if (contest(bench, c, 2) != 0)
-        return -1;
-    ratio(bench, &c[1], &c[0], METRIC_THROUGHPUT, GOAL_AT_LEAST, 0.7);
-    return 0;
-}
-
-static int on_event_loop(struct bench *bench, unsigned tasks)
-{
-    struct contestant c[] = {contestant_floor_tasks("one thread, multiplexed", 'm', tasks),
-                             contestant_loop("library, event loop", 'L', tasks)};
-    if (contest(bench, c, 2) != 0)
-        return -1;
-    ratio(bench, &c[1], &c[0], METRIC_THROUGHPUT, GOAL_AT_LEAST, 0.9);
-    ratio(bench, &c[1], &c[0], METRIC_CPU, GOAL_AT_MOST, 2.0);
-    ratio(bench, &c[1], &c[0], METRIC_P99, GOAL_AT_MOST, 2.0);
-    return 0;
-}
-
-static int scenario_loop8(struct bench *bench)
-{
-    return on_event_loop(bench, 8);
-}
-
-static int scenario_loop64(struct bench *bench)
-{
-    return on_event_loop(bench, 64);
-}
-
-static int scenario_loop1000(struct bench *bench)
-{
-    return on_event_loop(bench, 1000);
-}
-
-static int scenario_replicas(struct bench *bench)
-{
-    struct contestant c[] = {contestant_loop("library, event loop", 'L', 64),
-                             contestant_loop("library, min_replicas=1", 'R', 64)};
-    const char *url = getenv("REDLOCK_BENCH_MASTER");
-    struct node_set master, confirming;
-    if (!library_takes_part(bench))
-        return 0;
-    if (url == NULL) {
-        report_note(bench->report, "left out: needs a master with a replica in REDLOCK_BENCH_MASTER");
-        return 0;
-    }
-    if (nodes_parse(&master, url, NULL) != 0)
-        return -1;
-    confirming = master;
-    snprintf(confirming.node[0].url, sizeof confirming.node[0].url, "%.80s?min_replicas=1", master.node[0].url);
-    c[0].nodes = &master, c[1].nodes = &confirming;
-    if (contest(bench, c, 2) != 0)
-        return -1;
-    ratio(bench, &c[1], &c[0], METRIC_THROUGHPUT, GOAL_AT_LEAST, 0.5);
-    return 0;
-}
-
 static void report_size(struct bench *bench, const char *what, const char *file, double limit_kb)
 {
     struct stat info;
@@ -359,31 +154,19 @@ static void report_size(struct bench *bench, const char *what, const char *file,
         report_value(bench->report, what, (double)info.st_size / 1000.0, " kB", GOAL_AT_MOST, limit_kb);
 }
 
-static int scenario_processes(struct bench *bench)
+static int scenario_bursts(struct bench *bench)
 {
-    return library_takes_part(bench) ? contended_processes(&bench->nodes, bench->seconds * 8, bench->processes,
-                                                           bench->hold_ms, bench->report)
-                                     : 0;
-}
-
-static int scenario_kinds(struct bench *bench)
-{
-    return library_takes_part(bench) ? contended_kinds(&bench->nodes, bench->seconds * 8, bench->report) : 0;
-}
-
-static int scenario_loss(struct bench *bench)
-{
-    return library_takes_part(bench) ? contended_loss(&bench->nodes, bench->report) : 0;
+    return bursts_measure(&bench->nodes, bench->rounds, bench->report);
 }
 
 static int scenario_growth(struct bench *bench)
 {
-    return library_takes_part(bench) ? growth_measure(&bench->nodes, &bench->most, bench->seconds, bench->report) : 0;
+    return growth_measure(&bench->nodes, &bench->most, bench->seconds, bench->report);
 }
 
 static int scenario_leases(struct bench *bench)
 {
-    return library_takes_part(bench) ? growth_measure_memory(&bench->nodes, bench->report) : 0;
+    return growth_measure_memory(&bench->nodes, bench->report);
 }
 
 static int scenario_memory(struct bench *bench)
@@ -393,8 +176,6 @@ static int scenario_memory(struct bench *bench)
     FILE *answer;
     int keep;
 
-    if (!library_takes_part(bench))
-        return 0;
     snprintf(program, sizeof program, "%s/rss_quickstart", bench->tools);
     for (size_t i = 0; i < bench->nodes.count; i++)
         argv[1 + i] = bench->nodes.node[i].url;
@@ -415,25 +196,11 @@ static const struct scenario {
     const char *name, *title;
     int (*run)(struct bench *bench);
 } SCENARIOS[] = {
-    {"self", "floor against floor: the noise of this machine", scenario_self},
-    {"one", "one thread, five nodes", scenario_one},
-    {"fenced", "one thread, with a fencing token", scenario_fenced},
-    {"calls", "the first lock, and a release that does not wait", scenario_calls},
     {"stopped", "one of five nodes does not answer (SIGSTOP)", scenario_stopped},
     {"killed", "one of five nodes is dead", scenario_killed},
-    {"far", "10 ms round trip", scenario_far},
-    {"threads8", "8 threads, distinct resources", scenario_threads8},
-    {"threads64", "64 threads, distinct resources", scenario_threads64},
-    {"threads1000", "1000 threads against 64, distinct resources", scenario_threads1000},
-    {"loop8", "event loop, 8 operations in flight", scenario_loop8},
-    {"loop64", "event loop, 64 operations in flight", scenario_loop64},
-    {"loop1000", "event loop, 1000 operations in flight", scenario_loop1000},
-    {"replicas", "event loop, 64 operations in flight, one node with a replica", scenario_replicas},
-    {"processes", "one contended lock, processes with one handle each", scenario_processes},
-    {"kinds", "one contended lock of each kind, 8 processes", scenario_kinds},
-    {"loss", "a lock's keys are deleted on three of five nodes", scenario_loss},
     {"leases", "the memory of held leases with auto-extension, on one node", scenario_leases},
     {"growth", "by the number of nodes, of waiters and of leases held", scenario_growth},
+    {"bursts", "client CPU time per call, if all calls begin at once", scenario_bursts},
     {"memory", "memory and size", scenario_memory},
 };
 enum { SCENARIO_COUNT = sizeof SCENARIOS / sizeof SCENARIOS[0] };
@@ -442,11 +209,9 @@ enum { SCENARIO_COUNT = sizeof SCENARIOS / sizeof SCENARIOS[0] };
 
 static int usage(void)
 {
-    fprintf(stderr, "usage: bench [--rounds N] [--seconds S] [--scenario NAME]... [--floor-only] [--json FILE]\n"
+    fprintf(stderr, "usage: bench [--rounds N] [--seconds S] [--scenario NAME]... [--json FILE]\n"
                     "             [--library FILE] [--plain-library FILE]\n"
-                    "             [--processes N] [--hold-ms N]\n"
                     "  --seconds        length of one contestant's round (default 0.5)\n"
-                    "  --processes      number of clients in the scenario of that name; each holds the lock for --hold-ms\n"
                     "  --library        stripped libredlock.so; --plain-library: the same without TLS. The report contains their sizes\n"
                     "scenarios:");
     for (size_t i = 0; i < SCENARIO_COUNT; i++)
@@ -480,12 +245,11 @@ int main(int argc, char **argv)
 {
     static const struct option options[] = {
         {"rounds", required_argument, NULL, 'r'},  {"seconds", required_argument, NULL, 's'},
-        {"scenario", required_argument, NULL, 'c'}, {"floor-only", no_argument, NULL, 'f'},
+        {"scenario", required_argument, NULL, 'c'},
         {"json", required_argument, NULL, 'j'},    {"library", required_argument, NULL, 'l'},
         {"plain-library", required_argument, NULL, 'p'},
-        {"processes", required_argument, NULL, 'n'}, {"hold-ms", required_argument, NULL, 'h'},
         {0}};
-    struct bench bench = {.rounds = 9, .seconds = 0.5, .hold_ms = -1};
+    struct bench bench = {.rounds = 9, .seconds = 0.5};
     const char *json = NULL;
     char wanted[SCENARIO_COUNT] = {0}, all = 1, self[PATH_MAX];
     int letter;
@@ -495,10 +259,7 @@ int main(int argc, char **argv)
         switch (letter) {
         case 'r': bench.rounds = (unsigned)strtoul(optarg, NULL, 10); break;
         case 's': bench.seconds = strtod(optarg, NULL); break;
-        case 'f': bench.floor_only = 1; break;
         case 'j': json = optarg; break;
-        case 'n': bench.processes = (unsigned)strtoul(optarg, NULL, 10); break;
-        case 'h': bench.hold_ms = atoi(optarg); break;
         case 'l': bench.library_file = optarg; break;
         case 'p': bench.plain_library_file = optarg; break;
         case 'c':

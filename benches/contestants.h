@@ -29,11 +29,9 @@ struct contestant {
 struct contestant contestant_floor(const char *name, char letter, unsigned tasks);
 /* One thread that multiplexes `tasks` tasks over one socket per node. */
 struct contestant contestant_floor_tasks(const char *name, char letter, unsigned tasks);
-/* `tasks` threads on one handle of this library. `open` is NULL if the benchmark was built without the library. */
+/* `tasks` threads on one handle of this library. */
 struct contestant contestant_library(const char *name, char letter, unsigned tasks);
-/* One thread that requests a fencing token with each lock. `open` as above. */
-struct contestant contestant_fenced(const char *name, char letter);
-/* One thread that keeps `tasks` operations in flight on the event loop of this library. `open` as above. */
+/* One thread that keeps `tasks` operations in flight on the event loop of this library. */
 struct contestant contestant_loop(const char *name, char letter, unsigned tasks);
 
 /* The key of one task. All keys have the same length. */

@@ -8,8 +8,6 @@
 
 #include "contestants.h"
 
-#ifdef BENCH_WITH_LIBRARY
-
 struct task {
     char key[32];
     uint64_t begun_ns, locked_ns;
@@ -138,9 +136,3 @@ struct contestant contestant_loop(const char *name, char letter, unsigned tasks)
     return (struct contestant){
         .name = name, .letter = letter, .tasks = tasks, .open = loop_open, .run = loop_run, .close = loop_close};
 }
-#else
-struct contestant contestant_loop(const char *name, char letter, unsigned tasks)
-{
-    return (struct contestant){.name = name, .letter = letter, .tasks = tasks};
-}
-#endif

@@ -90,9 +90,8 @@ static void commands_encode(struct commands *commands, const char *key, uint64_t
     frame_add(&commands->set, ttl, (size_t)snprintf(ttl, sizeof ttl, "%llu", (unsigned long long)ttl_ms));
 
     frame_begin(&commands->erase, 5);
-    const char *digest = getenv("FLOOR_DIGEST"); /* benches/run --floor-digest */
-    frame_add(&commands->erase, digest ? "EVALSHA" : "EVAL", digest ? 7 : 4);
-    frame_add(&commands->erase, digest ? digest : COMPARE_AND_DELETE, strlen(digest ? digest : COMPARE_AND_DELETE));
+    frame_add(&commands->erase, "EVAL", 4);
+    frame_add(&commands->erase, COMPARE_AND_DELETE, strlen(COMPARE_AND_DELETE));
     frame_add(&commands->erase, "1", 1);
     frame_add(&commands->erase, key, strlen(key));
     frame_add_token(&commands->erase, commands->token);

@@ -10,8 +10,6 @@
 #include "library.h"
 #include "measure.h"
 
-#ifdef BENCH_WITH_LIBRARY
-
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
 
 enum {
@@ -303,19 +301,3 @@ int growth_measure_memory(const struct node_set *nodes, struct report *report)
     redlock_free(redlock);
     return result;
 }
-
-#else
-
-int growth_measure_memory(const struct node_set *nodes, struct report *report)
-{
-    (void)nodes, (void)report;
-    return 0;
-}
-
-int growth_measure(const struct node_set *nodes, const struct node_set *most, double seconds, struct report *report)
-{
-    (void)nodes, (void)most, (void)seconds, (void)report;
-    return 0;
-}
-
-#endif

@@ -1,4 +1,4 @@
-/* The library as a contestant, used as in any program. Without BENCH_WITH_LIBRARY it is not compiled. */
+/* The library as a contestant, used as in any program. */
 #define _GNU_SOURCE
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,8 +7,6 @@
 
 #include "contestants.h"
 
-#ifdef BENCH_WITH_LIBRARY
-
 struct seat {
     redlock_lease_t *lease;
     char key[32];
@@ -16,7 +14,6 @@ struct seat {
 
 struct library {
     redlock_t *redlock;
-    redlock_request_t *fenced; /* NULL: without fencing tokens */
     struct seat seat[];
 };
 
@@ -66,11 +63,6 @@ static int library_lock(void *state, unsigned worker)
     struct library *library = state;
     struct seat *seat = &library->seat[worker];
     redlock_error_t *error = NULL;
-    if (library->fenced != NULL) {
-        if (redlock_lock_request(library->redlock, library->fenced, &seat->lease, &error) != REDLOCK_OK)
-            return complain_of("redlock_lock_request", error);
-        return 0;
-    }
     if (redlock_lock(library->redlock, seat->key, TTL_MS, WAIT_MS, &seat->lease, &error) != REDLOCK_OK)
         return complain_of("redlock_lock", error);
     return 0;
@@ -98,29 +90,9 @@ static void library_close(struct contestant *self)
         return;
     for (unsigned i = 0; i < self->tasks; i++)
         redlock_lease_free(library->seat[i].lease);
-    redlock_request_free(library->fenced);
     redlock_free(library->redlock);
     free(library);
     self->state = NULL;
-}
-
-static int fenced_open(struct contestant *self, const struct node_set *nodes)
-{
-    if (library_open(self, nodes) != 0)
-        return -1;
-    struct library *library = self->state;
-    library->fenced = redlock_request_new();
-    redlock_request_set_resource(library->fenced, library->seat[0].key);
-    redlock_request_set_ttl_ms(library->fenced, TTL_MS);
-    redlock_request_set_wait_ms(library->fenced, WAIT_MS);
-    redlock_request_set_fence(library->fenced, 1);
-    return 0;
-}
-
-struct contestant contestant_fenced(const char *name, char letter)
-{
-    return (struct contestant){
-        .name = name, .letter = letter, .tasks = 1, .open = fenced_open, .run = library_run, .close = library_close};
 }
 
 struct contestant contestant_library(const char *name, char letter, unsigned tasks)
@@ -128,14 +100,3 @@ struct contestant contestant_library(const char *name, char letter, unsigned tas
     return (struct contestant){
         .name = name, .letter = letter, .tasks = tasks, .open = library_open, .run = library_run, .close = library_close};
 }
-#else
-struct contestant contestant_fenced(const char *name, char letter)
-{
-    return (struct contestant){.name = name, .letter = letter, .tasks = 1};
-}
-
-struct contestant contestant_library(const char *name, char letter, unsigned tasks)
-{
-    return (struct contestant){.name = name, .letter = letter, .tasks = tasks};
-}
-#endif

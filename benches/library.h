@@ -1,8 +1,7 @@
-/* Functions for all measurements of the library. Without BENCH_WITH_LIBRARY they are not compiled. */
+/* Functions for all measurements of the library. */
 #ifndef BENCH_LIBRARY_H
 #define BENCH_LIBRARY_H
 
-#ifdef BENCH_WITH_LIBRARY
 #include <redlock.h>
 
 #include "nodes.h"
@@ -13,7 +12,5 @@ int complain_of(const char *what, redlock_error_t *error);
 /* Creates a handle for these nodes and waits until it is connected, for a limited time. Returns NULL after a
  * message. */
 redlock_t *handle_on(const struct node_set *nodes, const redlock_options_t *options);
-
-#endif
 
 #endif

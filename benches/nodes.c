@@ -14,7 +14,7 @@
 
 static const char SEPARATORS[] = ", \t\n";
 
-void nodes_set_port(struct node *node, uint16_t port)
+static void nodes_set_port(struct node *node, uint16_t port)
 {
     char url[sizeof node->url];
     snprintf(url, sizeof url, "redis://%s:%u", node->host, (unsigned)port);
@@ -135,11 +135,6 @@ static long info_number(const struct node *node, const char *question, const cha
     long count = at != NULL ? strtol(at + strlen(field), NULL, 10) : -1;
     free(info);
     return count;
-}
-
-long node_command_count(const struct node *node)
-{
-    return info_number(node, "INFO stats\r\n", "total_commands_processed:");
 }
 
 long node_used_memory(const struct node *node)

@@ -23,14 +23,11 @@ struct node_set {
 /* `urls` is a list of redis://host:port, separated by commas or blanks. `pids` are their process ids, or NULL. Accepts
  * only IPv4 addresses and "localhost". Returns 0, or -1 after a message on stderr. */
 int nodes_parse(struct node_set *set, const char *urls, const char *pids);
-void nodes_set_port(struct node *node, uint16_t port);
 
 /* Returns a connected non-blocking TCP_NODELAY socket, or -1 after a message on stderr. */
 int node_connect(const struct node *node);
 /* Returns the number of clients in this server's CLIENT LIST without this connection, or -1 on error. */
 long node_client_count(const struct node *node);
-/* Returns the number of commands that this server has executed, including those of this function, or -1 on error. */
-long node_command_count(const struct node *node);
 /* Returns the bytes that this server has allocated, or -1 on error. */
 long node_used_memory(const struct node *node);
 

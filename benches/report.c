@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* UNDECIDED: the quartiles, or what they may be in another run, lie on both sides of the goal. */
+/* UNDECIDED: the quartiles lie on both sides of the goal. */
 enum verdict { MET, MISSED, UNDECIDED };
 
 struct report {
@@ -15,7 +15,7 @@ struct report {
     FILE *missed, *undecided;      /* one line for each such goal */
     char *contestants_text, *values_text, *missed_text, *undecided_text;
     size_t contestants_size, values_size, missed_size, undecided_size;
-    double seconds, change_between_runs;
+    double seconds;
     size_t nodes;
 };
 
@@ -39,14 +39,8 @@ struct report *report_open(unsigned rounds, double seconds, size_t nodes)
 void report_scenario(struct report *report, const char *name, const char *title)
 {
     report->scenario = name;
-    report->change_between_runs = 0;
     printf("\n%s: %s\n", name, title);
     fflush(stdout);
-}
-
-void report_changes_between_runs(struct report *report, double share)
-{
-    report->change_between_runs = share;
 }
 
 static double pick(const struct round *round, enum metric metric)
@@ -106,14 +100,11 @@ static const char *number(char text[static 24], double value)
     return text;
 }
 
-static enum verdict verdict_on(const struct report *report, const struct cell *cell)
+static enum verdict verdict_on(const struct cell *cell)
 {
-    /* Values without quartiles, such as counts, hardly change. */
-    double change = cell->low == cell->high ? 0 : report->change_between_runs;
-    double low = cell->low * (1 - change), high = cell->high * (1 + change);
     if (cell->goal == GOAL_EXACTLY)
         return fabs(cell->value - cell->limit) < 1e-9 ? MET : MISSED;
-    if (low < cell->limit && cell->limit < high)
+    if (cell->low < cell->limit && cell->limit < cell->high)
         return UNDECIDED;
     return (cell->goal == GOAL_AT_MOST ? cell->value <= cell->limit : cell->value >= cell->limit) ? MET : MISSED;
 }
@@ -135,7 +126,7 @@ static const char *judge(struct report *report, const char *what, const struct c
         fprintf(report->values, "}");
         return "";
     }
-    enum verdict verdict = verdict_on(report, cell);
+    enum verdict verdict = verdict_on(cell);
     fprintf(report->values, ", \"limit\": %g, \"verdict\": \"%s\"}", limit, word[verdict]);
     report->verdicts[verdict]++;
     if (verdict != MET) {
@@ -189,8 +180,8 @@ void report_row(struct report *report, const char *name, const struct cell *cell
     fflush(stdout);
 }
 
-void report_values(struct report *report, const char *what, const double *values, size_t count, const char *unit,
-                   enum goal goal, double limit)
+static void report_values(struct report *report, const char *what, const double *values, size_t count, const char *unit,
+                          enum goal goal, double limit)
 {
     const struct cell cell = {.what = what,
                               .unit = unit,

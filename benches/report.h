@@ -20,18 +20,12 @@ struct report;
 
 struct report *report_open(unsigned rounds, double seconds, size_t nodes);
 void report_scenario(struct report *report, const char *name, const char *title);
-/* The values of this scenario change by this share from one run to the next, even if they are stable within each. A goal
- * within this distance of the quartiles is undecided. */
-void report_changes_between_runs(struct report *report, double share);
 void report_contestant(struct report *report, const struct contestant *contestant);
 /* The ratio of `of` to `to` in each round. The report shows the median and the quartiles. */
 void report_ratio(struct report *report, const struct contestant *of, const struct contestant *to, enum metric metric,
                   enum goal goal, double limit);
 /* A number that is not a ratio. */
 void report_value(struct report *report, const char *what, double value, const char *unit, enum goal goal, double limit);
-/* Several measurements of such a number. The report shows the median and the quartiles. */
-void report_values(struct report *report, const char *what, const double *values, size_t count, const char *unit,
-                   enum goal goal, double limit);
 /* Prints related numbers as one row of the scenario's table. All rows of a scenario have the same columns. */
 void report_row(struct report *report, const char *name, const struct cell *cells, size_t count);
 void report_note(struct report *report, const char *note);

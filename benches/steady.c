@@ -37,7 +37,7 @@ int main(int argc, char **argv)
     struct contestant contestant = contestant_named(argv[1], (unsigned)strtoul(argv[2], NULL, 10));
     int rounds = atoi(argv[3]);
     double seconds = strtod(argv[4], NULL);
-    if (contestant.open == NULL || contestant.open(&contestant, &nodes) != 0 ||
+    if (contestant.open(&contestant, &nodes) != 0 ||
         contestant.run(&contestant, seconds, &contestant.round[0]) != 0)
         return 1;
     for (int round = 0; round < rounds; round++) {

@@ -42,7 +42,7 @@ fn an_administrators_deletion_is_known_long_before_the_deadline() {
             assert_eq!(cluster[2].cli(&["DEL", &key]), "1");
             waiting.join().expect("no panic").saturating_duration_since(deleted)
         });
-        // This takes one or two round trips; `benches/run --scenario loss` measures them.
+        // This takes one or two round trips.
         assert!(took < Duration::from_secs(1), "{took:?}");
         assert_eq!(lease.state(), LeaseState::Lost);
         assert_eq!(lease.extend(TTL_MS).expect_err("over").status, Status::Lost);
