@@ -80,14 +80,14 @@ fn a_job_that_stops_slowly_frees_its_lock_although_the_connection_breaks() {
     let server = Node::start(&[]);
     let proxy = Proxy::to(server.port());
     let mut command = isolated();
-    command.args(["-S", &proxy.url(), "run", "-w", "30s", "--ttl", "10m", "job", "sh", "-c"]);
+    command.args(["-S", &proxy.url(), "--connect-timeout", "10s", "run", "--ttl", "10m", "job", "sh", "-c"]);
     command.arg(format!("trap '' TERM; {PATIENT}"));
     let mut job = Running::begin(command);
     job.signal(libc::SIGTERM);
     job.await_delivery();
     sleep(Duration::from_secs(5));
-    // The release is lost with its connection, and only a new one reaches the server.
-    proxy.close_over(&["EVAL", "EVALSHA", "DELEX", "DELIFEQ"]);
+    // The release names the lock, which breaks its connection. The next handshake is held until that rule is gone.
+    proxy.close_over(&["job"]);
     let accepted = proxy.accepted();
     proxy.hold_to_client();
     drop(job.0.stdin.take());
