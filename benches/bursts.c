@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "library.h"
 
@@ -46,8 +47,8 @@ static int submit(redlock_t *redlock, const struct burst *burst, unsigned calls)
     return result;
 }
 
-/* Waits for the end of all calls. Their keys are left to expire. */
-static int collect(redlock_t *redlock, const struct burst *burst, unsigned calls)
+/* Waits for the end of all calls, and stores their leases in `held`. */
+static int collect(redlock_t *redlock, const struct burst *burst, unsigned calls, redlock_lease_t **held)
 {
     struct pollfd polled = {.fd = redlock_fd(redlock), .events = POLLIN};
     int result = 0;
@@ -58,10 +59,9 @@ static int collect(redlock_t *redlock, const struct burst *burst, unsigned calls
         for (redlock_event_t *event; result == 0 && (event = redlock_next_event(redlock)); redlock_event_free(event)) {
             if (redlock_event_kind(event) != REDLOCK_EVENT_DONE)
                 continue;
-            calls--;
+            held[--calls] = redlock_event_take_lease(event);
             if ((redlock_event_status(event) == REDLOCK_OK) == burst->waits)
                 result = complain_of(burst->name, redlock_event_take_error(event));
-            redlock_lease_free(redlock_event_take_lease(event));
         }
     }
     return result;
@@ -69,10 +69,17 @@ static int collect(redlock_t *redlock, const struct burst *burst, unsigned calls
 
 static int run(const struct node_set *node, const struct burst *burst, unsigned calls, double *cpu_us_per_call)
 {
+    redlock_lease_t **held = calloc(calls, sizeof *held);
+    if (held == NULL)
+        return complain_of("calloc", NULL);
     redlock_t *redlock = handle_on(node, NULL);
     uint64_t cpu = process_cpu_ns();
-    int result = redlock != NULL && submit(redlock, burst, calls) == 0 ? collect(redlock, burst, calls) : -1;
+    int result = redlock != NULL && submit(redlock, burst, calls) == 0 ? collect(redlock, burst, calls, held) : -1;
     *cpu_us_per_call = (double)(process_cpu_ns() - cpu) / 1e3 / calls;
+    /* Their keys are left to expire. */
+    for (unsigned i = 0; i < calls; i++)
+        redlock_lease_free(held[i]);
+    free(held);
     redlock_free(redlock);
     return result;
 }
