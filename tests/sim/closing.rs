@@ -7,7 +7,7 @@ use redlock::core::report::Status;
 use redlock::core::time::NS_PER_MS;
 
 use crate::client::Claim;
-use crate::node::Node;
+use crate::node::{Node, Remains};
 use crate::trace::named;
 use crate::world::{Event, World, tell};
 
@@ -84,6 +84,9 @@ impl World {
         }
         let (releases, timeout_ms) = (!self.rng.one_in(4), self.rng.pick(&[None, Some(50), Some(1_000), Some(15_000)]));
         tell!(self, "c{client} closes, release {releases}, timeout {timeout_ms:?}");
+        if self.clients[client].knobs.drops_releases() && !self.knobs.is_peaceful && !self.is_calm {
+            self.stop_node(0, Remains::All);
+        }
         self.attend(client);
         let of = &mut self.clients[client];
         (of.knobs.is_blocking, of.knobs.busy_ns, of.busy_until_ns, of.wake_ns) = (false, 0, 0, u64::MAX);

@@ -248,7 +248,7 @@ impl World {
         self.check_waits(node);
     }
 
-    fn stop_node(&mut self, node: usize, remains: Remains) {
+    pub fn stop_node(&mut self, node: usize, remains: Remains) {
         if !self.nodes[node].is_up {
             return;
         }

@@ -7,6 +7,7 @@ use redlock::core::time::NS_PER_MS;
 use crate::client::{Asked, Worker};
 use crate::kinds::{Kinds, Wanted};
 use crate::knobs::{Fault, Knobs, minority};
+use crate::node::Remains;
 use crate::rng::Rng;
 use crate::world::{Event, World};
 
@@ -32,7 +33,8 @@ pub enum Workload {
     Cron,
     /// One client sleeps for more than a minute between its jobs, and then finds that servers have stalled.
     Sleepy,
-    /// The same jobs as in `Cron`, on a single server that restarts without its data from time to time.
+    /// The same jobs as in `Cron`, on a single server that restarts without its data from time to time. A second
+    /// thread of the holder's client is refused the lock.
     Restarts,
     /// The first client takes one lock again and again, and many other locks inside.
     Nested,
@@ -72,6 +74,7 @@ impl Knobs {
         self.stormy_ns = (ROUNDS + 1) * ROUND_S * SECOND_NS;
         if self.node_count == 1 && !self.confirms && rng.one_in(2) {
             (self.workload, self.is_harmless) = (Restarts, false);
+            self.clients.iter_mut().for_each(|client| client.workers = 2);
             return (self.faults, self.fault_count) = (vec![Fault::RestartEmpty], 10);
         }
         if self.workload == Sleepy {
@@ -119,13 +122,22 @@ impl World {
             }
             Some(at) if self.clients[client].claims[at].is_let_go => self.give_back(client, worker, at),
             Some(_) if is_nested && client == 0 && self.works_inside(worker) => {}
-            Some(claim) if is_nested || second >= 3 => self.call(client, worker, Asked::Unlock { claim }, None),
+            Some(claim) if is_nested || second >= 3 => {
+                // Some releases reach only the next server process, which still has the key.
+                if self.knobs.workload == Workload::Restarts && self.rng.one_in(10) {
+                    self.stop_node(0, Remains::All);
+                }
+                self.call(client, worker, Asked::Unlock { claim }, None);
+            }
             None if is_nested && rounds_left > 0 => {
                 self.clients[client].workers[worker].rounds_left -= 1;
                 self.call(client, worker, LOCK, Some(LockParams { wait_ms: None, ..self.job() }));
             }
             None if is_nested || round > ROUNDS => {}
-            None if round > 0 && self.starts_job(client, round, second) => {}
+            None if worker > 0 && second == 2 && self.clients[client].workers[0].claim.is_some() => {
+                self.call(client, worker, LOCK, Some(self.job()));
+            }
+            None if worker == 0 && round > 0 && self.starts_job(client, round, second) => {}
             _ => self.act_later(client, worker, 0, 0),
         }
     }
