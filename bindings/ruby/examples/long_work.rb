@@ -1,9 +1,12 @@
 # frozen_string_literal: true
 
 # Work that takes longer than the ttl. The lease is extended automatically, each step checks it, and a loss is reported at once.
+# Work that reads must store its fencing token first, or a late write can come between its read and its write.
 require "redlock/ffi"
 
-client = Redlock::FFI::Client.new(ENV.fetch("REDLOCK_NODES").split(","))
+# Without URLs, the client finds its server in REDIS_URL.
+urls = ENV["REDLOCK_NODES"]&.split(",")
+client = urls ? Redlock::FFI::Client.new(urls) : Redlock::FFI::Client.new
 client.lock!("reports/2024", ttl: 3, auto_extend: true, max_hold: 60, fence: true) do |lease|
   lease.on_lost { warn "lost: stop" }
   5.times do |step|

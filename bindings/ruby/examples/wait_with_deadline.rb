@@ -3,7 +3,9 @@
 # Waits for a lock for a limited time, and reports the reason for a failure.
 require "redlock/ffi"
 
-client = Redlock::FFI::Client.new(ENV.fetch("REDLOCK_NODES").split(","))
+# Without URLs, the client finds its server in REDIS_URL.
+urls = ENV["REDLOCK_NODES"]&.split(",")
+client = urls ? Redlock::FFI::Client.new(urls) : Redlock::FFI::Client.new
 client.lock!("orders/42", ttl: 10) do
   waiter = Thread.new do
     client.lock!("orders/42", ttl: 10, wait: 1) { puts "never reached" }
