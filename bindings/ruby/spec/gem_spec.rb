@@ -35,6 +35,17 @@ RSpec.describe "The gems of a release" do
     expect(@plain.spec.files.grep(%r{/native/})).to be_empty
   end
 
+  it "install offline, with the dependencies that this Ruby has" do
+    variables = { "GEM_HOME" => "#{@directory}/home", "GEM_PATH" => Gem.path.join(":") }
+    output, status = Open3.capture2e(variables, "gem", "install", "--local", "--no-document", "#{@directory}/#{@native.spec.file_name}")
+    expect(status).to be_success, output
+  end
+
+  it "declare each library that they load, unless Ruby 4 supplies it by default or it is optional" do
+    loaded = Dir["#{root}/lib/**/*.rb"].flat_map { |file| File.read(file).scan(/^ *require "(.+?)"/) }.flatten.uniq
+    expect(@native.spec.runtime_dependencies.map(&:name)).to match_array(loaded - %w[erb monitor securerandom] - %w[redis-client redis_client])
+  end
+
   it "let rustc strip the library on Linux, but not on macOS" do
     expect(configure("linux-gnu")).to match(%r{/library && .*STRIP=symbols cargo})
     expect(configure("darwin24")).to include("STRIP=none cargo", "libredlock-darwin.0.dylib")

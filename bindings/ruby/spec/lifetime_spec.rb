@@ -136,7 +136,8 @@ RSpec.describe "Objects and memory" do
     rescue StandardError => e
       [e.class.name, e.message]
     end
-    expect(ractor.take).to match ["Redlock::FFI::Error", /main Ractor/]
+    # Ruby 4.0 has replaced Ractor#take.
+    expect(ractor.respond_to?(:value) ? ractor.value : ractor.take).to match ["Redlock::FFI::Error", /main Ractor/]
     expect { Ractor.make_shareable(client) }.to raise_error(TypeError, /another Ractor/)
     expect { Ractor.new(client) { |inner| inner } }.to raise_error(TypeError, /another Ractor/)
     lease = client.lock(name, ttl: 30)
