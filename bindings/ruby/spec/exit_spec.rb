@@ -51,7 +51,7 @@ RSpec.describe "The close at the end of the process" do
   { "no node" => 0, "only a minority of their nodes" => 1 }.each do |reach, healthy|
     it "takes about a second for many clients that reach #{reach}, and logs each lock" do
       program = "#{load_gem}; 20.times { |number| hold(\"#{name}-\#{number}\") }; outage"
-      output, took = with_outage(program, node.urls + [URLS.first, NOWHERE] * healthy)
+      output, took = with_outage(program, node.urls + ([URLS.first, NOWHERE] * healthy))
       expect(took).to be_between(0.9, 10)
       expect(output.scan("may stay taken").size).to eq 20
     end
