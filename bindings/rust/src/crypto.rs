@@ -10,6 +10,7 @@ pub(crate) fn provider() -> Result<Arc<CryptoProvider>, String> {
     // `ring` is not a default feature, so whoever has both has asked for it.
     let built_in: &[fn() -> CryptoProvider] = &[
         #[cfg(feature = "ring")]
+        #[allow(deprecated, reason = "rustls warns that ring has no post-quantum algorithms")]
         rustls::crypto::ring::default_provider,
         #[cfg(feature = "aws-lc-rs")]
         rustls::crypto::aws_lc_rs::default_provider,

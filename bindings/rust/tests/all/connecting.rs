@@ -171,6 +171,7 @@ fn the_provider_that_the_application_has_installed_is_used() {
 #[test]
 #[ignore = "changes its process"]
 fn a_provider_is_installed() {
+    #[allow(deprecated, reason = "rustls warns that ring has no post-quantum algorithms")]
     let useless = rustls::crypto::CryptoProvider { kx_groups: Vec::new(), ..rustls::crypto::ring::default_provider() };
     useless.install_default().expect("the first one");
     let node = Node::start(&[]);
