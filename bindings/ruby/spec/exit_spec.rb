@@ -64,6 +64,14 @@ RSpec.describe "The close at the end of the process" do
     expect(keys(name)).to eq 0
   end
 
+  it "still lets a client reconnect to a healthy server that has closed its idle connection" do
+    idle = "hold(#{name.dump}, #{SlowProxy.new(40).url.dump})"
+    kill = "system('redis-cli', '-u', #{URLS.first.dump}, 'CLIENT', 'KILL', 'TYPE', 'normal', exception: true)"
+    output, = with_outage("#{load_gem}; hold('first'); #{idle}; hold('last'); outage; #{kill}")
+    expect(output.scan("may stay taken").size).to eq 2
+    expect(keys(name)).to eq 0
+  end
+
   it "does not count from a garbage collection in an at_exit hook, where Minitest and Sinatra run" do
     _, took = with_outage(<<~RUBY)
       at_exit do

@@ -6,30 +6,35 @@ module Redlock
     # A node may ignore releases that it has not read when the connection ends. Therefore the end of the process waits for them;
     # garbage collection must not. Not part of the public interface.
     class Finalizer
-      # The default of close_timeout, and what a connected client gets after other clients have used up its time.
+      # The default of close_timeout, and what a client gets after other clients have used up its time.
       DEFAULT_MS = 1_000
-      # What any other client gets then. With 0, the library would not report the locks that it leaves behind.
+      # What it gets instead if its servers are gone. With 0, the library would not report the locks that it leaves behind.
       MINIMUM_MS = 10
 
+      @failed_urls = []
       @collection_ms = 0
       at_exit { @collection_ms = DEFAULT_MS }
 
       class << self
         # How long garbage collection waits: only during at_exit hooks, when the process is about to end.
         attr_reader :collection_ms
+        # The lists of URLs with which a close has failed during the exit.
+        attr_reader :failed_urls
 
         # When the exit began to close its first client.
         def exit_start = @exit_start ||= Seconds.now
       end
 
-      def initialize(timeout_ms)
+      def initialize(urls, timeout_ms)
+        @urls = urls
         @timeout_ms = timeout_ms || DEFAULT_MS
       end
 
       def call(pointer)
         # Ruby ends the main thread after the last at_exit hook. Minitest and Sinatra run a whole program in such a hook.
         wait_ms = Thread.main.alive? ? Finalizer.collection_ms : exit_wait_ms(pointer)
-        C.close_from_finalizer(pointer, 1, wait_ms, nil)
+        status = C.close_from_finalizer(pointer, 1, wait_ms, nil)
+        Finalizer.failed_urls << @urls if status == C::E_UNKNOWN && !Thread.main.alive?
         Watcher.flush(pointer) if wait_ms.positive?
       ensure
         C.free(pointer)
@@ -40,9 +45,12 @@ module Redlock
       # Clients are closed one after another, so their timeouts would add up if each had its own start.
       def exit_wait_ms(pointer)
         left_ms = Seconds.left(@timeout_ms, Finalizer.exit_start)
-        left_ms = [@timeout_ms, DEFAULT_MS].min if left_ms < DEFAULT_MS && connected?(pointer)
+        left_ms = [@timeout_ms, DEFAULT_MS].min if left_ms < DEFAULT_MS && !servers_gone?(pointer)
         [left_ms, MINIMUM_MS].max
       end
+
+      # A missing connection alone proves nothing, because a healthy server may close idle ones.
+      def servers_gone?(pointer) = Finalizer.failed_urls.include?(@urls) && !connected?(pointer)
 
       def connected?(pointer)
         out = ::FFI::MemoryPointer.new(:pointer)
