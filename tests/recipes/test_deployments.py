@@ -96,7 +96,9 @@ def check_scheduler(site: Site, command: list[str], number: int, status: int = 0
 
 @both_signals
 def test_apscheduler_finishes_its_job(site: Site, number: int) -> None:
-    site.write("app.py", PYTHON_JOB + faster("APScheduler", 'second="0"', 'second="*"'))
+    # The job uses its scheduler after the signal, which would deadlock with scheduler.shutdown().
+    job = PYTHON_JOB + "def write_report(): work(); scheduler.get_jobs()\n"
+    site.write("app.py", job + faster("APScheduler", 'second="0"', 'second="*"'))
     check_scheduler(site, [sys.executable, "app.py"], number)
 
 
@@ -119,10 +121,12 @@ def test_gocron_finishes_a_job_that_outlasts_its_default_stop_timeout(site: Site
 def test_the_cli_finishes_a_job_that_ignores_the_signal(site: Site) -> None:
     page = (ROOT / "docs" / "recipes.md").read_text()
     [command], [trap] = re.findall(r"^0 3 \* \* \* (.*)", page, re.MULTILINE), re.findall(r"`(trap .*?)`", page)
-    site.write("report.sh", f"#!/bin/sh\n{trap}{SHELL_JOB}")
+    [option] = re.findall(r"add `(--.*?)` and begin", page)
+    # The script must still be able to stop its own children, which would inherit an ignored signal.
+    site.write("report.sh", f"#!/bin/sh\n{trap}\nsleep 600 &{SHELL_JOB}kill $!; wait")
     (site.directory / "report.sh").chmod(0o755)
     # Longer than --grace, which applies only to a lost lock.
-    check_scheduler(site, command.split(), signal.SIGTERM, rest_of_job_s=7)
+    check_scheduler(site, command.replace(" run ", f" run {option} ").split(), signal.SIGTERM, rest_of_job_s=7)
 
 
 @pytest.fixture

@@ -155,7 +155,7 @@ redis.Redis.from_url(os.environ["REDIS_URL"]).client_pause(3000)
 report()
 """
     del site.variables["REDLOCK_SERVERS"]
-    assert site.run(sys.executable, "-c", faster("APScheduler", "scheduler.start()", stalled_run)) == "report\n"
+    assert site.run(sys.executable, "-c", faster("APScheduler", "scheduler.start()", "pass") + stalled_run) == "report\n"
 
 
 def javascript(site: Site, heading: str, job: str) -> str:
