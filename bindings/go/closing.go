@@ -146,7 +146,7 @@ func (e *engine) finishClose(timeoutMs int64, unfinished *capi.Failure) {
 	e.submitQueued()
 	e.unfinished.Store(unfinished)
 	// Its status also counts failed attempts. If a lock that was held may stay taken, logReports learns of it.
-	e.handle.Close(false, timeoutMs)
+	status, _ := e.handle.Close(false, timeoutMs)
 	if e.credentials != nil {
 		e.credentials.stop()
 	}
@@ -161,6 +161,10 @@ func (e *engine) finishClose(timeoutMs int64, unfinished *capi.Failure) {
 	<-e.stopped
 	e.logReports()
 	e.mu.Lock()
+	if status == capi.OK {
+		// The library also warns of releases that only the replicas lack, which is no error.
+		e.unfinished.Store(unfinished)
+	}
 	e.freed = true
 	e.handle.Free()
 	e.batch.Free()

@@ -179,3 +179,18 @@ func TestShutdownIgnoresAFailedAttempt(t *testing.T) {
 	is(t, err, redlock.ErrNoQuorum)
 	is(t, p.Shutdown(within(t, time.Hour)), nil)
 }
+
+func TestShutdownOnlyWarnsIfTheReplicasHaveVanished(t *testing.T) {
+	t.Parallel()
+	port := freePort(t)
+	master := newServer(t, "--bind", "127.0.0.1", "--port", port, "--repl-diskless-sync-delay", "0")
+	replica := newServer(t, "--replicaof", "127.0.0.1", port)
+	var log lockedBuffer
+	c, err := redlock.New([]string{master.url()}, redlock.WithMinReplicas(1), logTo(&log))
+	is(t, err, nil)
+	lock(t, c, "job", redlock.WithTTL(time.Hour), redlock.WithWait(time.Minute))
+	replica.kill()
+	if is(t, c.Shutdown(within(t, 4*time.Second)), nil); !strings.Contains(log.String(), "too few replicas have confirmed") {
+		t.Error("no warning: ", log.String())
+	}
+}
