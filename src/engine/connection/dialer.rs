@@ -112,6 +112,8 @@ pub(super) struct Dialer {
     pub(super) port_check_interval_ms: Option<u64>,
     /// `Some` only during the back-off.
     port_check: Option<PortCheck>,
+    /// While a port check goes on as an attempt: the end of the back-off that it has interrupted, and its state.
+    interrupted_back_off: Option<(u64, Redial)>,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
     abandoned: Option<Identity>,
@@ -138,6 +140,7 @@ impl Dialer {
             phase: Phase::Resting { until_mono_ns: 0 },
             port_check_interval_ms: None,
             port_check: None,
+            interrupted_back_off: None,
             abandoned: None,
             abandoned_importer: None,
             redial: Redial::default(),
@@ -180,15 +183,17 @@ impl Dialer {
     /// Advances the connection attempt by one step, without blocking. Returns `Some` if this step has begun a
     /// connection attempt or has ended one with a failure.
     pub(super) fn advance(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
-        if matches!(self.phase, Phase::Resting { until_mono_ns } if now.mono_ns < until_mono_ns) {
-            return self.check_port(now, registration);
+        if let Phase::Resting { until_mono_ns } = self.phase
+            && now.mono_ns < until_mono_ns
+        {
+            return self.check_port(now, registration, until_mono_ns);
         }
         self.end_port_checks(registration);
         match &mut self.phase {
             Phase::Unprovided { until_mono_ns, .. } if now.mono_ns < *until_mono_ns => None,
             Phase::Unprovided { fault, .. } => {
                 let fault = self.renewal.with_failure(fault.clone());
-                self.phase = Phase::Resting { until_mono_ns: self.redial.ended(now) };
+                self.back_off(now);
                 Some(Dialled::Failed(fault))
             }
             Phase::Resting { .. } if self.renewal.lacks_credentials() => {
@@ -372,6 +377,7 @@ impl Dialer {
                 self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
                 self.capabilities.greeted(*since_mono_ns, &mut greeting);
                 self.redial.is_up(*since_mono_ns);
+                self.interrupted_back_off = None;
                 self.renewal.accepted();
                 self.abandoned = None;
                 let Phase::Greeting { mut channel, .. } = self.take_phase() else { return Ok(None) };
@@ -450,7 +456,7 @@ impl Dialer {
         if identity.is_some() {
             self.abandoned = identity;
         }
-        self.phase = Phase::Resting { until_mono_ns: self.redial.ended(now) };
+        self.back_off(now);
     }
 
     /// Ends any connection attempt in progress, and schedules no further one.
@@ -464,8 +470,21 @@ impl Dialer {
     pub(super) fn give_up(&mut self, now: Now, registration: &mut Registration) {
         if !matches!(self.phase, Phase::Resting { .. }) {
             self.hang_up(registration);
-            self.phase = Phase::Resting { until_mono_ns: self.redial.ended(now) };
+            self.back_off(now);
         }
+    }
+
+    /// Schedules the next connection attempt. A port check that was accepted in vain does not postpone it, because a port
+    /// forwarder may listen before its server does.
+    fn back_off(&mut self, now: Now) {
+        let until_mono_ns = match self.interrupted_back_off.take() {
+            Some((until_mono_ns, redial)) => {
+                self.redial = redial;
+                until_mono_ns
+            }
+            None => self.redial.ended(now),
+        };
+        self.phase = Phase::Resting { until_mono_ns };
     }
 
     /// Aborts the connection that is being made, and stops polling its descriptor.

@@ -31,8 +31,13 @@ impl Dialer {
         self.port_check.as_ref().filter(|check| check.stream.is_none()).map_or(u64::MAX, |check| check.next_mono_ns)
     }
 
-    /// Begins or continues a check. Returns `Some` if it has become a connection attempt.
-    pub(super) fn check_port(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
+    /// Begins or continues a check, in a back-off that ends at `until_mono_ns`. Returns `Some` if it has become an attempt.
+    pub(super) fn check_port(
+        &mut self,
+        now: Now,
+        registration: &mut Registration,
+        until_mono_ns: u64,
+    ) -> Option<Dialled> {
         let Some(interval_ms) = self.port_check_interval_ms else {
             self.end_port_checks(registration);
             return None;
@@ -48,7 +53,11 @@ impl Dialer {
         if !stream.was_refused() {
             self.port_check = None;
         }
-        (stream.stage() != Stage::Failed).then(|| self.begin_attempt(now, registration, stream))
+        if stream.stage() == Stage::Failed {
+            return None;
+        }
+        self.interrupted_back_off = Some((until_mono_ns, self.redial));
+        Some(self.begin_attempt(now, registration, stream))
     }
 
     /// Aborts the check in progress, and schedules no further one.
@@ -57,5 +66,41 @@ impl Dialer {
             registration.withdraw();
             stream.abandon();
         }
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+    use crate::core::config::{Config, Patience};
+    use crate::core::request::{Fault, FaultKind};
+    use crate::core::timeouts::Timeouts;
+    use crate::engine::connection::route::{Route, Seed};
+    use crate::net::stream::Endpoint;
+    use crate::redis::handshake::Login;
+
+    #[test]
+    fn a_check_that_is_accepted_in_vain_does_not_postpone_the_next_attempt() {
+        let folder = support::TempDir::new();
+        let path = folder.path().join("socket");
+        // A socket that is bound but does not listen refuses connections.
+        let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None).unwrap();
+        socket.bind(&socket2::SockAddr::unix(&path).unwrap()).unwrap();
+        let route = Route::through(vec![Seed::unix(Endpoint::unix(path))], None);
+        let mut dialer = Dialer::new(route, Login::default(), Timeouts::new(&Config::new(1), Patience::None));
+        dialer.port_check_interval_ms = Some(50);
+        let registration = &mut Registration::default();
+        let due = |dialer: &Dialer| Now { mono_ns: dialer.deadline_mono_ns().unwrap(), lease_ns: 0 };
+        while dialer.redial.failures() < 6 {
+            let now = due(&dialer);
+            while dialer.advance(now, registration).is_some() {}
+        }
+        let Phase::Resting { until_mono_ns } = dialer.phase else { panic!("it backs off") };
+
+        socket.listen(1).unwrap();
+        let now = due(&dialer);
+        assert!(now.mono_ns < until_mono_ns && matches!(dialer.advance(now, registration), Some(Dialled::Begun)));
+        dialer.down(now, registration, Fault::new(FaultKind::Unreachable, "closed"));
+        assert_eq!((dialer.deadline_mono_ns(), dialer.redial.failures()), (Some(until_mono_ns), 6));
     }
 }
