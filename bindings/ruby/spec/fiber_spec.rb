@@ -157,6 +157,17 @@ RSpec.describe "Fibers under a scheduler" do
     expect(count).to eq 120
   end
 
+  it "never get each other's results while a debugger traces C calls" do
+    handle = Redlock::FFI.const_get(:Handle)
+    trace = TracePoint.new(:c_return) { sleep 0.001 }
+    trace.enable
+    tags = Array.new(4) { Thread.new { Array.new(20) { handle.next_tag } } }.flat_map(&:value)
+    trace.disable
+    expect(tags.uniq.size).to eq 80
+  ensure
+    trace&.disable
+  end
+
   it "end with an error when too few nodes answer" do
     nowhere = connect([NOWHERE])
     async { expect { nowhere.lock(name, wait: 0) }.to raise_error(Redlock::FFI::NoQuorumError) }

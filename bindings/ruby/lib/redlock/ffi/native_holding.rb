@@ -9,8 +9,8 @@ module Redlock
 
       def initialize(handle, name, ttl, options)
         super
-        # How many calls are using the lease.
-        @users = 0
+        # One element for each call that is using the lease.
+        @users = []
         # Whether the application has asked for a release.
         @unlocking = false
         @cell = handle.take_cell
@@ -81,8 +81,8 @@ module Redlock
           use { |lease| C.lease_stop_extending(lease) }
           # From now on, no thread begins to use it.
           @detached = true
-          cancel_waits if @users.positive?
-          sleep 0.001 while @users.positive?
+          cancel_waits unless @users.empty?
+          sleep 0.001 until @users.empty?
           @memory.free_lease unless must_stay
           conclude(why)
         end
@@ -173,7 +173,7 @@ module Redlock
       # Frees a released lease that the application has never seen. If the watcher is looking at it, the finalizer does that later.
       def recycle
         @detached = true
-        return if @users.positive?
+        return unless @users.empty?
 
         @memory.free_lease
         @handle.return_cell(@cell)
@@ -309,8 +309,8 @@ module Redlock
       # Lends the lease to the block. If another thread detaches it, that cancels the call or waits for its end before it frees the
       # lease. Signal handlers may release a lease, but not lock a mutex.
       def use
-        # Ruby switches threads and delivers exceptions only at branches and when a call returns, so not while it counts.
-        @users += 1
+        # Unlike `+=`, this is always one step, which no other thread or exception can interrupt.
+        @users << true
         raise ClosedError.new("the lease on #{title} was detached", status: C::E_CLOSED) if @detached
         unless @handle.pid == Process.pid
           raise ForkedError.new("the lease on #{title} belongs to the parent process #{@handle.pid}", status: C::E_FORKED)
@@ -318,7 +318,7 @@ module Redlock
 
         yield @memory.read_pointer
       ensure
-        @users -= 1
+        @users.pop
       end
     end
     private_constant :NativeHolding
