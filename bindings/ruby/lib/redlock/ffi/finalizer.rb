@@ -11,22 +11,23 @@ module Redlock
       # What it gets instead if its servers are gone. With 0, the library would not report the locks that it leaves behind.
       MINIMUM_MS = 10
 
-      @failed_urls = []
+      @failed_servers = []
       @collection_ms = 0
       at_exit { @collection_ms = DEFAULT_MS }
 
       class << self
         # How long garbage collection waits: only during at_exit hooks, when the process is about to end.
         attr_reader :collection_ms
-        # The lists of URLs with which a close has failed during the exit.
-        attr_reader :failed_urls
+        # The hashes of the lists of URLs with which a close has failed during the exit.
+        attr_reader :failed_servers
 
         # When the exit began to close its first client.
         def exit_start = @exit_start ||= Seconds.now
       end
 
       def initialize(urls, timeout_ms)
-        @urls = urls
+        # Ruby prints this object if a signal interrupts it, and URLs can contain passwords.
+        @servers = urls.hash
         @timeout_ms = timeout_ms || DEFAULT_MS
       end
 
@@ -34,7 +35,7 @@ module Redlock
         # Ruby ends the main thread after the last at_exit hook. Minitest and Sinatra run a whole program in such a hook.
         wait_ms = Thread.main.alive? ? Finalizer.collection_ms : exit_wait_ms(pointer)
         status = C.close_from_finalizer(pointer, 1, wait_ms, nil)
-        Finalizer.failed_urls << @urls if status == C::E_UNKNOWN && !Thread.main.alive?
+        Finalizer.failed_servers << @servers if status == C::E_UNKNOWN && !Thread.main.alive?
         Watcher.flush(pointer) if wait_ms.positive?
       ensure
         C.free(pointer)
@@ -50,7 +51,7 @@ module Redlock
       end
 
       # A missing connection alone proves nothing, because a healthy server may close idle ones.
-      def servers_gone?(pointer) = Finalizer.failed_urls.include?(@urls) && !connected?(pointer)
+      def servers_gone?(pointer) = Finalizer.failed_servers.include?(@servers) && !connected?(pointer)
 
       def connected?(pointer)
         out = ::FFI::MemoryPointer.new(:pointer)
