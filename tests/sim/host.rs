@@ -324,6 +324,7 @@ impl World {
                 tell!(self, "c{client} -> n{node} {}", describe(&request));
                 self.check_ownership(client, node, &request);
                 self.note_question(client, &request);
+                self.check_renewal(client, node, &request);
                 self.note_departure(client, node, &request);
                 self.check_nothing_new(conn, &request);
                 self.check_memory(client, &request);
