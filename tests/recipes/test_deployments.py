@@ -118,6 +118,16 @@ def test_gocron_finishes_a_job_that_outlasts_its_default_stop_timeout(site: Site
     check_scheduler(site, ["./app", "-long"], signal.SIGTERM, rest_of_job_s=13)
 
 
+def test_a_second_signal_ends_a_job_that_hangs_in_gocron(site: Site) -> None:
+    compile_gocron(site)
+    copy = working(site, [site.start("./app", "-long")])
+    copy.terminate()
+    time.sleep(2)
+    assert copy.poll() is None
+    copy.terminate()
+    site.join(copy, -signal.SIGTERM)
+
+
 def test_the_cli_finishes_a_job_that_ignores_the_signal(site: Site) -> None:
     page = (ROOT / "docs" / "recipes.md").read_text()
     [command], [trap] = re.findall(r"^0 3 \* \* \* (.*)", page, re.MULTILINE), re.findall(r"`(trap .*?)`", page)
