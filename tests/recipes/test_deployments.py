@@ -139,6 +139,36 @@ def test_the_cli_finishes_a_job_that_ignores_the_signal(site: Site) -> None:
     check_scheduler(site, command.replace(" run ", f" run {option} ").split(), signal.SIGTERM, rest_of_job_s=7)
 
 
+def test_celery_beat_ends_before_its_standby_starts(site: Site) -> None:
+    [line] = re.findall(r"^redlock run .* celery-beat .*", (ROOT / "docs" / "recipes.md").read_text(), re.MULTILINE)
+    application = """
+import atexit, os, time
+from celery import Celery, signals
+app = Celery(broker=os.environ["REDIS_URL"])
+
+@signals.beat_init.connect
+def begin(**_):
+    os.write(1, b"job begins in %d\\n" % os.getpid())
+
+@atexit.register
+def end():
+    while not os.path.exists("finish"):
+        time.sleep(0.1)
+    os.write(1, b"job ends\\n")
+"""
+    site.write("app.py", application)
+    site.variables["PATH"] = os.path.dirname(sys.executable) + os.pathsep + site.variables["PATH"]
+    old = working(site, [site.start(*line.replace("/var/lib/app/", name).split()) for name in ("one-", "two-")])
+    site.wait_for(lambda: site.server.exists("celery-beat:redlock-queue") == 1)
+    token = site.server.get("celery-beat")
+    old.terminate()
+    time.sleep(2)
+    assert site.server.get("celery-beat") == token
+    site.write("finish", "")
+    site.join(old)
+    site.wait_for(lambda: events(site) == ["begins", "ends", "begins"])
+
+
 @pytest.fixture
 def node(site: Site, ports: list[int]) -> Server:
     """A server for the locks alone, so that its restart does not disturb the queue. Its clients have the default timeouts."""
