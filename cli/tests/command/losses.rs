@@ -165,6 +165,20 @@ fn a_pause_is_named_even_if_the_nodes_are_slow_to_confirm_the_loss() {
     assert_lost(&job.finish(), "this process was stopped");
 }
 
+#[test]
+fn a_pause_does_not_hide_that_the_extensions_were_failing() {
+    let cluster = Cluster::start(1);
+    let mut job =
+        Running::begin(redlock(&cluster, &["run", "-t", "6s", "--on-lost", "ignore", "job", "sh", "-c", PATIENT]));
+    cluster[0].kill();
+    job.await_message("could not extend");
+    job.stop(libc::SIGSTOP);
+    std::thread::sleep(SHORT_TTL);
+    job.signal(libc::SIGCONT);
+    let told = job.await_message("is lost");
+    assert!(told.contains("is lost (no quorum") && told.contains("this process was stopped"), "{told}");
+}
+
 /// Without announcements, only the release shows the loss. The option recommended for cron must not hide it.
 #[test]
 fn a_loss_that_is_noticed_after_the_job_is_told_like_any_other() {
