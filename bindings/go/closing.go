@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -161,8 +162,9 @@ func (e *engine) finishClose(timeoutMs int64, unfinished *capi.Failure) {
 	<-e.stopped
 	e.logReports()
 	e.mu.Lock()
-	if status == capi.OK {
-		// The library also warns of releases that only the replicas lack, which is no error.
+	if left := e.unfinished.Load(); status == capi.OK || left != nil && strings.Contains(left.Message, "too few replicas") {
+		// The library also warns of releases that only the replicas lack, which is no error. If a failed attempt has spoiled the
+		// status, only the text tells such a warning apart.
 		e.unfinished.Store(unfinished)
 	}
 	e.freed = true

@@ -182,15 +182,26 @@ func TestShutdownIgnoresAFailedAttempt(t *testing.T) {
 
 func TestShutdownOnlyWarnsIfTheReplicasHaveVanished(t *testing.T) {
 	t.Parallel()
-	port := freePort(t)
-	master := newServer(t, "--bind", "127.0.0.1", "--port", port, "--repl-diskless-sync-delay", "0")
-	replica := newServer(t, "--replicaof", "127.0.0.1", port)
-	var log lockedBuffer
-	c, err := redlock.New([]string{master.url()}, redlock.WithMinReplicas(1), logTo(&log))
-	is(t, err, nil)
-	lock(t, c, "job", redlock.WithTTL(time.Hour), redlock.WithWait(time.Minute))
-	replica.kill()
-	if is(t, c.Shutdown(within(t, 4*time.Second)), nil); !strings.Contains(log.String(), "too few replicas have confirmed") {
-		t.Error("no warning: ", log.String())
+	for name, hasFailedAttempt := range map[string]bool{"alone": false, "after a failed attempt": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			port := freePort(t)
+			master := newServer(t, "--bind", "127.0.0.1", "--port", port, "--repl-diskless-sync-delay", "0")
+			replica := newServer(t, "--replicaof", "127.0.0.1", port)
+			var log lockedBuffer
+			c, err := redlock.New([]string{master.url()}, redlock.WithMinReplicas(1), logTo(&log))
+			is(t, err, nil)
+			lease := lock(t, c, "job", redlock.WithTTL(time.Hour), redlock.WithWait(time.Minute))
+			replica.kill()
+			if hasFailedAttempt {
+				is(t, lease.Unlock(), nil)
+				commandTo(t, master.url(), "CLIENT", "PAUSE", "600000", "WRITE")
+				_, err = c.Lock(t.Context(), "other", redlock.WithTTL(time.Hour), redlock.WithWait(0))
+				is(t, err, redlock.ErrNoQuorum)
+			}
+			if is(t, c.Shutdown(within(t, 4*time.Second)), nil); !strings.Contains(log.String(), "too few replicas have confirmed") {
+				t.Error("no warning: ", log.String())
+			}
+		})
 	}
 }
