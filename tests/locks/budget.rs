@@ -1,4 +1,4 @@
-//! What locks cost a server while they are held and waited for. docs/performance.md states these budgets.
+//! What locks cost a server while they are held and waited for. docs/internals/protocol.md states these budgets.
 
 use std::thread;
 use std::time::Duration;
