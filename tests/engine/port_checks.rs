@@ -1,8 +1,9 @@
 //! Which clients check between their connection attempts whether a server is back, and how often.
 
-use std::thread::sleep;
-use std::time::Duration;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
 
+use modelled::core::report::Status;
 use modelled::engine::{Lease, LockRequest, Options, Redlock};
 use modelled::explore::explore;
 use modelled::fixture::{Cluster, Node, library_threads};
@@ -43,6 +44,48 @@ fn a_release_ends_the_checks() {
         let (_handle, lease) = in_an_outage(1, true);
         lease.unlock().expect_err("the server is gone");
         assert!(connects_in_a_second() <= 1);
+    });
+}
+
+/// A holder waits for a second lock while its server restarts. The new server refuses logins for `set_up`. The restart comes
+/// just after a regular attempt, so only a port check can meet the first second. Returns how the wait ends, and how long after
+/// the restart.
+fn wait_across_a_restart(set_up: Duration) -> (Result<(), Status>, Duration) {
+    let cluster = Cluster::start(1);
+    let handle = Redlock::new(&cluster.urls(), &Options::default()).expect("valid URLs");
+    let _held = handle.lock(&LockRequest { ttl_ms: 20_000, auto_extend: true, ..request("job") }).expect("a lock");
+    cluster[0].kill();
+    let waiter = thread::spawn({
+        let handle = handle.clone();
+        move || {
+            let result = handle.lock(&LockRequest { wait_ms: 15_000, ..request("next job") });
+            (result.map(drop).map_err(|error| error.status), Instant::now())
+        }
+    });
+    // The pauses double from 10 ms, so there are attempts after 1.27 s, 2.27 s and 3.27 s.
+    sleep(Duration::from_millis(2_400));
+    servers::start(cluster[0].port().into());
+    cluster[0].cli(&["CONFIG", "SET", "requirepass", "unknown"]);
+    let restarted = Instant::now();
+    sleep(set_up);
+    assert!(cluster[0].cli(&["INFO", "commandstats"]).contains("cmdstat_hello"), "a port check has tried to log in");
+    cluster[0].cli(&["CONFIG", "SET", "requirepass", ""]);
+    let (result, ended) = waiter.join().expect("no panic");
+    (result, ended - restarted)
+}
+
+#[test]
+fn a_login_that_a_check_brings_forward_ends_no_wait() {
+    explore(5, || assert_eq!(wait_across_a_restart(Duration::from_millis(200)).0, Ok(())));
+}
+
+#[test]
+fn a_login_that_stays_wrong_ends_a_wait_at_the_next_regular_attempt() {
+    explore(5, || {
+        let (result, took) = wait_across_a_restart(Duration::from_secs(5));
+        assert_eq!(result, Err(Status::Config));
+        // That attempt comes after 870 ms, and the call notices its result at its next retry, within 300 ms.
+        assert!((850..1_200).contains(&took.as_millis()), "{took:?}");
     });
 }
 

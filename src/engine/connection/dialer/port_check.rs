@@ -5,6 +5,7 @@
 //! as an ordinary attempt. A check that fails is not reported, and does not delay the next attempt.
 
 use super::{Dialer, Dialled, Phase};
+use crate::core::request::{Fault, FaultKind};
 use crate::core::time::Now;
 use crate::engine::connection::registration::Registration;
 use crate::net::stream::{Stage, Stream};
@@ -60,6 +61,13 @@ impl Dialer {
         Some(self.begin_attempt(now, registration, stream))
     }
 
+    /// Makes the failure of an attempt temporary if a check has brought that attempt forward. A server that has only just opened
+    /// its port may still lack its users and settings, so the next regular attempt decides.
+    pub(super) fn leave_open_if_early(&self, fault: Fault) -> Fault {
+        let is_premature = self.interrupted_back_off.is_some() && fault.kind == FaultKind::Permanent;
+        if is_premature { Fault { kind: FaultKind::Refused, ..fault } } else { fault }
+    }
+
     /// Aborts the check in progress, and schedules no further one.
     pub(super) fn end_port_checks(&mut self, registration: &mut Registration) {
         if let Some(mut stream) = self.port_check.take().and_then(|check| check.stream) {
@@ -71,31 +79,53 @@ impl Dialer {
 
 #[cfg(all(test, unix))]
 mod tests {
+    use std::os::unix::net::UnixListener;
+    use std::path::Path;
+
     use super::*;
     use crate::core::config::{Config, Patience};
-    use crate::core::request::{Fault, FaultKind};
     use crate::core::timeouts::Timeouts;
     use crate::engine::connection::route::{Route, Seed};
     use crate::net::stream::Endpoint;
     use crate::redis::handshake::Login;
 
-    #[test]
-    fn a_check_that_is_accepted_in_vain_does_not_postpone_the_next_attempt() {
-        let folder = support::TempDir::new();
-        let path = folder.path().join("socket");
-        // A socket that is bound but does not listen refuses connections.
-        let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None).unwrap();
-        socket.bind(&socket2::SockAddr::unix(&path).unwrap()).unwrap();
-        let route = Route::through(vec![Seed::unix(Endpoint::unix(path))], None);
+    fn due(dialer: &Dialer) -> Now {
+        Now { mono_ns: dialer.deadline_mono_ns().unwrap(), lease_ns: 0 }
+    }
+
+    /// Returns a holder's dialer after six failed attempts, and the end of its back-off.
+    fn backing_off(path: &Path, registration: &mut Registration) -> (Dialer, u64) {
+        let route = Route::through(vec![Seed::unix(Endpoint::unix(path.to_owned()))], None);
         let mut dialer = Dialer::new(route, Login::default(), Timeouts::new(&Config::new(1), Patience::None));
         dialer.port_check_interval_ms = Some(50);
-        let registration = &mut Registration::default();
-        let due = |dialer: &Dialer| Now { mono_ns: dialer.deadline_mono_ns().unwrap(), lease_ns: 0 };
         while dialer.redial.failures() < 6 {
             let now = due(&dialer);
             while dialer.advance(now, registration).is_some() {}
         }
         let Phase::Resting { until_mono_ns } = dialer.phase else { panic!("it backs off") };
+        (dialer, until_mono_ns)
+    }
+
+    #[test]
+    fn the_checks_go_on_while_the_socket_file_is_missing() {
+        let folder = support::TempDir::new();
+        let (path, registration) = (folder.path().join("socket"), &mut Registration::default());
+        let (mut dialer, until_mono_ns) = backing_off(&path, registration);
+        assert!(dialer.advance(due(&dialer), registration).is_none(), "a check that fails is not reported");
+
+        let _listener = UnixListener::bind(&path).unwrap();
+        let now = due(&dialer);
+        assert!(now.mono_ns < until_mono_ns && matches!(dialer.advance(now, registration), Some(Dialled::Begun)));
+    }
+
+    #[test]
+    fn a_check_that_is_accepted_in_vain_does_not_postpone_the_next_attempt() {
+        let folder = support::TempDir::new();
+        let (path, registration) = (folder.path().join("socket"), &mut Registration::default());
+        // A socket that is bound but does not listen refuses connections.
+        let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None).unwrap();
+        socket.bind(&socket2::SockAddr::unix(&path).unwrap()).unwrap();
+        let (mut dialer, until_mono_ns) = backing_off(&path, registration);
 
         socket.listen(1).unwrap();
         let now = due(&dialer);
