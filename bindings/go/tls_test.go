@@ -215,3 +215,26 @@ func TestRenewedCertificatesAreRead(t *testing.T) {
 	is(t, os.Rename(ca.file, former.file), nil)
 	eventually(t, "it connects", func() bool { return c.WaitReady(context.Background()) == nil })
 }
+
+// Such a server issues session tickets, but aborts a handshake that presents one.
+func TestAClientConnectsAgainToAServerWithoutASessionCache(t *testing.T) {
+	ca, port := issue(t, nil), freePort(t)
+	id := issue(t, ca)
+	s := newServer(t, "--bind", "127.0.0.1", "--tls-port", port, "--tls-cert-file", id.file, "--tls-key-file", id.file,
+		"--tls-ca-cert-file", ca.file, "--tls-session-caching", "no")
+	c, err := connect(t, []string{"rediss://127.0.0.1:" + port}, redlock.WithTLSCAFile(ca.file), redlock.WithTLSCertificate(id.file, id.file))
+	is(t, err, nil)
+	admin, err := net.Dial("unix", s.socket)
+	is(t, err, nil)
+	defer admin.Close()
+	for range 3 {
+		lease, err := c.TryLock(context.Background(), t.Name())
+		is(t, err, nil)
+		is(t, lease.Unlock(), nil)
+		_, err = io.WriteString(admin, "CLIENT KILL TYPE normal\r\n")
+		is(t, err, nil)
+		_, err = admin.Read(make([]byte, 16))
+		is(t, err, nil)
+		time.Sleep(50 * time.Millisecond)
+	}
+}

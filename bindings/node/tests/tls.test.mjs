@@ -4,10 +4,11 @@ import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Redis } from "ioredis";
 
-import { backend, freePort, lockOnce, sharedTable, temporary, withServers } from "./support.mjs";
+import { backend, connected, freePort, lockOnce, sharedTable, temporary, withServers } from "./support.mjs";
 
 /**
  * @typedef {object} Setup
@@ -63,5 +64,24 @@ test("the_shared_tls_setups_have_their_expected_results", (t) =>
         }
       });
     }
+    admin.disconnect();
+  })());
+
+// Such a server issues session tickets, but aborts a handshake that presents one.
+test("a_client_connects_again_to_a_server_without_a_session_cache", (t) =>
+  withServers(1, async ([url]) => {
+    const admin = new Redis(String(url));
+    t.after(() => admin.disconnect());
+    const settings = { "tls-auth-clients": "yes", "tls-ca-cert-file": "ca.crt", "tls-session-caching": "no" };
+    const port = await serve(admin, { ...table.server_defaults, ...settings });
+    const files = { tlsCaFile: path("ca.crt"), tlsCertFile: path("client.crt"), tlsKeyFile: path("client.key") };
+    const client = await connected(files, [`rediss://127.0.0.1:${port}`]);
+    t.after(() => client.close());
+    for (let round = 0; round < 3; round++) {
+      await admin.call("CLIENT", "KILL", "TYPE", "normal");
+      await sleep(50);
+      assert.equal(await client.using("job", { wait: 0 }, () => "locked"), "locked");
+    }
+    await client.close();
     admin.disconnect();
   })());
