@@ -55,6 +55,18 @@ fn mistakes_are_named_and_passwords_never_shown() {
 }
 
 #[test]
+fn nothing_that_a_working_client_returns_shows_its_password() {
+    let node = Node::start(&["--requirepass", "s3cret"]);
+    let builder = patient().server(format!("redis://:s3cret@127.0.0.1:{}", node.port()));
+    let locks = builder.credential_provider(|| Ok::<_, String>(Credentials::new("s3cret"))).build().expect("a client");
+    let lock = locks.lock("a");
+    let guard = lock.clone().blocking().expect("a lock");
+    let busy = lock.clone().wait(Duration::ZERO).blocking().expect_err("it is held");
+    let shown = format!("{locks:#?} {lock:#?} {guard:#?} {:#?} {busy:#?} {:#?}", guard.lease(), locks.stats());
+    assert!(shown.contains("127.0.0.1") && !shown.contains("s3cret"), "{shown}");
+}
+
+#[test]
 fn a_program_without_a_server_is_told_why_it_is_not_ready() {
     let nobody = support::Peer::refusing();
     let error = block_on(Client::new([nobody.url()]).expect("a client").ready(Duration::from_millis(500)));
