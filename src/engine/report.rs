@@ -42,6 +42,9 @@ pub enum Subject {
     Summary,
     /// The handle was closed, and locks that it had released may stay taken until their TTL expires.
     LeftBehind,
+    /// The locks are in the memory of this process (`memory://per-process`), and exclude no other process. It is
+    /// reported once in each process, after the first attempt to acquire such a lock.
+    InMemory,
 }
 
 impl From<WaitReport> for Report {

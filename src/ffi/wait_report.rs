@@ -76,6 +76,9 @@ pub const REDLOCK_REPORT_SUMMARY: i32 = 8;
 /// redlock_wait_report_reason(): redlock_close() has ended, and locks that were granted and released
 /// may stay taken until their TTL expires. Since 0.7.0.
 pub const REDLOCK_REPORT_LEFT_BEHIND: i32 = 9;
+/// redlock_wait_report_reason(): the node is memory://per-process, whose locks exclude no other
+/// process. It is reported once in each process, after the first lock. Since 0.9.0.
+pub const REDLOCK_REPORT_IN_MEMORY: i32 = 10;
 
 /// redlock_wait_report_level(): the same was reported for another call within the last minute, or
 /// a summary will count this report, so do not log it.
@@ -265,6 +268,7 @@ impl From<Report> for redlock_wait_report_t {
             Subject::Lost => (REDLOCK_REPORT_LOST, None),
             Subject::Summary => (REDLOCK_REPORT_SUMMARY, None),
             Subject::LeftBehind => (REDLOCK_REPORT_LEFT_BEHIND, None),
+            Subject::InMemory => (REDLOCK_REPORT_IN_MEMORY, None),
         };
         let remaining_ms = wait.and_then(|wait| wait.remaining_ms);
         redlock_wait_report_t {

@@ -13,6 +13,7 @@ mod errors;
 mod foreign_data;
 mod forks;
 mod hostile_peers;
+mod in_memory;
 mod leaks;
 mod locking;
 mod memory;

@@ -224,3 +224,12 @@ fn a_lock_can_require_the_confirmation_of_replicas() {
         assert!(code(&output) == status && stderr(&output).contains(said), "{options:?}: {output:?}");
     }
 }
+
+#[test]
+fn a_node_in_memory_is_refused_because_no_other_process_would_see_its_locks() {
+    for command in [&["run", "x", "--", "echo", "ran"][..], &["lock", "x"], &["status", "x"], &["doctor"]] {
+        let output = bare(command).env("REDLOCK_SERVERS", "memory://per-process").output().unwrap();
+        assert!(code(&output) == 78 && stderr(&output).contains("needs a server"), "{output:?}");
+        assert!(output.stdout.is_empty(), "{output:?}");
+    }
+}

@@ -15,6 +15,7 @@ use crate::core::time::{NS_PER_MS, Now};
 
 use super::State;
 use super::report_limit::ReportLimit;
+use crate::engine::connection::memory;
 use crate::engine::report::{Level, Report, Subject};
 
 /// Waits for a lock that are shorter than this are not reported.
@@ -38,6 +39,8 @@ pub(super) struct ReportLog {
     limit: ReportLimit,
     /// Reports about leases that the program has not fetched yet. The rate limit bounds their number.
     ready: VecDeque<Report>,
+    /// The handle's node is in the memory of this process.
+    is_in_memory: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,6 +55,12 @@ impl State {
     /// It returns the reports that are already queued, and then the summaries of suppressed reports, without waiting
     /// until they are due.
     pub(crate) fn next_report(&mut self, now: Now, prefix_bytes: usize) -> Option<Report> {
+        if self.has_locked_in_memory()
+            && let Some(warning) = memory::take_warning()
+        {
+            let (message, subject) = (warning.to_owned(), Subject::InMemory);
+            return Some(Report { level: Some(Level::Warning), message, resource: Vec::new(), subject });
+        }
         if self.is_closed {
             return self.report_log.ready.pop_front().or_else(|| self.report_log.limit.next_summary(u64::MAX));
         }
@@ -82,7 +91,14 @@ impl State {
         let log = &self.report_log;
         let is_watched = |lease| log.health(&self.machine, now, lease).is_some();
         let is_busy = || self.machine.waits(u64::MAX).next().is_some() || self.cells.keys().any(is_watched);
-        log.limit.has_summaries() || !log.ready.is_empty() || !self.is_closed && is_busy()
+        let owes_warning = self.has_locked_in_memory() && !memory::has_warned();
+        owes_warning || log.limit.has_summaries() || !log.ready.is_empty() || !self.is_closed && is_busy()
+    }
+
+    /// Whether this handle has tried to acquire a lock in memory. The process's one warning about that goes to the first
+    /// such handle that is asked for reports, so a handle whose reports nobody reads cannot use it up.
+    fn has_locked_in_memory(&self) -> bool {
+        self.report_log.is_in_memory && self.machine.stats().attempts > 0
     }
 
     /// Counts one of the program's own warnings toward the rate limit, and returns whether the warning may be logged.
@@ -108,6 +124,10 @@ impl State {
 }
 
 impl ReportLog {
+    pub(super) fn new(is_in_memory: bool) -> ReportLog {
+        ReportLog { is_in_memory, ..ReportLog::default() }
+    }
+
     /// Returns the state of a lease for the application's log: held, failing to be extended, or lost. Returns `None` if
     /// the lease need not be watched, for example because its loss has already been logged or is not to be logged.
     fn health(&self, machine: &Machine, now: Now, lease: LeaseId) -> Option<Health> {

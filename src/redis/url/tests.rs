@@ -22,6 +22,19 @@ fn addresses_databases_and_labels() {
 }
 
 #[test]
+fn nodes_in_memory() {
+    for (url, label) in [
+        ("memory://per-process", "memory://per-process"),
+        ("MEMORY://Per-Process/?db=0&min_replicas=0", "memory://per-process"),
+        ("memory://per-process/TestA/b%63", "memory://per-process/TestA/bc"),
+        ("memory://per-process/a[1]%20é", "memory://per-process/a%5B1%5D%20%C3%A9"),
+    ] {
+        let node = parse(url).unwrap();
+        assert_eq!((node.address, &*node.label), (Address::Memory(label.to_owned()), label), "{url}");
+    }
+}
+
+#[test]
 fn unix_sockets() {
     for scheme in ["unix", "redis+unix", "valkey+unix"] {
         let node = parse(&format!("{scheme}:///run/my%20redis.sock?db=2&user=bob&pass=p%40%26%3A+%C3%A9")).unwrap();
@@ -228,6 +241,14 @@ fn bad_urls_are_refused_without_repeating_them() {
         ("redis:hunter2@h", "no scheme"),
         ("hunter2://h", "scheme is not one of"),
         ("http://:hunter2@h", "scheme is not one of"),
+        ("memory://", "only for tests; write memory://per-process"),
+        ("memory://hunter2/", "only for tests; write memory://per-process"),
+        ("memory://:hunter2@per-process", "only for tests; write memory://per-process"),
+        ("memory://per-process,redis://:hunter2@h", "only node"),
+        ("memory://per-process?addr=hunter2", "only node"),
+        ("memory://per-process/hunter2?db=1", "no databases"),
+        ("memory://per-process?sentinel_password=hunter2", "or Sentinels"),
+        ("memory://per-process/hunter2%ff", "not UTF-8"),
         ("redis://", "no host"),
         ("redis://:hunter2@", "no host"),
         ("redis://:hunter2@/1", "no host"),

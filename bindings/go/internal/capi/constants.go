@@ -48,6 +48,7 @@ const (
 	ReportLost             = 7
 	ReportSummary          = 8
 	ReportLeftBehind       = 9
+	ReportInMemory         = 10
 	LevelNone              = 0
 	LevelInfo              = 1
 	LevelWarning           = 2

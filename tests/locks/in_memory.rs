@@ -1,0 +1,161 @@
+//! Locks on `memory://per-process`. `tests/sim/twins.rs` compares its scripts with the real ones, and
+//! `tests/c/test_in_memory.c` covers forks and leaks.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::behaviour::{kinds, loss};
+use crate::locking::*;
+use redlock::core::report::Status;
+use redlock::engine::{
+    Credentials, ExtraOptions, Level, LockRequest, Options, Protocol, Redlock, RestartGuard, Secret, Subject,
+};
+use support::{ran_in_own_process, resource};
+
+/// The URL of a node that no other test uses.
+fn new_url() -> String {
+    format!("memory://per-process/{}", resource("node"))
+}
+
+/// A waiter of this handle tries again only if it is woken.
+fn open(url: &str) -> Redlock {
+    Redlock::new(&[url], &Options { retry_delay_ms: TTL_MS, ..Options::default() }).expect("a valid URL")
+}
+
+fn is_taken(handle: &Redlock, wanted: &LockRequest) -> bool {
+    let tried = handle.lock(wanted).and_then(|lease| lease.unlock());
+    tried.inspect_err(|error| assert_eq!(error.status, Status::NotAcquired, "{error}")).is_err()
+}
+
+#[test]
+fn threads_of_several_handles_exclude_each_other_with_growing_fencing_tokens() {
+    let (url, inside) = (new_url(), AtomicU32::new(0));
+    let (handles, fences) = ([open(&url), open(&url)], std::sync::Mutex::new(Vec::new()));
+    let work = |handle: &Redlock| {
+        let lease = handle.lock(&LockRequest { fence: true, ..request("job", 30_000) }).expect("its turn");
+        assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
+        fences.lock().unwrap().push(lease.fence().expect("a token"));
+        thread::yield_now();
+        inside.fetch_sub(1, Ordering::SeqCst);
+        lease.unlock().expect("ours");
+    };
+    thread::scope(|scope| {
+        for handle in handles.iter().chain(&handles) {
+            scope.spawn(|| (0..50).for_each(|_| work(handle)));
+        }
+    });
+    let fences = fences.into_inner().unwrap();
+    assert!(fences.len() == 200 && fences.is_sorted_by(|earlier, later| earlier < later), "{fences:?}");
+}
+
+#[test]
+fn a_release_wakes_the_waiter_for_every_lock_type() {
+    let url = new_url();
+    let (holder, waiter) = (open(&url), open(&url));
+    let permit = kinds::limited("permits", 2, 0);
+    let _first_permit = holder.lock(&permit).expect("free");
+    for (held, wanted) in [
+        (request("plain", 0), request("plain", 0)),
+        (kinds::names("a", &["b"], 0), kinds::names("b", &["c"], 0)),
+        (LockRequest { shared: true, ..request("read", 0) }, request("read", 0)),
+        (request("written", 0), LockRequest { shared: true, ..request("written", 0) }),
+        (permit.clone(), permit),
+    ] {
+        let lease = holder.lock(&held).expect("free");
+        assert!(is_taken(&waiter, &wanted), "{wanted:?}");
+        thread::scope(|scope| {
+            let waiting = scope.spawn(|| waiter.lock(&LockRequest { wait_ms: 20_000, ..wanted }));
+            await_waiters(&waiter, 1);
+            lease.unlock().expect("ours");
+            waiting.join().unwrap().expect("the lock").unlock().expect("ours");
+        });
+    }
+}
+
+#[test]
+fn keys_outlive_their_handle_until_they_expire_and_other_names_are_other_nodes() {
+    let (url, begun) = (new_url(), Instant::now());
+    let first = open(&url);
+    let token = lock(&first, "long").token().to_vec();
+    drop(first.lock(&LockRequest { ttl_ms: 300, ..request("short", 0) }));
+    drop(first);
+    assert!(!is_taken(&open(&new_url()), &request("long", 0)));
+    let second = open(&format!("{url}?client_name=second"));
+    assert!(is_taken(&second, &request("long", 0)));
+    second.unlock_token(b"long", &token).expect("still held");
+    second.lock(&request("short", 20_000)).expect("it expires");
+    assert!(begun.elapsed() >= Duration::from_millis(299));
+}
+
+#[test]
+fn a_holder_notices_a_release_by_another_handle() {
+    let url = new_url();
+    let (holder, other) = (open(&url), open(&url));
+    let lease = holder.lock(&loss::auto("job", 10 * TTL_MS)).expect("free");
+    assert!(!lease.wait_lost(20, None).expect("still held"));
+    other.unlock_token(b"job", lease.token()).expect("held");
+    assert!(lease.wait_lost(20_000, None).expect("an open handle"));
+}
+
+/// A test uses the options of production, and only replaces the URL.
+#[test]
+fn options_for_real_servers_do_no_harm() {
+    let password = || Some(Secret::new("secret"));
+    let mut provided = ExtraOptions::default();
+    provided.provide_credentials = true;
+    for (options, extra) in [
+        (Options { restart_guard: RestartGuard::Strict, max_ttl_ms: Some(TTL_MS), ..options() }, None),
+        (Options { username: Some("app".into()), password: password(), ..options() }, None),
+        (Options { protocol: Protocol::Resp2, password: password(), ..options() }, None),
+        (Options { avoid_lua: true, key_prefix: b"{locks}:".into(), ..options() }, None),
+        (options(), Some(provided)),
+    ] {
+        let handle = Redlock::with_extra(&[new_url()], &options, &extra.clone().unwrap_or_default()).expect("valid");
+        for round in 0..2 {
+            if extra.is_some() {
+                let credentials = Credentials::password(format!("token{round}"));
+                handle.set_credentials(None, &credentials).expect("an open handle");
+            }
+            let lease = lock(&handle, "job");
+            assert!(is_taken(&handle, &request("job", 0)));
+            lease.unlock().expect("ours");
+        }
+        assert_eq!(handle.node_notes().expect("an open handle"), [Box::<str>::default()]);
+    }
+}
+
+#[test]
+fn a_process_is_warned_once_after_its_first_lock() {
+    if ran_in_own_process() {
+        return;
+    }
+    let [unread, first, second] = [(); 3].map(|()| open(&new_url()));
+    first.inspect(b"job").expect("an answer");
+    assert!(!first.expects_reports() && first.next_report().unwrap().is_none());
+    [&unread, &first, &second].into_iter().for_each(|handle| lock(handle, "job").unlock().expect("ours"));
+    first.close(true, -1).expect("nothing is left");
+    assert!(first.expects_reports());
+    let report = first.next_report().unwrap().expect("the warning");
+    assert_eq!((report.level, report.subject), (Some(Level::Warning), Subject::InMemory));
+    assert!(report.message.contains("no other process"), "{}", report.message);
+    assert!([first, second].iter().all(|handle| !handle.expects_reports() && handle.next_report().unwrap().is_none()));
+}
+
+/// Half of the nodes are left with a key that expires later.
+#[test]
+fn a_new_url_for_every_test_does_not_make_the_process_grow() {
+    if ran_in_own_process() {
+        return;
+    }
+    let test = |number: usize| {
+        let handle = open(&format!("memory://per-process/{number}"));
+        let min_hold_ms = if number.is_multiple_of(2) { 0 } else { 20 };
+        handle.lock(&LockRequest { min_hold_ms, ..request("job", 0) }).expect("free").unlock().expect("ours");
+    };
+    (0..500).for_each(test);
+    let (descriptors, resident) = (support::open_descriptors(), resident_bytes());
+    (500..if support::is_thorough() { 100_000 } else { 4_000 }).for_each(test);
+    assert_eq!(support::open_descriptors(), descriptors);
+    assert!(resident_bytes() < resident + (512 << 10), "{} kB more", (resident_bytes() - resident) >> 10);
+}
