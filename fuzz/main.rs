@@ -17,6 +17,7 @@ static RUN: LazyLock<fn(&[u8])> = LazyLock::new(|| match &*std::env::var("FUZZ_T
     "configuration" => configuration::run,
     "connection" => targets::connection::run,
     "machine" => targets::machine::run,
+    "memory" => targets::memory::run,
     "options" => targets::options::run,
     "replies" => targets::replies::run,
     "urls" => targets::urls::run,

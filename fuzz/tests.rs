@@ -27,6 +27,11 @@ fn inputs_to_the_state_machine() {
 }
 
 #[test]
+fn requests_to_a_node_in_memory() {
+    play("memory", targets::memory::run);
+}
+
+#[test]
 fn options_and_requests() {
     play("options", targets::options::run);
 }

@@ -5,6 +5,7 @@ pub mod api;
 pub mod choices;
 pub mod connection;
 pub mod machine;
+pub mod memory;
 pub mod options;
 pub mod replies;
 pub mod urls;
