@@ -1,6 +1,7 @@
 package redsync
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"reflect"
@@ -13,18 +14,26 @@ import (
 )
 
 // Pool identifies one server.
-type Pool struct{ server *server } // a pointer, so that a printed Pool shows no password
+type Pool struct{ server *server }
 
+// server has no field from which fmt could print a password.
 type server struct {
-	// given is a URL, or what redlock.NewLike accepts.
-	given   any
+	// given returns a URL, or what redlock.NewLike accepts.
+	given   func() any
 	options []redlock.Option
-	// key describes all settings of the server, unless it is empty.
+	// key is a digest of all settings of the server, unless it is empty.
 	key string
 }
 
+func newPool(given any, key string, options []redlock.Option) Pool {
+	if key != "" {
+		key = fmt.Sprintf("%x,", sha256.Sum256([]byte(key)))
+	}
+	return Pool{&server{given: func() any { return given }, options: options, key: key}}
+}
+
 // NewPool identifies a server by its URL: redis://[user:password@]host[:port][/db], rediss://..., or unix:///path.
-func NewPool(url string) Pool { return Pool{&server{given: url, key: strconv.Quote(url)}} }
+func NewPool(url string) Pool { return newPool(url, strconv.Quote(url), nil) }
 
 // NewPoolLike identifies the server of a go-redis client, with the settings that [redlock.NewLike] takes from it. Locks use
 // connections of their own. For Sentinel, pass the redis.FailoverOptions, and do not change them afterwards.
@@ -39,10 +48,10 @@ func NewPoolLike(redisClient any, options ...redlock.Option) Pool {
 			return NewPool(url)
 		}
 		if copied, key := settings.Of(redisClient); key != "" {
-			return Pool{&server{given: copied, key: key}}
+			return newPool(copied, key, nil)
 		}
 	}
-	return Pool{&server{given: redisClient, options: options}}
+	return newPool(redisClient, "", options)
 }
 
 // identity is equal for servers that can share connections. An address stays unique, because inUse keeps what it points to.
@@ -50,8 +59,8 @@ func (s *server) identity() string {
 	switch {
 	case s.key != "":
 		return s.key
-	case len(s.options) == 0 && reflect.ValueOf(s.given).Kind() == reflect.Pointer:
-		return fmt.Sprintf("%p,", s.given)
+	case len(s.options) == 0 && reflect.ValueOf(s.given()).Kind() == reflect.Pointer:
+		return fmt.Sprintf("%p,", s.given())
 	}
 	return fmt.Sprintf("%p,", s)
 }
@@ -149,7 +158,7 @@ func (c *clients) open(timeout time.Duration) (*redlock.Client, error) {
 	}
 	var given []any
 	for _, s := range c.servers {
-		given, options = append(given, s.given), append(options, s.options...)
+		given, options = append(given, s.given()), append(options, s.options...)
 	}
 	return redlock.NewLike(given, options...)
 }

@@ -48,10 +48,18 @@ func newRedsync(t *testing.T) *Redsync {
 func name(t *testing.T) string { return fmt.Sprintf("%s-%d", t.Name(), time.Now().UnixNano()) }
 
 func TestNothingPrintedShowsAPassword(t *testing.T) {
-	pool := NewPool("unix://" + t.TempDir() + "/none?pass=secret")
-	rs := New(pool)
-	if text := fmt.Sprintf("%+v %#v %+v %#v", pool, pool, rs, rs); strings.Contains(text, "secret") {
-		t.Error(text)
+	url := "unix://" + t.TempDir() + "/none?pass=secret"
+	for _, pool := range []Pool{NewPool(url), NewPoolLike(url, redlock.WithLabel("printed"))} {
+		rs := New(pool)
+		mutex := rs.NewMutex(name(t), WithTries(1))
+		for _, value := range []any{pool, &pool, rs, mutex, mutex.Lock()} {
+			// A verb that does not fit makes fmt follow a pointer that it would otherwise show as an address.
+			for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
+				if text := fmt.Sprintf(verb, value); strings.Contains(text, "secret") {
+					t.Error(text)
+				}
+			}
+		}
 	}
 }
 

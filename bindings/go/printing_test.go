@@ -1,0 +1,83 @@
+package redlock_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/libredlock/libredlock/bindings/go"
+)
+
+const printedPassword = "open-sesame"
+
+// showsNoPassword prints the values in every usual way.
+func showsNoPassword(t *testing.T, values ...any) {
+	t.Helper()
+	for _, value := range values {
+		var text strings.Builder
+		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q"} {
+			fmt.Fprintf(&text, verb+"\n", value)
+		}
+		slog.New(slog.NewTextHandler(&text, nil)).Info("", "value", value)
+		slog.New(slog.NewJSONHandler(&text, nil)).Info("", "value", value)
+		if strings.Contains(text.String(), printedPassword) {
+			t.Errorf("%T shows the password:\n%s", value, &text)
+		}
+	}
+}
+
+func TestPrintedCredentialsShowNoPassword(t *testing.T) {
+	login := redlock.Credentials{Username: "app", Password: printedPassword}
+	showsNoPassword(t, login, &login)
+	nested := struct {
+		Value   redlock.Credentials
+		Pointer *redlock.Credentials
+		List    []redlock.Credentials
+	}{login, &login, []redlock.Credentials{login}}
+	if text := fmt.Sprintf("%v %+v %#v", nested, nested, nested); strings.Contains(text, printedPassword) || strings.Count(text, "app") != 9 {
+		t.Error(text)
+	}
+	if encoded, _ := json.Marshal(login); !strings.Contains(string(encoded), printedPassword) {
+		t.Errorf("the password is missing from %s", encoded)
+	}
+}
+
+func TestAPrintedClientShowsNoPassword(t *testing.T) {
+	url := newServer(t, "--requirepass", printedPassword).url()
+	provide := func(context.Context) (redlock.Credentials, error) {
+		return redlock.Credentials{Password: printedPassword}, nil
+	}
+	for url, option := range map[string]redlock.Option{
+		url + "?pass=" + printedPassword: redlock.WithLabel("printed"),
+		url:                              redlock.WithLogin("", printedPassword),
+		url + "?db=1":                    redlock.WithCredentials(provide),
+	} {
+		c := clientOf(t, []string{url}, option)
+		lease, err := c.Lock(t.Context(), "printed")
+		is(t, err, nil)
+		_, refusal := c.Lock(t.Context(), "printed", redlock.WithWait(0))
+		is(t, refusal, redlock.ErrNotAcquired)
+		showsNoPassword(t, option, c, statsOf(t, c), lease, lease.Context(), refusal)
+		is(t, lease.Unlock(), nil)
+	}
+}
+
+func TestAPrintedErrorShowsNoPassword(t *testing.T) {
+	url := nodes()[0]
+	login := "//nobody:" + printedPassword + "@"
+	for url, option := range map[string]redlock.Option{
+		strings.Replace(url, "//", login, 1):                         redlock.WithLabel("refused"),
+		strings.Replace(url, "//", login, 1) + "/no-database":        redlock.WithLabel("malformed"),
+		url + "?sentinel_password=" + printedPassword + "&db=broken": redlock.WithLabel("parameter"),
+		strings.Replace(url, "redis", "rediss", 1):                   redlock.WithTLSCertificatePEM([]byte(printedPassword), []byte(printedPassword)),
+	} {
+		_, err := connect(t, []string{url}, option)
+		if err == nil {
+			t.Fatal(url, "is accepted")
+		}
+		showsNoPassword(t, option, err)
+	}
+}
