@@ -1,0 +1,30 @@
+// The interface of redlock 5 hands the program's own URLs and Redis clients back to it. This keeps their passwords out of logs.
+import { inspect } from "node:util";
+
+import type { Server } from "../servers";
+
+type Collection = Set<Server> | Map<Server, Error>;
+
+/**
+ * Keeps the servers in these properties from being printed. A program can still read, replace and serialise them.
+ *
+ * Each property becomes a getter, because Node.js ignores `inspect.custom` when it prints an uncaught error. A collection that is
+ * printed by itself names each server by its position in `clients`.
+ */
+export function conceal<K extends string, T extends Record<K, Collection>>(owner: T, names: K[], clients: Server[]): T {
+  for (const name of names) {
+    let value: Collection = owner[name];
+    Object.defineProperty(value, inspect.custom, {
+      value(this: Collection) {
+        return withPositions(this, clients);
+      },
+    });
+    Object.defineProperty(owner, name, { get: () => value, set: (next: Collection) => void (value = next) });
+  }
+  return owner;
+}
+
+function withPositions(servers: Collection, clients: Server[]): Set<string> | Map<string, Error> {
+  const position = (server: Server): string => `client ${clients.indexOf(server)}`;
+  return servers instanceof Set ? new Set([...servers].map(position)) : new Map([...servers].map(([server, why]) => [position(server), why]));
+}
