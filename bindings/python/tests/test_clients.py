@@ -270,7 +270,7 @@ def test_a_double_is_refused_only_by_a_call_outside_the_test_mode(double: Any) -
     with testing.mode("bypass"), client.lock("x"), several.lock("x"), lock:
         assert lock.owned() and client.stats()["attempts"] == 0
     for call in (client.lock("x").acquire, several.wait_ready, lock.acquire, lambda: client.inspect("x")):
-        with pytest.raises(TypeError, match="test double.*testing.mode.*TCP server"):
+        with pytest.raises(TypeError, match="test double.*memory://per-process.*testing.mode.*TCP server"):
             call()
 
 
