@@ -236,7 +236,7 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
   it "may be a test double, which only a call outside the test mode refuses" do
     client, manager = connect({ driver: :memory }), Redlock::Client.new([{ driver: :memory }])
     [-> { client.try_lock(name) }, -> { manager.lock(name, 1_000) }, -> { manager.locked?(name) }].each do |call|
-      expect(&call).to raise_error(ArgumentError, /test double.*testing_mode.*TCP/)
+      expect(&call).to raise_error(ArgumentError, %r{test double.*memory://per-process.*testing_mode.*TCP server})
     end
     manager.testing_mode = :bypass
     expect([manager.lock!(name, 1_000) { :mine }, manager.locked?(name)]).to eq [:mine, false]

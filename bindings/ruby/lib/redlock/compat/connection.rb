@@ -14,10 +14,13 @@ module Redlock
 
     # @yieldparam client [RedisClient] or the application's own client, if it has given one
     def synchronize(&block)
-      return @server.with(&block) unless @server.respond_to?(:to_str) || Hash === @server
+      return @server.with(&block) unless Servers.url?(@server) || Hash === @server
 
       @monitor.synchronize { yield @client ||= connect }
     end
+
+    # The server may contain a password, and Ruby inspects objects for messages such as that of a NoMethodError.
+    def inspect = "#<#{self.class}>"
 
     private
 

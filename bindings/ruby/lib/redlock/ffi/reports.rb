@@ -49,6 +49,9 @@ module Redlock
     Stats = Struct.new(:attempts, :acquired, :contended, :no_quorum, :released, :extended, :lost, :acquire_seconds, :nodes,
                        keyword_init: true) do
       # @api private
+      def self.zero = new(**members.to_h { |name| [name, 0] }.merge(acquire_seconds: 0.0, nodes: []))
+
+      # @api private
       def self.read(pointer)
         counters = %i[attempts acquired contended no_quorum released extended lost]
                    .to_h { |name| [name, C.public_send(:"stats_#{name}", pointer)] }
