@@ -135,3 +135,28 @@ TEST_CASE("a client says why a call is waiting")
     lease.reset();
     waiter.join();
 }
+
+TEST_CASE("nothing that a program prints shows a password")
+{
+    const std::string password = "open-sesame", url = nodes()[0], address = url.substr(url.find("//") + 2);
+    std::ostringstream printed;
+    const auto print_failure = [&](const std::string &server, const redlock::options &how) {
+        try {
+            const redlock::client c(server, how);
+            printed << c.node_url(0) << '\n';
+            c.wait_ready(seconds(10));
+            FAIL("the client is ready");
+        } catch (const redlock::error &error) {
+            printed << error.what() << '\n';
+        }
+    };
+    print_failure("redis://nobody:" + password + "@" + address, patiently());
+    print_failure(url + "?sentinel_password=" + password + "&db=broken", patiently());
+    print_failure(url, patiently().username("nobody").password(password.c_str()));
+    print_failure(url, patiently().username("nobody").password(password.c_str()).credentials_from([&] {
+        return redlock::credentials("nobody", password);
+    }));
+    print_failure("rediss://" + address, patiently().tls_cert_pem(password.c_str()).tls_key_pem(password.c_str()));
+    CHECK(has(printed.str(), "WRONGPASS"));
+    CHECK_FALSE_MESSAGE(has(printed.str(), password), printed.str());
+}
