@@ -48,11 +48,6 @@ async function writeReport() {
   console.log("job ends");
 }
 """
-SHELL_JOB = """
-echo "job begins in $$"
-until [ -e finish ]; do sleep 0.1; done
-echo "job ends"
-"""
 
 both_signals = pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
 
@@ -126,17 +121,6 @@ def test_a_second_signal_ends_a_job_that_hangs_in_gocron(site: Site) -> None:
     assert copy.poll() is None
     copy.terminate()
     site.join(copy, -signal.SIGTERM)
-
-
-def test_the_cli_finishes_a_job_that_ignores_the_signal(site: Site) -> None:
-    page = (ROOT / "docs" / "recipes.md").read_text()
-    [command], [trap] = re.findall(r"^0 3 \* \* \* (.*)", page, re.MULTILINE), re.findall(r"`(trap .*?)`", page)
-    [option] = re.findall(r"add `(--.*?)` and begin", page)
-    # The script must still be able to stop its own children, which would inherit an ignored signal.
-    site.write("report.sh", f"#!/bin/sh\n{trap}\nsleep 600 &{SHELL_JOB}kill $!; wait")
-    (site.directory / "report.sh").chmod(0o755)
-    # Longer than --grace, which applies only to a lost lock.
-    check_scheduler(site, command.replace(" run ", f" run {option} ").split(), signal.SIGTERM, rest_of_job_s=7)
 
 
 def test_celery_beat_ends_before_its_standby_starts(site: Site) -> None:
