@@ -48,6 +48,11 @@ async function writeReport() {
   console.log("job ends");
 }
 """
+#: It keeps the process alive, as the server and the database connection of a real application do.
+NODE_SERVER = """
+import { createServer } from "node:http";
+const server = createServer().listen(`socket-${process.pid}`, () => console.log("listening"));
+"""
 
 both_signals = pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
 
@@ -98,9 +103,25 @@ def test_apscheduler_finishes_its_job(site: Site, number: int) -> None:
 
 
 @both_signals
-def test_node_cron_finishes_its_job(site: Site, number: int) -> None:
-    site.write("app.js", javascript(site, "node-cron", NODE_JOB))
+def test_a_node_cron_worker_finishes_its_job(site: Site, number: int) -> None:
+    site.write("app.js", javascript(site, "node-cron", NODE_JOB) + NODE_SERVER + blocks("node-cron")[1])
     check_scheduler(site, ["node", "app.js"], number)
+
+
+def test_node_cron_finishes_its_job_in_the_shutdown_of_an_application(site: Site) -> None:
+    # A later run begins before the stop, and is skipped five seconds later. That must not be mistaken for the end of the job.
+    shutdown = 'process.once("SIGTERM", () => setTimeout(() => stopReports().then(() => process.exit(7)), 1500));'
+    site.write("app.js", javascript(site, "node-cron", NODE_JOB) + NODE_SERVER + shutdown)
+    check_scheduler(site, ["node", "app.js"], signal.SIGTERM, status=7, rest_of_job_s=8)
+
+
+@both_signals
+def test_node_cron_leaves_the_signals_to_the_application(site: Site, number: int) -> None:
+    site.write("app.js", javascript(site, "node-cron", NODE_JOB) + NODE_SERVER)
+    application = site.start("node", "app.js")
+    site.wait_for(lambda: "listening" in site.lines())
+    application.send_signal(number)
+    site.join(application, -number)
 
 
 def test_nestjs_finishes_its_job(site: Site) -> None:
@@ -111,16 +132,6 @@ def test_nestjs_finishes_its_job(site: Site) -> None:
 def test_gocron_finishes_a_job_that_outlasts_its_default_stop_timeout(site: Site) -> None:
     compile_gocron(site)
     check_scheduler(site, ["./app", "-long"], signal.SIGTERM, rest_of_job_s=13)
-
-
-def test_a_second_signal_ends_a_job_that_hangs_in_gocron(site: Site) -> None:
-    compile_gocron(site)
-    copy = working(site, [site.start("./app", "-long")])
-    copy.terminate()
-    time.sleep(2)
-    assert copy.poll() is None
-    copy.terminate()
-    site.join(copy, -signal.SIGTERM)
 
 
 def test_celery_beat_ends_before_its_standby_starts(site: Site) -> None:

@@ -16,7 +16,7 @@ COPIES = 3
 BURST = 30
 SHORT_JOB = 'function writeReport() { console.log("report"); }\n'
 #: For each heading, how many code blocks the tests below run.
-RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 1, "NestJS": 1, "gocron": 1, "django-redis": 2}
+RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 2, "NestJS": 1, "gocron": 1, "django-redis": 2}
 
 
 def blocks(heading: str) -> list[str]:
@@ -27,7 +27,7 @@ def blocks(heading: str) -> list[str]:
 
 
 def faster(heading: str, slow: str, fast: str) -> str:
-    [recipe] = blocks(heading)
+    recipe = blocks(heading)[0]
     assert recipe.count(slow) == 1
     return recipe.replace(slow, fast)
 
@@ -164,6 +164,13 @@ def javascript(site: Site, heading: str, job: str) -> str:
     return faster(heading, '"0 * * * * *"', '"* * * * * *"') + job
 
 
+def compile_typescript(site: Site, program: str) -> None:
+    """Writes app.js."""
+    site.write("app.ts", program)
+    options = "--strict --skipLibCheck --target es2022 --module nodenext --experimentalDecorators --emitDecoratorMetadata"
+    site.run("node_modules/.bin/tsc", *options.split(), "app.ts")
+
+
 def compile_nestjs(site: Site, module: str) -> None:
     """Writes app.js, which starts the module."""
     [enable_hooks] = re.findall(r"`(app\..*?)`", PAGE)
@@ -172,9 +179,7 @@ import {{ NestFactory }} from "@nestjs/core";
 const app = await NestFactory.createApplicationContext(AppModule, {{ logger: ["error"] }});
 {enable_hooks};
 """
-    site.write("app.ts", module + start)
-    options = "--strict --skipLibCheck --target es2022 --module nodenext --experimentalDecorators --emitDecoratorMetadata"
-    site.run("node_modules/.bin/tsc", *options.split(), "app.ts")
+    compile_typescript(site, module + start)
 
 
 def compile_gocron(site: Site) -> None:
@@ -192,6 +197,25 @@ def test_node_cron_runs_the_job_in_one_copy(site: Site) -> None:
 def test_nestjs_runs_the_job_in_one_copy(site: Site) -> None:
     compile_nestjs(site, javascript(site, "NestJS", SHORT_JOB))
     check_scheduler(site, "node", "app.js")
+
+
+def test_a_nestjs_module_can_be_closed_without_a_start_and_twice(site: Site) -> None:
+    unit_tests = """
+import { Test } from "@nestjs/testing";
+import { testing } from "libredlock";
+
+testing.mode = "bypass";
+const unstarted = await Test.createTestingModule({ imports: [AppModule] }).compile();
+await unstarted.get(Reports).report();
+await unstarted.close();
+
+const started = await Test.createTestingModule({ imports: [AppModule] }).compile();
+await started.init();
+await started.close();
+await started.close();
+"""
+    compile_typescript(site, javascript(site, "NestJS", SHORT_JOB) + unit_tests)
+    assert site.run("node", "app.js").startswith("report\n")
 
 
 def test_gocron_runs_the_job_in_one_copy(site: Site) -> None:

@@ -33,8 +33,8 @@ test("the_programs_of_the_page_run_as_printed", async () => {
   assert.equal(programs.length, outputs.length);
   for (const [i, program] of programs.entries()) {
     // The leader runs until it is told to stop.
-    const stop = `{ const { log } = console; console.log = (text) => (log(text), process.kill(process.pid, "SIGTERM")); }`;
-    assert.deepEqual(await run(program.includes("SIGTERM") ? stop + program : program, { module: true }), { out: outputs[i], error: "", code: 0 });
+    const stop = `{ const { log } = console; console.log = (text) => (log(text), stopLeading()); }`;
+    assert.deepEqual(await run(program.includes("stopLeading") ? stop + program : program, { module: true }), { out: outputs[i], error: "", code: 0 });
   }
 });
 

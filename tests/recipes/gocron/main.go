@@ -1,4 +1,4 @@
-// The program around the recipe for gocron. The test adds that recipe, which defines newScheduler and run, as a second file.
+// The program around the recipe for gocron. The test adds that recipe, which defines newScheduler, as a second file.
 package main
 
 import (
@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	redlock "github.com/libredlock/libredlock/bindings/go"
@@ -36,7 +38,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := run(scheduler); err != nil {
+	stopping, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	scheduler.Start()
+	<-stopping.Done()
+	if err := scheduler.Shutdown(); err != nil {
 		log.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)

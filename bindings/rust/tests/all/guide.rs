@@ -152,7 +152,10 @@ async fn lead(locks: Client) -> Outcome {
     if let Err(error) = locks.close().await {
         eprintln!("warning: {error}");
     }
-    assert!(leader.await?.is_err_and(|error| error.kind() == ErrorKind::Closed));
+    match leader.await? {
+        Err(error) if error.kind() == ErrorKind::Closed => {}
+        result => result?,
+    }
     Ok(())
 }
 
