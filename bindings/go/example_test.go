@@ -188,12 +188,17 @@ func ExampleWithMinHold() {
 	defer client.Close()
 
 	for range 2 {
+		hasStarted := false
 		err = client.Do(context.Background(), "example/minutely", func(context.Context) error {
+			hasStarted = true
 			fmt.Println("running the job")
 			return nil
 		}, redlock.WithMinHold(50*time.Second), redlock.WithWait(5*time.Second))
-		if errors.Is(err, redlock.ErrNotAcquired) {
+		// A job that has started can fail with ErrNotAcquired too, if a second lock inside it is busy.
+		if !hasStarted && errors.Is(err, redlock.ErrNotAcquired) {
 			fmt.Println("it has run already")
+		} else if err != nil {
+			log.Print(err)
 		}
 	}
 	// Output:
