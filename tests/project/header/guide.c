@@ -8,12 +8,15 @@
 
 #include <redlock.h>
 
-static int reports, rows;
+static int reports, rows, terms;
 
 /* The default user of the test server accepts any password. */
 static int fetch_token(char *token, size_t size) { return snprintf(token, size, "a token") < 0; }
 static void write_report(void) { reports++; }
 static void store_row(int row, uint64_t fence) { rows += row >= 0 && fence > 0; }
+static int is_running(void) { return terms == 0; }
+static void start_scheduler(void) { terms++; }
+static void stop_scheduler(void) {}
 
 /* the examples */
 
@@ -29,7 +32,7 @@ int main(void)
     redlock_options_set_connect_timeout_ms(options, 10000);
     if (redlock_new_from_environment(options, &rl, NULL) || pthread_create(&provider, NULL, provide_credentials, rl))
         return 1;
-    has_failed = run_unless_busy(rl) || run_unless_busy(rl) || write_with_fencing(rl) || log_reports(rl) || lock_in_a_loop(rl);
+    has_failed = run_unless_busy(rl) || run_unless_busy(rl) || write_with_fencing(rl) || lead(rl) || log_reports(rl) || lock_in_a_loop(rl);
     redlock_close(rl, 0, 1000, NULL);
     pthread_join(provider, NULL);
     redlock_free(rl);
