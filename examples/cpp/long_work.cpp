@@ -27,6 +27,7 @@ int main(int argc, char **argv)
 {
     try {
         const std::vector<std::string> urls(argv + 1, argv + argc);
+        // A client that is given its URLs ignores REDLOCK_MIN_REPLICAS and REDLOCK_TTL.
         const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         redlock::request what("examples/long_work", std::chrono::seconds(3));
         // Work that takes longer than a minute must be hanging, and should not keep the lock for ever.

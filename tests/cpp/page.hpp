@@ -7,6 +7,7 @@
 
 #include "support.hpp"
 
+#include <cstdlib>
 #include <iostream>
 
 using namespace std::chrono_literals;
@@ -14,6 +15,7 @@ using namespace std::chrono_literals;
 namespace page {
 
 inline const std::string url = test::nodes()[0] + "?read_timeout=2";
+inline const bool is_url_exported = setenv("REDLOCK_SERVERS", url.c_str(), 1) == 0;
 inline const redlock::client client(url);
 
 struct batch {};

@@ -1,6 +1,7 @@
 //! Checks the project itself: layers of the sources, documents, and the C header.
 
 mod documents;
+mod examples;
 mod header;
 mod internals;
 mod layers;

@@ -81,7 +81,7 @@ async fn builder() -> Outcome {
 
 fn existing_client() -> Outcome {
     let redis = redis::Client::open(std::env::var("REDIS_URL")?)?;
-    let locks = Client::builder().server_of(&redis).build()?;
+    let locks = Client::builder().server_of(&redis).defaults_from_env().build()?;
     Ok(())
 }
 
