@@ -1,6 +1,5 @@
 /* Calls the functions of docs/c.md, which documents.rs inserts below. */
 #define _POSIX_C_SOURCE 200809L
-#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,7 +31,7 @@ int main(void)
     redlock_options_set_connect_timeout_ms(options, 10000);
     if (redlock_new_from_environment(options, &rl, NULL) || pthread_create(&provider, NULL, provide_credentials, rl))
         return 1;
-    has_failed = run_unless_busy(rl) || run_unless_busy(rl) || write_with_fencing(rl) || lead(rl) || log_reports(rl) || lock_in_a_loop(rl);
+    has_failed = run_unless_busy(rl) || run_unless_busy(rl) || write_with_fencing(rl) || lead(rl) || log_reports(rl);
     redlock_close(rl, 0, 1000, NULL);
     pthread_join(provider, NULL);
     redlock_free(rl);

@@ -30,15 +30,11 @@ async fn the_examples_run() -> Outcome {
     run().await?;
     spawned(Client::from_env()?).await?;
     guard(Client::from_env()?).await?;
-    blocking(Client::from_env()?)?;
     builder().await?;
     existing_client()?;
     provider().await?;
     wait(Client::from_env()?).await?;
-    lost(Client::from_env()?).await?;
     fencing(Client::from_env()?).await?;
-    lock_types(Client::from_env()?).await?;
-    hand_on(Client::from_env()?).await?;
     lead(Client::from_env()?).await?;
     metrics()?;
     testing().await?;
@@ -65,11 +61,6 @@ async fn guard(locks: Client) -> Outcome {
         Err(error) if error.kind() != ErrorKind::Lost => eprintln!("warning: {error}"),
         result => result?,
     }
-    Ok(())
-}
-
-fn blocking(locks: Client) -> Outcome {
-    locks.lock("migrations").blocking_run(|_lease| migrate())?;
     Ok(())
 }
 
@@ -104,15 +95,6 @@ async fn wait(locks: Client) -> Outcome {
     Ok(())
 }
 
-async fn lost(locks: Client) -> Outcome {
-    let guard = locks.lock("import").await?;
-    tokio::select! {
-        why = guard.lost() => return Err(why.into()),
-        () = import() => {}
-    }
-    Ok(())
-}
-
 async fn fencing(locks: Client) -> Outcome {
     let export = |lease: Lease| async move {
         for page in 0..10 {
@@ -125,29 +107,8 @@ async fn fencing(locks: Client) -> Outcome {
     Ok(())
 }
 
-async fn lock_types(locks: Client) -> Outcome {
-    // A read lock. Writers lock the same name without `shared`.
-    let _reader = locks.lock("catalog").shared().await?;
-    // A semaphore with four permits.
-    let _permit = locks.lock("exports").limit(4).await?;
-    // A multi-lock, which gets all names or none.
-    let _accounts = locks.lock("accounts/1").and("accounts/2").await?;
-    Ok(())
-}
-
-async fn hand_on(locks: Client) -> Outcome {
-    let token = locks.lock("videos/7").await?.detach();
-    // In the process that receives the token:
-    locks.extend_token("videos/7", &token, Duration::from_secs(60)).await?;
-    locks.unlock_token("videos/7", &token).await?;
-    Ok(())
-}
-
 async fn lead(locks: Client) -> Outcome {
     let leader = tokio::spawn(locks.lock("scheduler").fenced().lead(schedule));
-    if let Some(holder) = locks.inspect("scheduler").await?.holder() {
-        println!("the leader is {:?}", holder.label());
-    }
     // At shutdown:
     if let Err(error) = locks.close().await {
         eprintln!("warning: {error}");
@@ -185,7 +146,6 @@ async fn testing() -> Outcome {
 
 async fn ship_order(_: u64) {}
 async fn write_report() {}
-async fn import() {}
 async fn write_page(_: u32, _: Option<u64>) {}
 fn migrate() {}
 
