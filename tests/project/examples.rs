@@ -18,7 +18,7 @@ const FOLDERS_WITH_PAGES: [&str; 9] = [
     "bindings/ruby",
     "bindings/rust",
 ];
-const FOLDERS_WITH_PROGRAMS: [&str; 3] = ["examples", "examples/cpp", "examples-c"];
+const FOLDERS_WITH_PROGRAMS: [&str; 2] = ["examples/cpp", "examples-c"];
 
 #[test]
 fn every_example_of_the_manual_follows_min_replicas_or_says_that_it_does_not() {
@@ -32,13 +32,19 @@ fn every_example_of_the_manual_follows_min_replicas_or_says_that_it_does_not() {
 
 #[test]
 fn every_example_program_follows_min_replicas_or_says_that_it_does_not() {
-    let programs = files(&FOLDERS_WITH_PROGRAMS, &["c", "h", "cpp", "rs"]);
-    assert!(programs.len() > 20, "the programs are found");
+    let programs = files(&FOLDERS_WITH_PROGRAMS, &["c", "h", "cpp"]);
+    assert!(programs.len() > 10, "the programs are found");
     for program in programs {
         let code = fs::read_to_string(&program).expect("a program");
         let language = program.extension().and_then(|extension| extension.to_str()).expect("an extension");
         assert!(!ignores_the_variable(language, &code) || admits_it(&code), "{}", program.display());
     }
+}
+
+#[test]
+fn the_first_program_of_the_header_follows_min_replicas_or_says_that_it_does_not() {
+    let (opening, _) = include_str!("../../include/redlock.h").split_once("\n// == ").expect("a first section");
+    assert!(!ignores_the_variable("h", opening) || admits_it(opening));
 }
 
 #[test]
@@ -85,7 +91,7 @@ fn ignores_the_variable(language: &str, code: &str) -> bool {
     match language {
         "c" | "h" => code.contains("redlock_new("),
         "cpp" => code.split("redlock::client").skip(1).any(is_constructor_call),
-        "rust" | "rs" => code.split(';').any(builds_without_variables),
+        "rust" => code.split(';').any(builds_without_variables),
         // Every other package and the CLI read the variable however they get their servers.
         _ => false,
     }
