@@ -1,10 +1,13 @@
 # One C and one C++ program with each target of the CMake package.
-cmake_minimum_required(VERSION 3.13)
+cmake_minimum_required(VERSION 3.14)
 project(consumer LANGUAGES C CXX)
 set(CMAKE_C_STANDARD 99)
 set(CMAKE_CXX_STANDARD 11)
 find_package(redlock ${WANTED} CONFIG REQUIRED)
 find_package(redlock CONFIG REQUIRED) # a second time changes nothing
+if(NOT CMAKE_MINIMUM_REQUIRED_VERSION STREQUAL "3.14")
+    message(FATAL_ERROR "find_package has set CMAKE_MINIMUM_REQUIRED_VERSION to ${CMAKE_MINIMUM_REQUIRED_VERSION}")
+endif()
 foreach(language IN ITEMS c cpp)
     foreach(target IN ITEMS redlock static)
         add_executable(${target}-${language} app.${language})
