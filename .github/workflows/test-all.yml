@@ -27,7 +27,7 @@ jobs:
         with:
           distribution: temurin
           java-version: 25
-      # The suite `newest` takes the newest release of each runtime from conda-forge.
+      # The suites `newest` and `cmake` take the newest release of each runtime and of CMake from conda-forge.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

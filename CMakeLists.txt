@@ -1,0 +1,124 @@
+# Builds the library with Cargo for FetchContent and add_subdirectory. docs/c.md shows how to use it.
+#
+# The targets are those of find_package(redlock):
+#   redlock::redlock   the shared library
+#   redlock::static    the static library, except on Windows
+cmake_minimum_required(VERSION 3.14...4.0)
+
+get_filename_component(source "${CMAKE_CURRENT_SOURCE_DIR}" REALPATH)
+foreach(folder IN ITEMS "${CMAKE_BINARY_DIR}" "${CMAKE_CURRENT_BINARY_DIR}")
+    get_filename_component(folder "${folder}" REALPATH)
+    if(folder STREQUAL source)
+        message(FATAL_ERROR "libredlock cannot be built in its source folder, where CMake would overwrite its Makefile. "
+            "Delete CMakeCache.txt and CMakeFiles from ${CMAKE_BINARY_DIR}, and use a build folder: cmake -B build")
+    endif()
+endforeach()
+
+# A language or a version would add variables to the cache of the parent project.
+project(redlock LANGUAGES NONE)
+
+option(REDLOCK_TLS "Support rediss:// and valkeys:// URLs" ON)
+option(REDLOCK_INSTALL "Install the shared library with the parent project" ON)
+if(NOT DEFINED REDLOCK_RUST_TARGET)
+    set(REDLOCK_RUST_TARGET "" CACHE STRING "The Rust target for cross-compiling, such as aarch64-unknown-linux-gnu")
+endif()
+
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS Cargo.toml)
+file(READ Cargo.toml manifest)
+string(REGEX MATCH "\nversion = \"(([0-9]+)[^\"]*)\"" matched "${manifest}")
+set(version "${CMAKE_MATCH_1}")
+set(major "${CMAKE_MATCH_2}")
+string(REGEX MATCH "\nrust-version = \"([^\"]*)\"" matched "${manifest}")
+set(oldest_rust "${CMAKE_MATCH_1}")
+
+include("${CMAKE_CURRENT_SOURCE_DIR}/packaging/cmake/find-rust.cmake")
+
+set(cargo_folder "${CMAKE_CURRENT_BINARY_DIR}/cargo")
+set(built "${cargo_folder}/${triple}/release")
+set(lib "${CMAKE_CURRENT_BINARY_DIR}/lib")
+set(tmp "${CMAKE_CURRENT_BINARY_DIR}/tmp")
+file(MAKE_DIRECTORY "${lib}" "${tmp}")
+# Cargo cannot reach the job server that MAKEFLAGS names, and would warn about it.
+set(run "${CMAKE_COMMAND}" -E env --unset=MAKEFLAGS --unset=MFLAGS "TMPDIR=${tmp}" "RUSTC=${rustc}" ${toolchain_variables})
+
+add_library(redlock::redlock SHARED IMPORTED GLOBAL)
+if(WIN32)
+    set(cargo_name redlock.dll)
+    set(shared "${lib}/redlock.dll")
+    if(triple MATCHES "-msvc$")
+        set(import_library "${built}/redlock.dll.lib")
+    else()
+        set(import_library "${built}/libredlock.dll.a")
+    endif()
+    set_target_properties(redlock::redlock PROPERTIES IMPORTED_IMPLIB "${import_library}")
+else()
+    if(APPLE)
+        set(cargo_name libredlock.dylib)
+        set(shared "${lib}/libredlock.${version}.dylib")
+        set(soname "libredlock.${major}.dylib")
+        set_target_properties(redlock::redlock PROPERTIES IMPORTED_SONAME "@rpath/${soname}")
+    else()
+        set(cargo_name libredlock.so)
+        set(shared "${lib}/libredlock.so.${version}")
+        set(soname "libredlock.so.${major}")
+        set_target_properties(redlock::redlock PROPERTIES IMPORTED_SONAME "${soname}")
+    endif()
+    set(import_library "")
+    get_filename_component(name "${shared}" NAME)
+    file(CREATE_LINK "${name}" "${lib}/${soname}" SYMBOLIC)
+endif()
+set_target_properties(redlock::redlock PROPERTIES IMPORTED_LOCATION "${shared}" INTERFACE_INCLUDE_DIRECTORIES "${source}/include")
+
+if(NOT REDLOCK_TLS)
+    list(APPEND cargo_flags --no-default-features)
+endif()
+# Cargo compares only the times of files. This makes it notice another copy of the sources, whose files may be older.
+string(MD5 source_digest "${source}")
+list(APPEND rustc_flags --cfg "source_${source_digest}")
+
+# Cargo runs only after a change, so that `sudo make install` in the parent project needs no Rust.
+string(REGEX REPLACE "([][*?])" "[\\1]" escaped_source "${source}")
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS "${escaped_source}/src/*.rs" "${escaped_source}/src/*.lua")
+add_custom_command(OUTPUT "${shared}" BYPRODUCTS ${import_library}
+    # Not `cargo build`: it would make the Rust library too, and Cargo then leaves out the link-time optimisation.
+    COMMAND ${run} "CARGO_BUILD_BUILD_DIR=${cargo_folder}" "${REDLOCK_CARGO}" rustc --locked --release --lib --crate-type cdylib,staticlib
+        --target "${triple}" --target-dir "${cargo_folder}" ${cargo_flags} -- ${rustc_flags}
+    COMMAND "${CMAKE_COMMAND}" -E copy "${built}/${cargo_name}" "${shared}"
+    DEPENDS ${sources} "${source}/build.rs" "${source}/Cargo.toml" "${source}/Cargo.lock"
+    WORKING_DIRECTORY "${source}"
+    COMMENT "Building libredlock with Cargo"
+    USES_TERMINAL VERBATIM)
+add_custom_target(redlock_cargo ALL DEPENDS "${shared}")
+add_dependencies(redlock::redlock redlock_cargo)
+
+if(NOT WIN32)
+    add_custom_command(OUTPUT "${lib}/libredlock.a"
+        COMMAND ${run} "${source}/tools/archive" "${built}/libredlock.a" "${lib}/libredlock.a"
+        DEPENDS "${shared}" "${source}/tools/archive" "${source}/tools/platform" "${source}/include/redlock.json"
+        COMMENT "Preparing the static library of libredlock"
+        VERBATIM)
+    add_custom_target(redlock_archive DEPENDS "${lib}/libredlock.a")
+    add_dependencies(redlock_archive redlock_cargo)
+
+    execute_process(COMMAND ${run} "${source}/tools/native-libs" --target "${triple}" ${runtime_flag}
+        WORKING_DIRECTORY "${source}" RESULT_VARIABLE failed OUTPUT_VARIABLE native_libs OUTPUT_STRIP_TRAILING_WHITESPACE)
+    if(NOT failed EQUAL 0)
+        message(FATAL_ERROR "libredlock could not run ${source}/tools/native-libs, which needs bash and ${rustc}.")
+    endif()
+    string(REPLACE " -" ";-" native_libs "${native_libs}")
+    add_library(redlock::static STATIC IMPORTED GLOBAL)
+    set_target_properties(redlock::static PROPERTIES
+        IMPORTED_LOCATION "${lib}/libredlock.a"
+        IMPORTED_LINK_INTERFACE_LANGUAGES C
+        INTERFACE_LINK_LIBRARIES "${native_libs}"
+        INTERFACE_INCLUDE_DIRECTORIES "${source}/include")
+    add_dependencies(redlock::static redlock_archive)
+endif()
+
+if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
+    install(CODE [[message(FATAL_ERROR "To install libredlock itself, run `make install` in its source folder.")]])
+elseif(REDLOCK_INSTALL AND WIN32)
+    install(PROGRAMS "${shared}" TYPE BIN)
+elseif(REDLOCK_INSTALL)
+    install(PROGRAMS "${shared}" "${lib}/${soname}" TYPE LIB)
+endif()
