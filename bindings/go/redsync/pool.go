@@ -16,20 +16,24 @@ import (
 // Pool identifies one server.
 type Pool struct{ server *server }
 
-// server has no field from which fmt could print a password.
 type server struct {
-	// given returns a URL, or what redlock.NewLike accepts.
-	given   func() any
+	*secret
 	options []redlock.Option
 	// key is a digest of all settings of the server, unless it is empty.
 	key string
+}
+
+// secret is behind a second pointer, because fmt follows the first one if a verb such as %s does not fit it.
+type secret struct {
+	// given is a URL, or what redlock.NewLike accepts.
+	given any
 }
 
 func newPool(given any, key string, options []redlock.Option) Pool {
 	if key != "" {
 		key = fmt.Sprintf("%x,", sha256.Sum256([]byte(key)))
 	}
-	return Pool{&server{given: func() any { return given }, options: options, key: key}}
+	return Pool{&server{secret: &secret{given}, options: options, key: key}}
 }
 
 // NewPool identifies a server by its URL: redis://[user:password@]host[:port][/db], rediss://..., or unix:///path.
@@ -59,8 +63,8 @@ func (s *server) identity() string {
 	switch {
 	case s.key != "":
 		return s.key
-	case len(s.options) == 0 && reflect.ValueOf(s.given()).Kind() == reflect.Pointer:
-		return fmt.Sprintf("%p,", s.given())
+	case len(s.options) == 0 && reflect.ValueOf(s.given).Kind() == reflect.Pointer:
+		return fmt.Sprintf("%p,", s.given)
 	}
 	return fmt.Sprintf("%p,", s)
 }
@@ -158,7 +162,7 @@ func (c *clients) open(timeout time.Duration) (*redlock.Client, error) {
 	}
 	var given []any
 	for _, s := range c.servers {
-		given, options = append(given, s.given()), append(options, s.options...)
+		given, options = append(given, s.given), append(options, s.options...)
 	}
 	return redlock.NewLike(given, options...)
 }
