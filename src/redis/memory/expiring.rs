@@ -1,66 +1,141 @@
 //! A map whose entries expire. It holds the keys of a node, and also the nodes of a process.
 //!
-//! It uses B-trees because they may still exist when the process ends. valgrind reports a hash table as "possibly
-//! lost", because the only pointer to it points into its middle.
+//! Such a map may still exist when the process ends. valgrind would then report a `HashMap` as "possibly lost", because
+//! the only pointer to its table points into the middle. `BTreeMap` would add 40 kB to the library.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::hash::BuildHasher as _;
+use std::mem;
 
-/// Values by name, each with the time at which it expires, in milliseconds.
+use foldhash::fast::FixedState;
+
+/// A map has at least this many buckets after its first entry.
+const BUCKETS_MIN: usize = 4;
+
+/// A value with its name.
+#[derive(Debug)]
+pub struct Entry<V> {
+    /// The name.
+    pub name: Vec<u8>,
+    /// When the entry expires, in milliseconds.
+    pub end_ms: i64,
+    /// The value.
+    pub value: V,
+}
+
+/// A hash table of entries, and a queue of their ends.
 #[derive(Debug)]
 pub struct Expiring<V> {
-    entries: BTreeMap<Vec<u8>, (i64, V)>,
-    by_end: BTreeSet<(i64, Vec<u8>)>,
+    buckets: Vec<Vec<Entry<V>>>,
+    len: usize,
+    /// The end and the name of every entry. Those of removed entries stay until they are due, or until the next rebuild.
+    ends: BinaryHeap<Reverse<(i64, Vec<u8>)>>,
 }
 
 impl<V> Expiring<V> {
     /// Creates an empty map.
     #[must_use]
     pub const fn new() -> Expiring<V> {
-        Expiring { entries: BTreeMap::new(), by_end: BTreeSet::new() }
+        Expiring { buckets: Vec::new(), len: 0, ends: BinaryHeap::new() }
     }
 
-    /// Returns an entry's end and value.
+    /// Finds an entry.
     #[must_use]
     #[inline(never)]
-    pub fn get(&self, name: &[u8]) -> Option<&(i64, V)> {
-        self.entries.get(name)
+    pub fn get(&self, name: &[u8]) -> Option<&Entry<V>> {
+        self.buckets.get(self.bucket_of(name))?.iter().find(|entry| entry.name == name)
     }
 
-    /// All entries, in the order of their names.
-    pub fn entries(&self) -> impl Iterator<Item = (&Vec<u8>, &(i64, V))> {
-        self.entries.iter()
+    /// All entries, in no particular order.
+    pub fn entries(&self) -> impl Iterator<Item = &Entry<V>> {
+        self.buckets.iter().flatten()
     }
 
-    /// When the last entry expires. `None`: the map is empty.
+    /// No entry expires before this time. `None`: the map is empty.
     #[must_use]
-    pub fn last_end_ms(&self) -> Option<i64> {
-        self.by_end.last().map(|(end_ms, _)| *end_ms)
+    pub fn next_end_ms(&self) -> Option<i64> {
+        self.ends.peek().filter(|_| self.len > 0).map(|Reverse((end_ms, _))| *end_ms)
     }
 
     /// Adds or replaces an entry.
+    #[inline(never)]
     pub fn insert(&mut self, name: &[u8], end_ms: i64, value: V) {
         self.remove(name);
-        self.by_end.insert((end_ms, name.to_vec()));
-        self.entries.insert(name.to_vec(), (end_ms, value));
+        if self.ends.len() >= 2 * self.buckets.len() {
+            self.rebuild();
+        }
+        self.add(Entry { name: name.to_vec(), end_ms, value });
     }
 
-    /// Removes an entry, and returns its value.
+    /// Removes an entry, and returns it.
     #[inline(never)]
-    pub fn remove(&mut self, name: &[u8]) -> Option<V> {
-        let (name, (end_ms, value)) = self.entries.remove_entry(name)?;
-        self.by_end.remove(&(end_ms, name));
-        Some(value)
+    pub fn remove(&mut self, name: &[u8]) -> Option<Entry<V>> {
+        let index = self.bucket_of(name);
+        let bucket = self.buckets.get_mut(index)?;
+        let at = bucket.iter().position(|entry| entry.name == name)?;
+        self.len -= 1;
+        Some(bucket.swap_remove(at))
     }
 
-    /// Removes one entry that has expired by `now_ms`, and returns its name.
-    pub fn pop_expired(&mut self, now_ms: i64) -> Option<Vec<u8>> {
-        let name = self.by_end.first().filter(|(end_ms, _)| *end_ms <= now_ms)?.1.clone();
-        self.remove(&name).map(|_| name)
+    /// Removes one entry that has expired by `now_ms`, and returns it.
+    pub fn pop_expired(&mut self, now_ms: i64) -> Option<Entry<V>> {
+        while self.next_end_ms()? <= now_ms {
+            let Reverse((_, name)) = self.ends.pop()?;
+            if self.get(&name).is_some_and(|entry| entry.end_ms <= now_ms) {
+                return self.remove(&name);
+            }
+        }
+        None
+    }
+
+    /// Fits the table to the number of entries, and forgets the ends of removed ones. At least as many insertions follow
+    /// as there are entries, before it is needed again.
+    fn rebuild(&mut self) {
+        let old = mem::take(self);
+        self.buckets.resize_with(old.len + BUCKETS_MIN, Vec::new);
+        old.buckets.into_iter().flatten().for_each(|entry| self.add(entry));
+    }
+
+    #[inline(never)]
+    fn add(&mut self, entry: Entry<V>) {
+        let index = self.bucket_of(&entry.name);
+        self.ends.push(Reverse((entry.end_ms, entry.name.clone())));
+        self.buckets[index].push(entry);
+        self.len += 1;
+    }
+
+    fn bucket_of(&self, name: &[u8]) -> usize {
+        hash(name) % self.buckets.len().max(1)
     }
 }
 
 impl<V> Default for Expiring<V> {
     fn default() -> Expiring<V> {
         Expiring::new()
+    }
+}
+
+#[inline(never)]
+fn hash(name: &[u8]) -> usize {
+    FixedState::default().hash_one(name) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_map_grows_with_its_entries_and_not_with_their_changes() {
+        let mut map = Expiring::new();
+        for number in 0..1_000_i64 {
+            map.insert(&number.to_be_bytes(), 1_000 - number, number);
+        }
+        assert!(map.buckets.len() >= 500);
+        let expired: Vec<i64> = std::iter::from_fn(|| map.pop_expired(998)).map(|entry| entry.value).collect();
+        assert!(expired.into_iter().eq((2..1_000).rev()));
+        (0..10_000).for_each(|value| map.insert(b"again", i64::MAX, value));
+        assert!(map.ends.len() < 20 && map.buckets.len() < 10);
+        assert_eq!((map.entries().count(), map.get(b"again").unwrap().value, map.next_end_ms()), (3, 9_999, Some(999)));
     }
 }

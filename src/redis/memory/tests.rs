@@ -54,12 +54,12 @@ fn a_node_is_needed_while_it_has_a_connection_or_a_key() {
     let [first, second] = [0; 2].map(|calls| node.open(Cell::new(calls)));
     send(&mut node, first, 100, &["SET a v NX PX 50", "SET b v NX PX 70", "SET c v NX PX 90", "DEL c"]);
     node.close(first);
-    assert_eq!(node.needed_until_ms(), i64::MAX);
+    assert_eq!(node.needed_until_ms(100_000), Some(i64::MAX));
     node.close(second);
-    assert_eq!(node.needed_until_ms(), 170);
+    assert_eq!([100_000, 150_000].map(|time_us| node.needed_until_ms(time_us)), [Some(150), Some(170)]);
     let third = node.open(Cell::default());
     assert_eq!(read(&mut node, third), "", "the replies to a closed connection are gone");
-    send(&mut node, third, 100, &["DEL a b"]);
+    send(&mut node, third, 150, &["SET d v NX PX 90", "DEL d"]);
     node.close(third);
-    assert_eq!(node.needed_until_ms(), 0);
+    assert_eq!(node.needed_until_ms(170_000), None);
 }
