@@ -188,11 +188,13 @@ impl Lock {
     async fn grant(&self) -> Result<Grant, Error> {
         let Lock { session, request, .. } = self;
         #[cfg(feature = "tracing")]
-        let _locking = session.reporter.begin(&session.handle, &request.resource);
+        let locking = session.reporter.begin(&session.handle, &request.resource);
         if let Some(fake) = &session.fake {
             return session.start(|| session.handle.check(request).and_then(|()| fake.lock(request))).map(Grant::Fake);
         }
         let lease = session.call(|| session.handle.start_lock(request)).await?;
+        #[cfg(feature = "tracing")]
+        locking.into_iter().for_each(|locking| locking.acquired(&session.handle));
         if cfg!(feature = "tracing") && !request.auto_extend {
             // Work runs for as long as the guard exists, so its expiry is worth a warning. This fails only where all calls fail.
             drop(lease.report_loss(true));

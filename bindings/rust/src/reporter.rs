@@ -31,6 +31,7 @@ struct Shared {
     /// The lock name and the span of each such call that has a span.
     spans: Mutex<SlotMap<DefaultKey, (Vec<u8>, Span)>>,
     has_ended: AtomicBool,
+    has_acquired: AtomicBool,
 }
 
 /// A lock call in progress.
@@ -64,6 +65,16 @@ impl Drop for Reporter {
     }
 }
 
+impl Locking<'_> {
+    /// The call has acquired its lock. After a client's first one, the reports are logged at once, because the process may
+    /// end before the thread looks for the warning about locks in memory.
+    pub(crate) fn acquired(self, handle: &Redlock) {
+        if !self.shared.has_acquired.swap(true, Ordering::Relaxed) {
+            self.shared.log(handle);
+        }
+    }
+}
+
 impl Drop for Locking<'_> {
     fn drop(&mut self) {
         self.shared.calls.fetch_sub(1, Ordering::SeqCst);
@@ -77,13 +88,15 @@ impl Shared {
         while !self.has_ended.load(Ordering::SeqCst) {
             // Not `park_timeout`: every new call would wake the thread.
             thread::sleep(PERIOD);
-            log_reports(handle, |name| {
-                self.spans().values().find(|(own, _)| own == name).map(|(_, span)| span.clone())
-            });
+            self.log(handle);
             if self.calls.load(Ordering::SeqCst) == 0 && !handle.expects_reports() {
                 thread::park();
             }
         }
+    }
+
+    fn log(&self, handle: &Redlock) {
+        log_reports(handle, |name| self.spans().values().find(|(own, _)| own == name).map(|(_, span)| span.clone()));
     }
 
     fn spans(&self) -> MutexGuard<'_, SlotMap<DefaultKey, (Vec<u8>, Span)>> {
@@ -98,7 +111,7 @@ pub(crate) fn log_reports(handle: &Redlock, span_of: impl Fn(&[u8]) -> Option<Sp
         let _span = matches!(subject, Subject::Wait(_)).then(|| span_of(&resource)).flatten().map(Span::entered);
         match (level, subject) {
             (Level::Info, Subject::Summary) => log!(info, "{message}"),
-            (Level::Warning, Subject::Summary | Subject::LeftBehind) => log!(warn, "{message}"),
+            (Level::Warning, Subject::Summary | Subject::LeftBehind | Subject::InMemory) => log!(warn, "{message}"),
             (Level::Info, _) => log!(info, lock = &resource, "{message}"),
             (Level::Warning, _) => log!(warn, lock = &resource, "{message}"),
         }

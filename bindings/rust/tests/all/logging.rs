@@ -56,6 +56,21 @@ async fn a_long_wait_is_logged_in_the_span_of_its_caller() {
     assert_eq!(count(&["DEBUG", "released the lock \"wanted\""]), 2);
 }
 
+/// The process may end right after its first lock, so the warning cannot wait for the thread that logs reports.
+#[test]
+fn locks_in_memory_are_warned_of_once_before_the_first_lock_call_returns() {
+    if support::ran_in_own_process() {
+        return;
+    }
+    listen();
+    for (earlier, name) in ["first", "second"].into_iter().enumerate() {
+        let locks = libredlock::Client::builder().server("memory://per-process").build().expect("a client");
+        assert_eq!(count(&["no other process"]), earlier);
+        let _guard = locks.lock(name).blocking().expect("a lock");
+        assert_eq!(count(&["WARN", "no other process"]), 1);
+    }
+}
+
 #[tokio::test]
 async fn a_failing_extension_is_logged_while_the_lock_is_held() {
     listen();
