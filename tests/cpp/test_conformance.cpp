@@ -15,6 +15,12 @@ using step = std::map<std::string, std::string>;
 
 struct error_of_block {};
 
+/// The URL of the node on which a scenario or case runs, unless it has its own server.
+std::string url_for(const step &fields)
+{
+    return fields.count("in_memory") ? "memory://per-process/" + fields.at("id") : nodes()[0];
+}
+
 /// A block in a thread of its own.
 struct call {
     const std::chrono::steady_clock::time_point started = std::chrono::steady_clock::now();
@@ -134,7 +140,8 @@ public:
     explicit stage(const step &first)
         : name_(first.at("id")), patience_(time(first, "ms")),
           close_timeout_(time(first, first.count("close_timeout_ms") ? "close_timeout_ms" : "ms")),
-          server_(first.count("own_server") ? new own_server(first.at("own_server")) : nullptr), url_(server_ ? server_->url : nodes()[0])
+          server_(first.count("own_server") ? new own_server(first.at("own_server")) : nullptr), url_(server_ ? server_->url : url_for(first)),
+          is_in_memory_(first.count("in_memory") != 0)
     {
         redlock::observer told;
         told.acquired = [this](const std::string &name, redlock::observer::seconds) { hear("acquired", name); };
@@ -159,7 +166,7 @@ public:
     void run(step fields)
     {
         const std::string action = fields["do"];
-        INFO(name_, ": ", action, " ", fields["call"], " ", fields["is"]);
+        INFO(name_, " on ", url_, ": ", action, " ", fields["call"], " ", fields["is"]);
         call *const c = calls_[fields["call"]].get();
         if (action == "start") {
             start(fields);
@@ -243,7 +250,14 @@ private:
 
     long long key(const std::string &command, const std::string &name = "") const
     {
-        return std::stoll(ask(url_, command + " " + (name.empty() ? name_ : name)).substr(1));
+        const std::string &lock = name.empty() ? name_ : name;
+        if (!is_in_memory_)
+            return std::stoll(ask(url_, command + " " + lock).substr(1));
+        // A node in memory takes no commands from a test, so the other client stands in.
+        const redlock::inspection found = other_.inspect(lock);
+        if (command == "DEL" && found.is_held())
+            other_.unlock_token(lock, found.token());
+        return command == "PTTL" ? found.remaining().count() : found.is_held();
     }
 
     /// Counts the warnings of `main` so far that contain both texts.
@@ -323,6 +337,7 @@ private:
     const milliseconds patience_, close_timeout_;
     const std::unique_ptr<own_server> server_;
     const std::string url_;
+    const bool is_in_memory_;
     std::vector<std::string> warnings_;
     std::string proxy_port_;
     std::mutex gate_;
@@ -347,9 +362,11 @@ std::string stderr_of(Function function)
     return pread(fileno(file.get()), text, sizeof text - 1, 0) > 0 ? text : "";
 }
 
-void check_ttl(const step &fields)
+void check_ttl(const redlock::client &client, const step &fields)
 {
-    const long long left = std::stoll(ask(nodes()[0], "PTTL " + fields.at("id")).substr(1)), expected = std::stoll(fields.at("expect.ttl_ms"));
+    const std::string &name = fields.at("id");
+    const long long left = fields.count("in_memory") ? client.inspect(name).remaining().count() : std::stoll(ask(nodes()[0], "PTTL " + name).substr(1));
+    const long long expected = std::stoll(fields.at("expect.ttl_ms"));
     CHECK_MESSAGE((left > expected / 4 * 3 && left <= expected), left);
 }
 
@@ -370,7 +387,7 @@ void run_in_c(step fields, const redlock::options &how)
     redlock_lease_t *lease = nullptr;
     CHECK(redlock_hold(handle, fields["id"].c_str(), 0, &lease, nullptr) == (fields.count("expect.no_quorum") ? REDLOCK_E_NO_QUORUM : REDLOCK_OK));
     if (lease != nullptr) {
-        check_ttl(fields);
+        check_ttl(owner, fields);
         redlock::lease(lease).unlock();
     }
 }
@@ -379,8 +396,8 @@ void run_in_c(step fields, const redlock::options &how)
 void run_with_variables(step fields)
 {
     const std::string name = fields["id"];
-    INFO(name);
-    setenv("REDLOCK_SERVERS", (nodes()[0] + fields["url_query"]).c_str(), 1);
+    INFO(name, " on ", url_for(fields));
+    setenv("REDLOCK_SERVERS", (url_for(fields) + fields["url_query"]).c_str(), 1);
     for (const std::string variable : { "REDLOCK_MIN_REPLICAS", "REDLOCK_TTL" }) {
         const auto value = fields.find("variables." + variable);
         value == fields.end() ? unsetenv(variable.c_str()) : setenv(variable.c_str(), value->second.c_str(), 1);
@@ -406,7 +423,7 @@ void run_with_variables(step fields)
         CHECK_MESSAGE((code == redlock::errc::no_quorum && fields.count("expect.no_quorum")), code.message());
         return;
     }
-    check_ttl(fields);
+    check_ttl(client, fields);
     mutex.unlock();
 }
 

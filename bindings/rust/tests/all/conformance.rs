@@ -25,8 +25,8 @@ async fn the_crate_passes_the_shared_scenarios() {
     }
     let table: Value = serde_json::from_str(TABLE).expect("JSON");
     // `tools/servers replicated` sets this variable, and names a master that has a replica.
-    let cluster =
-        if std::env::var("REDLOCK_MIN_REPLICAS").is_ok() { Cluster::given_or_start(1) } else { Cluster::start(1) };
+    let has_replica = std::env::var("REDLOCK_MIN_REPLICAS").is_ok();
+    let cluster = if has_replica { Cluster::given_or_start(1) } else { Cluster::start(1) };
     let (language, node) = (&table["languages"]["rust"], &cluster[0]);
     #[cfg(feature = "tracing")]
     crate::logging::listen();
@@ -37,14 +37,16 @@ async fn the_crate_passes_the_shared_scenarios() {
     };
     let scenarios: Vec<_> = list(&table["scenarios"]).iter().filter(applies).collect();
     assert!(scenarios.len() >= 30, "only {} scenarios apply", scenarios.len());
-    for scenario in scenarios {
+    let again_in_memory: Vec<_> =
+        scenarios.iter().filter(|scenario| !has_replica && runs_in_memory(scenario)).collect();
+    assert!(has_replica || again_in_memory.len() >= 15, "only {} scenarios run in memory", again_in_memory.len());
+    let on_server = scenarios.iter().map(|scenario| (scenario, Some(node)));
+    for (scenario, node) in on_server.chain(again_in_memory.into_iter().map(|scenario| (scenario, None))) {
         let mut server = (scenario["own_server"] == true).then(OwnServer::start);
         let own_node = server.as_mut().map(|server| Node::given(&server.read_line()));
-        let mut stage = Stage::new(scenario, own_node.as_ref().unwrap_or(node), language);
-        for step in list(&scenario["steps"]) {
-            let mut step: Value = serde_json::from_str(&step.to_string().replace("$id", stage.name)).expect("JSON");
-            fields(&step["except"]["rust"].clone()).for_each(|(field, value)| step[field] = value.clone());
-            println!("{}: {step}", stage.name);
+        let mut stage = Stage::new(scenario, own_node.as_ref().or(node), language);
+        for step in steps(scenario) {
+            println!("{} on {}: {step}", stage.name, stage.url);
             match &mut server {
                 Some(server) if step["do"] == "server" => server.order(text(&step["order"])),
                 _ => stage.perform(&step).await,
@@ -52,6 +54,21 @@ async fn the_crate_passes_the_shared_scenarios() {
         }
         stage.calls.values().filter_map(|call| call.task.as_ref()).for_each(JoinHandle::abort);
     }
+}
+
+/// The steps of a scenario, as they apply to Rust.
+fn steps(scenario: &Value) -> impl Iterator<Item = Value> {
+    list(&scenario["steps"]).iter().map(|step| {
+        let mut step: Value =
+            serde_json::from_str(&step.to_string().replace("$id", text(&scenario["id"]))).expect("JSON");
+        fields(&step["except"]["rust"].clone()).for_each(|(field, value)| step[field] = value.clone());
+        step
+    })
+}
+
+fn runs_in_memory(scenario: &Value) -> bool {
+    let is_wanted = scenario["in_memory"].as_str().is_none_or(|mark| mark == "thorough" && support::is_thorough());
+    is_wanted && scenario["round_trip_ms"].is_null() && scenario["own_server"] != true
 }
 
 pub fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -72,6 +89,12 @@ pub fn number(value: &Value) -> u64 {
 
 pub fn duration(value: &Value) -> Duration {
     Duration::from_millis(number(value))
+}
+
+/// The remaining time of a lock according to an inspection, if it is held.
+pub async fn left_ms(client: &Client, name: &str) -> Option<i64> {
+    let found = client.inspect(name).await.expect("an answer");
+    found.holders().first()?.remaining()?.as_millis().try_into().ok()
 }
 
 #[derive(Clone, Default)]
@@ -228,6 +251,14 @@ fn result_of(error: &Error) -> &'static str {
     }
 }
 
+/// How many warnings of this process match a step `logged` of the scenario `id`.
+#[cfg(feature = "tracing")]
+fn warnings(step: &Value, id: &str) -> usize {
+    let name = step["name"].as_str().unwrap_or(id);
+    let field = if name.is_empty() { String::new() } else { format!("lock={name:?}") };
+    crate::logging::count(&["WARN", &field, text(&step["message"])])
+}
+
 /// The clients `main` and `other`.
 fn clients(builder: ClientBuilder, recorder: &Recorder) -> [Client; 2] {
     [builder.clone().observer(recorder.clone()), builder.label("web-3:812")].map(|one| one.build().expect("a client"))
@@ -236,7 +267,9 @@ fn clients(builder: ClientBuilder, recorder: &Recorder) -> [Client; 2] {
 /// The state of one scenario.
 struct Stage<'a> {
     name: &'a str,
-    node: &'a Node,
+    /// `None`: the scenario runs in memory.
+    node: Option<&'a Node>,
+    url: String,
     proxy: Option<Proxy>,
     language: &'a Value,
     main: Client,
@@ -244,33 +277,34 @@ struct Stage<'a> {
     recorder: Recorder,
     calls: HashMap<String, Call>,
     history: History,
-    /// How often the message of each step had been logged before the scenario began.
+    /// How often the warning of each step `logged` had been written before the scenario began.
     #[cfg(feature = "tracing")]
-    earlier: HashMap<&'a str, usize>,
+    earlier: HashMap<String, usize>,
     guard: Option<Guard>,
 }
 
 impl<'a> Stage<'a> {
-    fn new(scenario: &'a Value, node: &'a Node, language: &'a Value) -> Stage<'a> {
-        let recorder = Recorder::default();
+    fn new(scenario: &'a Value, node: Option<&'a Node>, language: &'a Value) -> Stage<'a> {
+        let (name, recorder) = (text(&scenario["id"]), Recorder::default());
+        let url = node.map_or_else(|| format!("memory://per-process/{name}"), Node::url);
         let proxy = scenario["round_trip_ms"].as_u64().map(|round_trip_ms| {
-            let proxy = Proxy::to(node.port());
+            let proxy = Proxy::to(node.expect("a server").port());
             proxy.delay(round_trip_ms / 2);
             proxy
         });
         let mut builder = match &proxy {
             Some(proxy) => Client::builder().server(proxy.url()),
-            None if scenario["own_server"] == true => Client::builder().server(node.url()),
-            None => patient().server(node.url() + scenario["url_query"].as_str().unwrap_or_default()),
+            None if scenario["own_server"] == true => Client::builder().server(&url),
+            None => patient().server(url.clone() + scenario["url_query"].as_str().unwrap_or_default()),
         };
         if !scenario["close_timeout_ms"].is_null() {
             builder = builder.close_timeout(duration(&scenario["close_timeout_ms"]));
         }
-        let name = text(&scenario["id"]);
         let [main, other] = clients(builder.defaults_from_env(), &recorder);
         Stage {
             name,
             node,
+            url,
             proxy,
             language,
             main,
@@ -279,8 +313,8 @@ impl<'a> Stage<'a> {
             calls: HashMap::new(),
             history: History::default(),
             #[cfg(feature = "tracing")]
-            earlier: (list(&scenario["steps"]).iter().filter_map(|step| step["message"].as_str()))
-                .map(|message| (message, crate::logging::count(&["WARN", message])))
+            earlier: (steps(scenario).filter(|step| step["do"] == "logged"))
+                .map(|step| (step.to_string(), warnings(&step, name)))
                 .collect(),
             guard: None,
         }
@@ -304,6 +338,20 @@ impl<'a> Stage<'a> {
             "fence" if value == true => lock.fenced(),
             other => panic!("unknown option {other}"),
         })
+    }
+
+    /// The remaining time of a key, if it exists. A node in memory takes no commands, so the other client stands in.
+    async fn left_ms(&self, key: &str) -> Option<i64> {
+        let Some(node) = self.node else { return left_ms(&self.other, key).await };
+        Some(node.pttl_ms(key)).filter(|&left_ms| left_ms != -2)
+    }
+
+    async fn delete(&self, key: &str) {
+        if let Some(node) = self.node {
+            return assert_eq!(node.cli(&["DEL", key]), "1");
+        }
+        let found = self.other.inspect(key).await.expect("an answer");
+        self.other.unlock_token(key, found.holders()[0].token()).await.expect("a release");
     }
 
     async fn perform(&mut self, step: &Value) {
@@ -341,28 +389,31 @@ impl<'a> Stage<'a> {
                 assert_eq!(found.is_held(), step["held"]);
                 assert!(step["holders"].is_null() || step["holders"] == found.holders().len(), "{found:?}");
             }
-            "key" if step["is"] == "held" => assert_eq!(self.node.cli(&["EXISTS", key]), "1"),
-            "key" => until("the key is gone", || self.node.cli(&["EXISTS", key]) == "0").await,
+            "key" if step["is"] == "held" => assert!(self.left_ms(key).await.is_some()),
+            "key" => {
+                let gone = async {
+                    while self.left_ms(key).await.is_some() {
+                        tokio::time::sleep(Duration::from_millis(2)).await;
+                    }
+                };
+                soon(gone).await;
+            }
             "key_ttl" => {
                 let ttl_ms = step["default"].as_str().map_or(0, |field| number(&self.language[field]).cast_signed());
-                let left_ms = self.node.pttl_ms(key);
+                let left_ms = self.left_ms(key).await.expect("a key");
                 assert!((ttl_ms / 3 + 1..=step["max_ms"].as_i64().unwrap_or(ttl_ms)).contains(&left_ms), "{left_ms}");
             }
-            "delete_key" => assert_eq!(self.node.cli(&["DEL", key]), "1"),
+            "delete_key" => self.delete(key).await,
             "pause" => self.proxy.as_ref().expect("a proxy").pause(number(&step["ms"])),
             "sleep" => tokio::time::sleep(duration(&step["ms"])).await,
             "test_mode" => {
                 let mode = if step["mode"] == "bypass" { TestMode::Bypass } else { TestMode::Fail };
-                [self.main, self.other] = clients(patient().server(self.node.url()).test_mode(mode), &self.recorder);
+                [self.main, self.other] = clients(patient().server(&self.url).test_mode(mode), &self.recorder);
             }
             "lose" => self.main.lose_lock(self.name).expect("a holder"),
             #[cfg(feature = "tracing")]
             "logged" => {
-                let message = text(&step["message"]);
-                let count = || match key {
-                    "" => (crate::logging::count(&["WARN", message]) - self.earlier[message]) as u64,
-                    _ => crate::logging::count(&["WARN", &format!("lock={key:?}"), message]) as u64,
-                };
+                let count = || (warnings(step, self.name) - self.earlier[&step.to_string()]) as u64;
                 until("the warning is logged", || count() >= step["times"].as_u64().unwrap_or(1)).await;
                 assert!(step["times"].is_null() || step["times"] == count());
             }

@@ -6,17 +6,23 @@ use libredlock::{Client, ErrorKind, TestMode, block_on};
 use serde_json::Value;
 use support::Node;
 
-use crate::conformance::{duration, fields, list, number, text};
+use crate::conformance::{duration, fields, left_ms, list, number, text};
 use crate::{LONG, PATIENCE, in_child};
 
 const TABLE: &str = include_str!("../../../../tests/conformance/environment.json");
+const IN_MEMORY: &str = "memory://per-process";
 
 #[test]
 fn the_variables_set_the_defaults_of_a_client() {
     let (table, node): (Value, _) = (serde_json::from_str(TABLE).expect("JSON"), Node::start(&[]));
     assert!(list(&table["cases"]).len() >= 10);
-    for case in list(&table["cases"]) {
-        let (url, json) = (node.url() + case["url_query"].as_str().unwrap_or_default(), case.to_string());
+    let on_server = list(&table["cases"]).iter().map(|case| (node.url(), case.clone()));
+    let in_memory = list(&table["cases"]).iter().cloned().map(|mut case| {
+        case["expect"] = case.get("expect_in_memory").unwrap_or(&case["expect"]).clone();
+        (IN_MEMORY.to_owned(), case)
+    });
+    for (url, case) in on_server.chain(in_memory) {
+        let (url, json) = (url + case["url_query"].as_str().unwrap_or_default(), case.to_string());
         let mut variables = vec![("REDIS_URL", &*url), ("CASE", &*json)];
         variables.extend(fields(&case["variables"]).map(|(name, value)| (&**name, text(value))));
         let warnings = in_child("environment::a_case_runs", &variables);
@@ -31,7 +37,8 @@ fn the_variables_set_the_defaults_of_a_client() {
 #[ignore = "needs variables"]
 fn a_case_runs() {
     let [url, case] = ["REDIS_URL", "CASE"].map(|name| std::env::var(name).expect("a value"));
-    let (node, case): (_, Value) = (Node::given(&url), serde_json::from_str(&case).expect("JSON"));
+    let node = (!url.starts_with(IN_MEMORY)).then(|| Node::given(&url));
+    let case: Value = serde_json::from_str(&case).expect("JSON");
     let (name, expected) = (text(&case["id"]), &case["expect"]);
     println!("{case}");
     let builder = fields(&case["options"]).fold(Client::builder(), |builder, (option, value)| match &**option {
@@ -52,9 +59,10 @@ fn a_case_runs() {
         "ttl_ms" => lock.ttl(duration(value)),
         other => panic!("unknown option {other}"),
     });
+    let pttl = || node.as_ref().map_or_else(|| block_on(left_ms(&locks, name)).expect("held"), |it| it.pttl_ms(name));
     let found = match case["form"].as_str() {
-        Some("lead") => lock.blocking_lead(|_| node.pttl_ms(name)),
-        None => lock.wait(Duration::ZERO).blocking_run(|_| node.pttl_ms(name)),
+        Some("lead") => lock.blocking_lead(|_| pttl()),
+        None => lock.wait(Duration::ZERO).blocking_run(|_| pttl()),
         Some(other) => panic!("unknown form {other}"),
     };
     if expected["no_quorum"] == true {
