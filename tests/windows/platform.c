@@ -146,6 +146,21 @@ static void a_local_server_that_is_down_is_reported_as_refusing(void)
     closesocket(silent);
 }
 
+static void handles_share_a_node_in_memory(void)
+{
+    example_nodes_t nodes = { { "memory://per-process" }, 1 };
+    redlock_t *holder = example_connect(nodes), *other = example_connect(nodes);
+    redlock_lease_t *held = locked(holder, "windows/memory"), *refused = NULL;
+
+    CHECK(redlock_lock(other, "windows/memory", 10000, 0, &refused, NULL) == REDLOCK_E_NOT_ACQUIRED);
+    unlock(held);
+    unlock(locked(other, "windows/memory"));
+    redlock_free(other);
+    redlock_free(holder);
+    a_loop_runs_operations_and_then_sleeps(nodes);
+    another_thread_cancels_a_wait(nodes, 0);
+}
+
 int main(int argc, char **argv)
 {
     example_nodes_t nodes = example_nodes(argv + (argc > 0));
@@ -156,6 +171,7 @@ int main(int argc, char **argv)
     another_thread_cancels_a_wait(nodes, 0);
     another_thread_cancels_a_wait(nodes, 1);
     a_deadline_is_on_the_performance_counter(nodes);
+    handles_share_a_node_in_memory();
     CHECK(WSAStartup(MAKEWORD(2, 2), &winsock) == 0);
     a_local_server_that_is_down_is_reported_as_refusing();
     return 0;
