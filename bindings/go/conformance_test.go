@@ -36,7 +36,9 @@ func warningsTo(log *lockedBuffer) redlock.Option {
 	return redlock.WithLogger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})))
 }
 
-func TestTheScenariosOfAllLanguages(t *testing.T) {
+func TestTheScenariosOfAllLanguages(t *testing.T) { runScenarios(t, false) }
+
+func runScenarios(t *testing.T, isInMemory bool) {
 	var table struct {
 		Patience  time.Duration `json:"patience_ms"`
 		Languages map[string]map[string]any
@@ -50,12 +52,14 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 			RetryCount   *int          `json:"retry_count"`
 			OwnServer    bool          `json:"own_server"`
 			CloseTimeout time.Duration `json:"close_timeout_ms"`
+			InMemory     string        `json:"in_memory"`
 		}
 	}
 	readTable(t, "scenarios.json", &table)
 	language := table.Languages["go"]
 	for _, scenario := range table.Scenarios {
-		applies := true
+		isLeftOut := scenario.InMemory == "never" || scenario.InMemory == "thorough" && os.Getenv("THOROUGH") == ""
+		applies := !isInMemory || scenario.RoundTrip == "" && !scenario.OwnServer && !isLeftOut
 		for field, value := range scenario.When {
 			applies = applies && language[field] == value
 		}
@@ -69,6 +73,9 @@ func TestTheScenariosOfAllLanguages(t *testing.T) {
 				s.options = append(s.options, redlock.WithRetryCount(*scenario.RetryCount))
 			}
 			s.url, s.closeTimeout = nodes()[0], scenario.CloseTimeout*time.Millisecond
+			if isInMemory {
+				s.url = newNodeInMemory()
+			}
 			if scenario.OwnServer {
 				s.startServer()
 			}
@@ -176,7 +183,9 @@ func (s *stage) connect(mode redlock.TestMode) {
 		Released: func(name string, _ time.Duration) { hear("released", name) },
 		Lost:     func(name string, _ error) { hear("lost", name) },
 	}), redlock.WithOnNotAcquired(func(name string, _ time.Duration, _ error) { hear("not_acquired", name) }), warningsTo(&s.log))
-	s.t.Cleanup(func() { commandTo(s.t, nodes()[0], "DEL", s.name) })
+	if !strings.HasPrefix(s.url, memoryURL) {
+		s.t.Cleanup(func() { commandTo(s.t, nodes()[0], "DEL", s.name) })
+	}
 }
 
 // startServer starts a server that the scenario may stop.
@@ -198,6 +207,9 @@ func (s *stage) startServer() {
 
 // ask sends a command with a key, and returns the number in the reply.
 func (s *stage) ask(command, key string) float64 {
+	if strings.HasPrefix(s.url, memoryURL) {
+		return askInMemory(s.t, s.other, command, key)
+	}
 	number, err := strconv.ParseFloat(commandTo(s.t, s.url, command, key)[1:], 64)
 	is(s.t, err, nil)
 	return number

@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -24,18 +25,25 @@ type environmentCase struct {
 	Lock struct {
 		TTL time.Duration `json:"ttl_ms"`
 	}
-	Expect struct {
-		TTL            any  `json:"ttl_ms"`
-		NoQuorum       bool `json:"no_quorum"`
-		Error, Warning string
-	}
+	Expect         *expectation
+	ExpectInMemory *expectation `json:"expect_in_memory"`
+	url            string
+}
+
+type expectation struct {
+	TTL            any  `json:"ttl_ms"`
+	NoQuorum       bool `json:"no_quorum"`
+	Error, Warning string
 }
 
 func TestTheVariablesOfAllLanguages(t *testing.T) {
 	var table struct{ Cases []environmentCase }
 	readTable(t, "environment.json", &table)
 	for _, c := range table.Cases {
+		c.url = nodes()[0]
 		t.Run(c.ID, c.run)
+		c.url, c.Expect = newNodeInMemory(), cmp.Or(c.ExpectInMemory, c.Expect)
+		t.Run(c.ID+"_in_memory", c.run)
 	}
 }
 
@@ -51,7 +59,7 @@ func (c environmentCase) run(t *testing.T) {
 	if c.Options.DefaultTTL != 0 {
 		options = append(options, redlock.WithDefaultTTL(c.Options.DefaultTTL*time.Millisecond))
 	}
-	client, err := connect(t, []string{nodes()[0] + c.Query}, options...)
+	client, err := connect(t, []string{c.url + c.Query}, options...)
 	if c.Expect.Error != "" {
 		if is(t, err, redlock.ErrConfig); client != nil || !strings.Contains(err.Error(), c.Expect.Error) {
 			t.Error(err)
@@ -71,7 +79,11 @@ func (c environmentCase) run(t *testing.T) {
 	if err != nil || left <= ttl*3/4 || left > ttl {
 		t.Error(left, err)
 	}
-	if warned := log.String(); (warned == "") != (c.Expect.Warning == "") || !strings.Contains(warned, c.Expect.Warning) {
+	warned := log.String()
+	if strings.HasPrefix(c.url, memoryURL) {
+		warned = memoryWarning.ReplaceAllString(warned, "")
+	}
+	if (warned == "") != (c.Expect.Warning == "") || !strings.Contains(warned, c.Expect.Warning) {
 		t.Errorf("the log has %q", warned)
 	}
 }
@@ -86,6 +98,10 @@ func (c environmentCase) lock(t *testing.T, client *redlock.Client) (left float6
 		options = append(options, redlock.WithTTL(c.Lock.TTL*time.Millisecond))
 	}
 	err = form(t.Context(), c.ID, func(context.Context) (err error) {
+		if strings.HasPrefix(c.url, memoryURL) {
+			left = askInMemory(t, client, "PTTL", c.ID)
+			return nil
+		}
 		left, err = strconv.ParseFloat(commandTo(t, nodes()[0], "PTTL", c.ID)[1:], 64)
 		return err
 	}, options...)

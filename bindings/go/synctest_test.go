@@ -49,6 +49,18 @@ func TestFakeTimePassesWhileOneGoroutineWaitsForAnother(t *testing.T) {
 	})
 }
 
+func TestALockInMemoryExpiresInRealTimeOnly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		url := []string{newNodeInMemory()}
+		one, other := clientOf(t, url), clientOf(t, url)
+		lock(t, one, "long", redlock.WithTTL(time.Minute)).Detach()
+		lock(t, one, "short", redlock.WithTTL(500*time.Millisecond)).Detach()
+		_, err := other.Lock(t.Context(), "long", redlock.WithWait(5*time.Minute))
+		is(t, err, redlock.ErrNotAcquired)
+		eventually(t, "the expiry", func() bool { return askInMemory(t, other, "EXISTS", "short") == 0 })
+	})
+}
+
 func TestALossReachesABubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lost := make(chan error)

@@ -2,6 +2,8 @@
 
 package capi
 
+import "sync/atomic"
+
 // object is a read-only object of the library, with the index that its getters take, if any.
 type object struct {
 	library   *library
@@ -45,11 +47,19 @@ func (h Handle) Stats() (Stats, int32, *Failure) {
 	return takeStats(h.object(h.Load(place))), h.unlessEnded(OK), nil
 }
 
+// hasWarnedOfMemory is for the whole process. Each client has its own instance of the library, and each of those warns once.
+var hasWarnedOfMemory atomic.Bool
+
 // NextReport returns the next line for the log, or nil.
 func (h Handle) NextReport() *WaitReport {
 	h.Enter()
 	defer h.leave()
-	return takeWaitReport(h.object(h.Size("redlock_next_report", h.handle)))
+	for {
+		report := takeWaitReport(h.object(h.Size("redlock_next_report", h.handle)))
+		if report == nil || report.Reason != ReportInMemory || !hasWarnedOfMemory.Swap(true) {
+			return report
+		}
+	}
 }
 
 // ExpectsReports reports whether NextReport may have something to say although no further lock is requested.
