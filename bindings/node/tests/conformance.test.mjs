@@ -21,6 +21,7 @@ import { newName, patient, ROOT, sharedTable, until, urls } from "./support.mjs"
  * @property {number} [retry_count]
  * @property {boolean} [own_server]
  * @property {number} [close_timeout_ms]
+ * @property {string} [in_memory]
  * @property {Step[]} steps
  */
 /**
@@ -65,6 +66,19 @@ function optionsOf(given) {
   return Object.fromEntries(entries.map(([name, value]) => [OPTIONS[name] ?? assert.fail(`unknown option ${name}`), value]));
 }
 
+/**
+ * Stands in for a connection to the server, because a node in memory takes no commands.
+ * @param {Client} other
+ */
+function inMemory(other) {
+  return {
+    exists: async (/** @type {string} */ name) => Number((await other.inspect(name)).held),
+    pttl: async (/** @type {string} */ name) => (await other.inspect(name)).remaining ?? 0,
+    del: async (/** @type {string} */ name) => other.unlock(name, (await other.inspect(name)).token ?? ""),
+    disconnect: () => undefined,
+  };
+}
+
 /** The state of one scenario. Each public method is a step. */
 class Adapter {
   #name;
@@ -92,24 +106,26 @@ class Adapter {
    * @param {import("./network.mjs").SlowProxy | undefined} proxy
    * @param {Awaited<ReturnType<typeof newServer>> | undefined} server
    * @param {Scenario} scenario
+   * @param {boolean} isInMemory
    */
-  constructor(name, proxy, server, { url_query = "", retry_count, close_timeout_ms }) {
+  constructor(name, proxy, server, { url_query = "", retry_count, close_timeout_ms }, isInMemory) {
     const record = (/** @type {string} */ event) => (/** @type {string} */ lock) => {
       this.#observed.push([event, lock]);
       assert.ok(!this.#isObserverBroken, "the observer is broken on purpose");
     };
     const observer = { acquired: record("acquired"), notAcquired: record("not_acquired"), released: record("released"), lost: record("lost") };
     const link = proxy ?? server;
-    const [url, timeouts] = link ? [link.url, {}] : [urls[0] + url_query, { ...patient, retryCount: retry_count }];
+    const node = isInMemory ? `memory://per-process/${name}` : urls[0];
+    const [url, timeouts] = link ? [link.url, {}] : [node + url_query, { ...patient, retryCount: retry_count }];
     this.#name = name;
     this.#proxy = proxy;
     this.#server = server;
-    this.#admin = new Redis(server?.url ?? String(urls[0]), { lazyConnect: true });
     this.#closeTimeout = close_timeout_ms;
     this.#clients = {
       main: new Client(url, { ...timeouts, observer }),
       other: new Client(url, { ...timeouts, label: "web-3:812" }),
     };
+    this.#admin = isInMemory ? inMemory(this.#client("other")) : new Redis(server?.url ?? String(urls[0]), { lazyConnect: true });
   }
 
   #client(name = "main") {
@@ -290,12 +306,15 @@ class Adapter {
     testing.lose(this.#name);
   }
 
-  /** @param {Scenario} scenario */
-  static async run(scenario) {
+  /**
+   * @param {Scenario} scenario
+   * @param {boolean} isInMemory
+   */
+  static async run(scenario, isInMemory) {
     const { id, round_trip_ms, own_server, steps } = scenario;
     const name = `${newName()}-${id}`;
     const server = own_server ? await newServer() : undefined;
-    const adapter = new Adapter(name, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms), server, scenario);
+    const adapter = new Adapter(name, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms), server, scenario, isInMemory);
     try {
       for (const step of JSON.parse(JSON.stringify(steps).replaceAll("$id", name))) {
         await Reflect.apply(Reflect.get(adapter, step["do"]), adapter, [{ ...step, ...step["except"]?.node }]);
@@ -318,10 +337,25 @@ const applicable = table.scenarios.filter(({ when = {} }) => Object.entries(when
  */
 const concernsAll = (step) => step["do"] === "test_mode" || (step["do"] === "logged" && step["name"] === "");
 
-for (const isAlone of [false, true]) {
-  describe(isAlone ? "alone" : "together", { concurrency: isAlone ? 1 : 8 }, () => {
-    for (const scenario of applicable.filter(({ steps }) => steps.some(concernsAll) === isAlone)) {
-      test(scenario.id, () => Adapter.run(scenario));
-    }
-  });
+const leftOut = process.env["THOROUGH"] ? ["never"] : ["never", "thorough"];
+/** @param {Scenario} scenario */
+const runsInMemory = ({ round_trip_ms, own_server, in_memory = "" }) => round_trip_ms === undefined && !own_server && !leftOut.includes(in_memory);
+
+/**
+ * @param {Scenario[]} scenarios
+ * @param {boolean} isInMemory
+ */
+function describeAll(scenarios, isInMemory) {
+  const suffix = isInMemory ? " in memory" : "";
+  for (const isAlone of [false, true]) {
+    describe((isAlone ? "alone" : "together") + suffix, { concurrency: isAlone ? 1 : 8 }, () => {
+      for (const scenario of scenarios.filter(({ steps }) => steps.some(concernsAll) === isAlone)) {
+        test(scenario.id + suffix, () => Adapter.run(scenario, isInMemory));
+      }
+    });
+  }
 }
+
+// One after the other, because the package shows only a few warnings about leaders at a time, and a scenario waits for one.
+describeAll(applicable, false);
+describeAll(applicable.filter(runsInMemory), true);

@@ -22,19 +22,24 @@ function setVariables(variables) {
 }
 
 /** Returns the time that the key has left under the lock. @param {Fields} given */
-async function lockAsIn({ options = {}, url_query = "", lock = {}, form }) {
+async function lockAsIn({ options = {}, url_query = "", lock = {}, form, isInMemory }) {
   const settings = { ...patient, nodeTimeout: 500, minReplicas: options.min_replicas, defaultTtl: options.default_ttl_ms };
-  const [client, name] = [new Client(url + url_query, settings), newName()];
+  const [client, name] = [new Client((isInMemory ? "memory://per-process" : url) + url_query, settings), newName()];
   try {
     await client.ready({ timeout: 20_000 });
-    const block = () => admin.pttl(name);
+    const block = async () => (isInMemory ? Number((await client.inspect(name)).remaining) : admin.pttl(name));
     return await (form === "lead" ? client.lead(name, { ttl: lock.ttl_ms }, block) : client.using(name, { ttl: lock.ttl_ms, wait: 0 }, block));
   } finally {
     await client.close();
   }
 }
 
-for (const { id, variables, expect, ...given } of /** @type {Fields[]} */ (sharedTable("environment").cases)) {
+/** @type {Fields[]} */
+const onServer = sharedTable("environment").cases;
+/** @type {Fields[]} */
+const inMemory = onServer.map((one) => ({ ...one, id: `${one["id"]} in memory`, expect: one["expect_in_memory"] ?? one["expect"], isInMemory: true }));
+
+for (const { id, variables, expect, ...given } of [...onServer, ...inMemory]) {
   test(id, async () => {
     setVariables(variables);
     if (expect.error || expect.no_quorum) {
@@ -45,7 +50,9 @@ for (const { id, variables, expect, ...given } of /** @type {Fields[]} */ (share
       const left = await lockAsIn(given);
       assert.ok(left > ttl * 0.75 && left <= ttl, `${left} of ${ttl} ms`);
     });
-    assert.match(warnings.join(), new RegExp(expect.warning ?? "^$"));
+    if (!given["isInMemory"]) {
+      assert.match(warnings.join(), new RegExp(expect.warning ?? "^$"));
+    }
   });
 }
 

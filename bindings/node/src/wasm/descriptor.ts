@@ -5,8 +5,8 @@ import { Fault, wordsOf } from "./fault";
 import { resolveHost } from "./resolve";
 import { explain } from "./tls";
 
-const AGAIN = -1;
-const [READABLE, WRITABLE, HEARD] = [1, 2, 4];
+export const AGAIN = -1;
+export const [READABLE, WRITABLE, HEARD] = [1, 2, 4];
 
 /** Reading pauses when the module has not taken so many bytes. */
 const RECEIVED_MAX = 256 * 1024;

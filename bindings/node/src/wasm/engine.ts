@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
-import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST } from "../constants";
-import { ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
+import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST, REPORT_IN_MEMORY } from "../constants";
+import { isInMemory, ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
 import { Host } from "./host";
 import { now, type Event, type Moment, type Orders, type Questions } from "./protocol";
 import { counters, defaults, failure, inspection, logReport } from "./reports";
@@ -9,6 +9,9 @@ import { setOptions, setRequest, wide } from "./settings";
 import { Turns } from "./turns";
 
 const POINTER = 4;
+
+/** For all clients. Each has its own instance of the library, and each of those warns once. */
+let hasWarnedOfMemory = false;
 
 /** A client in the thread of the module. It has an instance of its own, so that a trap ends no other one. */
 export class Engine implements Orders, Questions {
@@ -21,6 +24,8 @@ export class Engine implements Orders, Questions {
   #events: Event[] = [];
   #closed: Promise<void> | undefined;
   #isClosing = false;
+  /** Whether the node is in memory, and no lock has been acquired yet. */
+  #owesMemoryWarning = false;
 
   constructor(
     module: object,
@@ -47,6 +52,7 @@ export class Engine implements Orders, Questions {
       });
     const failed = setOptions(host, options, list) ?? host.withBytes(urls.join("\0"), create);
     host.call("options_free", options);
+    this.#owesMemoryWarning = isInMemory(urls);
     return failed;
   }
 
@@ -205,7 +211,11 @@ export class Engine implements Orders, Questions {
   #reports(): LogReport[] {
     const reports = [];
     for (let report; (report = this.#host.call("next_report", this.#handle)) !== 0; ) {
-      reports.push(logReport(this.#host, report));
+      const isOfMemory = this.#host.call("wait_report_reason", report) === REPORT_IN_MEMORY;
+      if (!(isOfMemory && hasWarnedOfMemory)) {
+        reports.push(logReport(this.#host, report));
+      }
+      hasWarnedOfMemory ||= isOfMemory;
       this.#host.call("wait_report_free", report);
     }
     return reports;
@@ -268,6 +278,11 @@ export class Engine implements Orders, Questions {
       this.#leases.set(event.tag, lease);
       const token = Buffer.from(host.token("lease_token", lease)!).toString();
       event.lease = { token, fence: host.call("lease_fence", lease), remaining: this.remaining(event.tag) };
+      if (this.#owesMemoryWarning) {
+        // The program must have the warning when it gets the lock.
+        this.#owesMemoryWarning = false;
+        this.fetchReports();
+      }
     }
     if (found !== 0) {
       event.found = inspection(host, found);
