@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import sys
 import threading
 import time
@@ -22,6 +23,9 @@ from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostE
 TABLE = json.loads((ROOT / "tests/conformance/scenarios.json").read_text())
 LANGUAGE, PATIENCE = TABLE["languages"]["python"], TABLE["patience_ms"] / 1000
 SCENARIOS = [one for one in TABLE["scenarios"] if one.get("when", {}).items() <= LANGUAGE.items()]
+LEFT_OUT = ("never",) if os.environ.get("THOROUGH") else ("never", "thorough")
+WITH_FAULTS = {"round_trip_ms", "own_server"}
+IN_MEMORY = [one for one in SCENARIOS if WITH_FAULTS.isdisjoint(one) and one.get("in_memory") not in LEFT_OUT]
 
 
 class Thrown(Exception):
@@ -198,6 +202,23 @@ class Tasks:
         self.loop.close()
 
 
+class InMemory:
+    """Stands in for a connection to the server, because a node in memory takes no commands."""
+
+    def __init__(self, adapter: Adapter) -> None:
+        self.run, self.other = adapter.api.run, adapter.other
+
+    def exists(self, name: str) -> bool:
+        return bool(self.run(self.other.inspect, name).held)
+
+    def pttl(self, name: str) -> float:
+        return float(self.run(self.other.inspect, name).remaining * 1000)
+
+    def delete(self, name: str) -> bool:
+        self.run(self.other.unlock, name, self.run(self.other.inspect, name).token)
+        return True
+
+
 class Adapter:
     """Has one method for each kind of step."""
 
@@ -205,7 +226,7 @@ class Adapter:
         self, api: Threads | Tasks, url: str, link: Any, name: str, stack: contextlib.ExitStack, log: Any, scenario: Any
     ) -> None:
         self.api, self.name, self.stack, self.observer, self.log = api, name, stack, Recorder(), log
-        self.server = stack.enter_context(redis.Redis.from_url(url))
+        server = None if url.startswith("memory:") else stack.enter_context(redis.Redis.from_url(url))
         #: The scenario's Proxy or OwnServer, if it has one.
         self.link = link
         self.close_options = {"timeout": scenario["close_timeout_ms"] / 1000} if "close_timeout_ms" in scenario else {}
@@ -214,6 +235,7 @@ class Adapter:
             options["retry_count"] = scenario["retry_count"]
         self.main = api.kind(url, **options, observer=self.observer)
         self.other = api.kind(url, **options, label="web-3:812")
+        self.server = InMemory(self) if server is None else server
         self.history: list[object] = []
         self.fences: list[int] = []
         self.calls: dict[str, Call] = {}
@@ -339,7 +361,16 @@ class Adapter:
 def test_a_scenario_has_the_shared_result(
     urls: list[str], name: str, caplog: Any, monkeypatch: pytest.MonkeyPatch, scenario: Any, kind: Any
 ) -> None:
-    url = urls[0]
+    run_scenario(urls[0], name, caplog, monkeypatch, scenario, kind)
+
+
+@pytest.mark.parametrize("kind", [Threads, Tasks])
+@pytest.mark.parametrize("scenario", IN_MEMORY, ids=lambda one: one["id"])
+def test_a_scenario_has_the_same_result_in_memory(name: str, caplog: Any, monkeypatch: Any, scenario: Any, kind: Any) -> None:
+    run_scenario(f"memory://per-process/{name}", name, caplog, monkeypatch, scenario, kind)
+
+
+def run_scenario(url: str, name: str, caplog: Any, monkeypatch: pytest.MonkeyPatch, scenario: Any, kind: Any) -> None:
     link: Any = Proxy(monkeypatch, scenario["round_trip_ms"]) if "round_trip_ms" in scenario else None
     with contextlib.closing(kind()) as api, contextlib.ExitStack() as stack:
         if scenario.get("own_server"):

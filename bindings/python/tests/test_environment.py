@@ -31,21 +31,27 @@ def in_seconds(options: dict[str, Any]) -> dict[str, Any]:
     return {key.removesuffix("_ms"): value / 1000 if key.endswith("_ms") else value for key, value in options.items()}
 
 
+@pytest.mark.parametrize("in_memory", [False, True], ids=["server", "memory"])
 @pytest.mark.parametrize("case", CASES, ids=lambda one: one["id"])
-def test_a_case_has_the_shared_result(urls: list[str], name: str, case: Any, monkeypatch: Any, caplog: Any) -> None:
+def test_a_case_has_the_shared_result(
+    urls: list[str], name: str, case: Any, in_memory: bool, monkeypatch: Any, caplog: Any
+) -> None:
     for variable, value in case["variables"].items():
         monkeypatch.setenv(variable, value)
-    expect, url, is_leader = case["expect"], urls[0] + case.get("url_query", ""), case.get("form") == "lead"
+    expect = case.get("expect_in_memory", case["expect"]) if in_memory else case["expect"]
+    url = (f"memory://per-process/{name}" if in_memory else urls[0]) + case.get("url_query", "")
+    is_leader = case.get("form") == "lead"
     if "no_quorum" in expect:
         # The call waits for a replica until this timeout.
         url += f"{'&' if '?' in url else '?'}timeout=500ms"
 
-    def remaining_ms(*_: object) -> int:
-        return int(ask(urls[0], "pttl", name))
-
     def hold() -> int:
         options = in_seconds(case.get("lock", {}))
         with Client(url, **in_seconds(case.get("options", {}))) as client:
+
+            def remaining_ms(*_: object) -> int:
+                return round(client.inspect(name).remaining * 1000) if in_memory else int(ask(urls[0], "pttl", name))
+
             if is_leader:
                 return client.lead(name, remaining_ms, **options)
             return client.locked(name, wait=0, **options)(remaining_ms)()
@@ -56,7 +62,8 @@ def test_a_case_has_the_shared_result(urls: list[str], name: str, case: Any, mon
     else:
         with pytest.raises(NoQuorumError if "no_quorum" in expect else ConfigError, match=expect.get("error")):
             hold()
-    assert [expect.get("warning") in one.getMessage() for one in caplog.records] == [True] * ("warning" in expect)
+    messages = [text for text in caplog.messages if not (in_memory and "no other process" in text)]
+    assert [expect.get("warning") in text for text in messages] == [True] * ("warning" in expect)
 
 
 def test_the_default_ttl_does_not_decide_about_extensions(urls: list[str], name: str, monkeypatch: Any) -> None:
