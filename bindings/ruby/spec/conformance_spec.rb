@@ -33,11 +33,11 @@ class Scenario
     end
   end
 
-  def initialize(scenario)
+  def initialize(scenario, url = URLS.first)
     @scenario = scenario
     @proxy = scenario[:round_trip_ms] && SlowProxy.new(scenario[:round_trip_ms])
     @own_server = scenario[:own_server] && IO.popen(["#{FOLDER}/own-server"], "r+")
-    @url = @own_server ? @own_server.gets.chomp : URLS.first
+    @url = @own_server ? @own_server.gets.chomp : url
     @name = scenario[:id]
     @observer = Observer.new
     @log = capture_log
@@ -181,10 +181,31 @@ class Scenario
   end
 end
 
+# A node in memory takes no commands, so the other client stands in for a connection to the server.
+class ScenarioInMemory < Scenario
+  LEFT_OUT = ENV.fetch("THOROUGH", "").empty? ? %w[never thorough] : %w[never]
+
+  def self.runs?(scenario) = !scenario[:round_trip_ms] && !scenario[:own_server] && !LEFT_OUT.include?(scenario[:in_memory])
+  def initialize(scenario) = super(scenario, "memory://per-process/#{fresh}")
+
+  private
+
+  def ask(command, name = @name)
+    other = @clients.fetch("other")
+    found = other.inspect_lock(name)
+    case command
+    in "EXISTS" then found.held? ? 1 : 0
+    in "PTTL" then found.remaining * 1000
+    in "DEL" then other.unlock_token(name, found.token)
+    end
+  end
+end
+
 RSpec.describe "The shared scenario" do
   Scenario::TABLE.fetch(:scenarios).each do |scenario|
     next unless scenario.fetch(:when, {}) <= Scenario::LANGUAGE
 
     it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario).run }
+    it("#{scenario[:id]}, in memory") { ScenarioInMemory.new(scenario).run } if ScenarioInMemory.runs?(scenario)
   end
 end

@@ -22,25 +22,29 @@ RSpec.describe "REDLOCK_MIN_REPLICAS and REDLOCK_TTL" do
   def remaining_ms = Integer(Helpers.ask(URLS.first, "PTTL", name).delete_prefix(":"))
   def in_seconds(options) = options.to_h { |key, value| key.end_with?("_ms") ? [key[..-4].to_sym, value / 1000r] : [key, value] }
 
-  def hold(entry)
+  def hold(entry, in_memory)
     # A call waits for a replica until its timeout.
     timeout = entry[:expect][:no_quorum] ? 0.5 : 2
-    client = connect("#{URLS.first}#{entry[:url_query]}", node_timeout: timeout, **in_seconds(entry.fetch(:options, {})))
+    url = in_memory ? "memory://per-process/#{name}" : URLS.first
+    client = connect("#{url}#{entry[:url_query]}", node_timeout: timeout, **in_seconds(entry.fetch(:options, {})))
     request = in_seconds(entry.fetch(:lock, {}))
-    entry[:form] == "lead" ? client.lead(name, **request) { remaining_ms } : client.synchronize(name, wait: 0, **request) { remaining_ms }
+    left = proc { in_memory ? client.inspect_lock(name).remaining * 1000 : remaining_ms }
+    entry[:form] == "lead" ? client.lead(name, **request, &left) : client.synchronize(name, wait: 0, **request, &left)
   end
 
-  table.call("environment").fetch(:cases).each do |entry|
-    it "#{entry[:id]}: #{entry[:about]}" do
+  table.call("environment").fetch(:cases).product([false, true]).each do |given, in_memory|
+    entry = in_memory ? given.merge(expect: given[:expect_in_memory] || given[:expect]) : given
+
+    it "#{entry[:id]}#{', in memory' if in_memory}: #{entry[:about]}" do
       entry[:variables].each { |variable, value| ENV[variable.to_s] = value }
       case entry[:expect]
       in { ttl_ms: }
         ttl_ms = language.fetch(entry[:form] == "lead" ? :leader_ttl_ms : :ttl_ms) if ttl_ms == "default"
-        expect(hold(entry)).to be_between((ttl_ms * 3 / 4) + 1, ttl_ms)
-      in { no_quorum: true } then expect { hold(entry) }.to raise_error(Redlock::FFI::NoQuorumError)
-      in { error: } then expect { hold(entry) }.to raise_error(Redlock::FFI::ConfigError, include(error))
+        expect(hold(entry, in_memory)).to be_between((ttl_ms * 3 / 4) + 1, ttl_ms)
+      in { no_quorum: true } then expect { hold(entry, in_memory) }.to raise_error(Redlock::FFI::NoQuorumError)
+      in { error: } then expect { hold(entry, in_memory) }.to raise_error(Redlock::FFI::ConfigError, include(error))
       end
-      expect(log.string.lines.grep(/WARN/)).to match([*entry[:expect][:warning]].map { |text| include(text) })
+      expect(log.string.lines.grep(/WARN/)).to match([*entry[:expect][:warning]].map { |text| include(text) }) unless in_memory
     end
   end
 

@@ -197,6 +197,7 @@ module Redlock
           # The library's thread extends only leases from blocking calls, and the scheduler may be too busy to do it.
           @options[:auto_extend] ? lock_in_thread(wait_ms) : lock_submitted(events, wait_ms)
         end
+        @handle.warn_of_memory
       ensure
         @handle.waits.delete(self)
       end

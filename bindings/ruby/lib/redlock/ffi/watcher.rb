@@ -23,7 +23,7 @@ module Redlock
           start unless @thread&.alive?
         end
 
-        # Logs what a closed handle has left to say, such as that a lock may stay taken.
+        # Logs at once what a handle has to say, such as that its close has left a lock behind.
         def flush(pointer)
           lines = []
           each_report(pointer) { |report| lines << line_of(report) }
