@@ -20,10 +20,29 @@ def programs():
     return re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
 
 
-def test_the_program_with_fakeredis_runs_as_printed(python):
-    [program] = [one for one in programs() if "fakeredis" in one]
+def test_locks_on_the_tcp_server_of_fakeredis_exclude_each_other(python):
+    program = """
+import threading
+from fakeredis import TcpFakeServer
+from libredlock import Client
+
+server = TcpFakeServer(("127.0.0.1", 0))
+server.daemon_threads = True
+threading.Thread(target=server.serve_forever, daemon=True).start()
+client = Client(f"redis://127.0.0.1:{server.server_address[1]}", node_timeout=2)
+
+with client.lock("orders/42", ttl=10):
+    assert not client.lock("orders/42", ttl=10).acquire(blocking=False)
+    assert client.inspect("orders/42").held
+"""
     run = subprocess.run([python, "-c", program], capture_output=True, text=True, timeout=300)
     assert (run.returncode, run.stdout, run.stderr) == (0, "", "")
+
+
+def test_the_tests_of_the_page_pass_in_memory(tmp_path):
+    first, second = [one for one in programs() if "memory://" in one]
+    (tmp_path / "test_page_in_memory.py").write_text(first + second)
+    assert pytest.main(["-q", "-p", "no:cacheprovider", str(tmp_path)]) == 0
 
 
 def test_the_fixture_of_the_page_needs_no_server(tmp_path):
