@@ -46,7 +46,7 @@ RSpec.describe "Locks in memory" do
   end
 
   it "are shared with redlock/compat, also through a Hash of settings" do
-    servers = [url, "#{url}?min_replicas=0", { url: url }, { url: url, min_replicas: 0 }]
+    servers = [url, "#{url}?min_replicas=0", { url: url }, { url: url, min_replicas: 0, db: 1, password: "unused" }]
     attempts = -> { servers.map { |server| Redlock::Client.new([server], retry_count: 0).lock("job", 60_000) { nil } } }
     expect(connect(url).synchronize("job") { attempts.call }).to all(be false)
     expect(attempts.call).to all(be true)
