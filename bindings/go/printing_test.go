@@ -18,7 +18,13 @@ func showsNoPassword(t *testing.T, values ...any) {
 	t.Helper()
 	for _, value := range values {
 		var text strings.Builder
-		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q"} {
+		verbs := []string{"%v", "%+v", "%#v"}
+		switch value.(type) {
+		case error, fmt.Stringer:
+			// For other types these verbs are mistakes, and make fmt read the fields of a running client without its mutex.
+			verbs = append(verbs, "%s", "%q")
+		}
+		for _, verb := range verbs {
 			fmt.Fprintf(&text, verb+"\n", value)
 		}
 		slog.New(slog.NewTextHandler(&text, nil)).Info("", "value", value)
