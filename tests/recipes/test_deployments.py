@@ -14,7 +14,7 @@ from collections.abc import Iterator
 import pytest
 
 from conftest import ROOT, URL, Server, Site
-from test_frameworks import blocks, compile_gocron, compile_nestjs, faster, javascript
+from test_frameworks import blocks, compile_gocron, compile_nestjs, faster, javascript, link_node_packages
 
 PAGE = (ROOT / "docs" / "shutdown.md").read_text()
 #: Longer than a release and a close try by default.
@@ -106,6 +106,30 @@ def test_apscheduler_finishes_its_job(site: Site, number: int) -> None:
 def test_a_node_cron_worker_finishes_its_job(site: Site, number: int) -> None:
     site.write("app.js", javascript(site, "node-cron", NODE_JOB) + NODE_SERVER + blocks("node-cron")[1])
     check_scheduler(site, ["node", "app.js"], number)
+
+
+def test_a_node_cron_worker_logs_a_job_that_fails_during_the_stop(site: Site) -> None:
+    job = NODE_JOB.replace('console.log("job ends");', 'throw new Error("the report failed");') + "console.error = console.log;"
+    # A later run would delay the exit, so the schedule ends with the first one.
+    only_once = 'task.once("execution:started", () => task.stop());'
+    site.write("app.js", javascript(site, "node-cron", job) + only_once + NODE_SERVER + blocks("node-cron")[1])
+    worker = working(site, [site.start("node", "app.js")])
+    worker.terminate()
+    site.write("finish", "")
+    site.join(worker)
+    assert any("the report failed" in line for line in site.lines())
+
+
+@both_signals
+def test_a_node_worker_that_leads_releases_its_lock(site: Site, number: int) -> None:
+    [leader] = [code for code in re.findall(r"```js\n(.*?)```", (ROOT / "docs" / "nodejs.md").read_text(), re.DOTALL) if ".lead(" in code]
+    link_node_packages(site)
+    site.write("app.js", leader + NODE_SERVER + blocks("node-cron")[1].replace("stopReports", "stopLeading"))
+    worker = site.start("node", "app.js")
+    site.wait_for(lambda: "job started" in site.lines())
+    worker.send_signal(number)
+    site.join(worker)
+    assert site.server.exists("scheduler") == 0
 
 
 def test_node_cron_finishes_its_job_in_the_shutdown_of_an_application(site: Site) -> None:

@@ -158,9 +158,13 @@ report()
     assert site.run(sys.executable, "-c", faster("APScheduler", "scheduler.start()", "pass") + stalled_run) == "report\n"
 
 
-def javascript(site: Site, heading: str, job: str) -> str:
+def link_node_packages(site: Site) -> None:
     site.write("package.json", '{ "type": "module" }')
     (site.directory / "node_modules").symlink_to(Path(os.environ["RECIPES_NODE"]) / "node_modules")
+
+
+def javascript(site: Site, heading: str, job: str) -> str:
+    link_node_packages(site)
     return faster(heading, '"0 * * * * *"', '"* * * * * *"') + job
 
 
