@@ -20,9 +20,16 @@ def _no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 def test_a_client_without_a_server_has_no_nodes_and_counts_nothing(kind: Any) -> None:
-    for client in (kind(), kind(fakeredis.FakeRedis())):
-        with testing.mode("bypass"):
-            assert (client.stats(), client.node_stats()) == (ZERO, [])
+    client = kind()
+    with testing.mode("bypass"):
+        assert (client.stats(), client.node_stats()) == (ZERO, [])
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_fake_counts_as_one_node(kind: Any) -> None:
+    client = kind(fakeredis.FakeRedis())
+    with testing.mode("bypass"):
+        assert (client.stats(), len(client.node_stats())) == (ZERO, 1)
 
 
 def test_a_client_with_a_url_keeps_its_nodes_and_counters(client: Client, name: str, urls: list[str], monkeypatch: Any) -> None:

@@ -14,7 +14,11 @@ RSpec.describe "The statistics in the test mode" do
     client = Redlock::FFI::Client.new
     expect(client.synchronize(fresh) { client.stats.to_h }).to eql zero
     expect(client.nodes).to eq []
-    expect(connect({ driver: :memory }).stats.to_h).to eql zero
+  end
+
+  it "count a fake as one node" do
+    client = connect({ driver: :memory })
+    expect([client.stats.attempts, client.stats.nodes.size, client.nodes.size]).to eq [0, 1, 1]
   end
 
   it "list the nodes of a client that has a URL" do
