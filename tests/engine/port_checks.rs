@@ -47,10 +47,16 @@ fn a_release_ends_the_checks() {
     });
 }
 
-/// A holder waits for a second lock while its server restarts. The new server refuses logins for `set_up`. The restart comes
-/// just after a regular attempt, so only a port check can meet the first second. Returns how the wait ends, and how long after
-/// the restart.
-fn wait_across_a_restart(set_up: Duration) -> (Result<(), Status>, Duration) {
+/// The commands that make a server refuse a client and accept it again: by its login, and by its permissions.
+const SET_UPS: [[[&str; 4]; 2]; 2] = [
+    [["CONFIG", "SET", "requirepass", "unknown"], ["CONFIG", "SET", "requirepass", ""]],
+    [["ACL", "SETUSER", "default", "resetkeys"], ["ACL", "SETUSER", "default", "allkeys"]],
+];
+
+/// A holder waits for a second lock while its server restarts. The new server refuses it for `set_up`. The restart comes just
+/// after a regular attempt, so only a port check can meet the first 870 ms. Returns how the wait ends, and how long after the
+/// restart.
+fn wait_across_a_restart([refuse, accept]: [[&str; 4]; 2], set_up: Duration) -> (Result<(), Status>, Duration) {
     let cluster = Cluster::start(1);
     let handle = Redlock::new(&cluster.urls(), &Options::default()).expect("valid URLs");
     let _held = handle.lock(&LockRequest { ttl_ms: 20_000, auto_extend: true, ..request("job") }).expect("a lock");
@@ -65,28 +71,32 @@ fn wait_across_a_restart(set_up: Duration) -> (Result<(), Status>, Duration) {
     // The pauses double from 10 ms, so there are attempts after 1.27 s, 2.27 s and 3.27 s.
     sleep(Duration::from_millis(2_400));
     servers::start(cluster[0].port().into());
-    cluster[0].cli(&["CONFIG", "SET", "requirepass", "unknown"]);
+    cluster[0].cli(&refuse);
     let restarted = Instant::now();
     sleep(set_up);
     assert!(cluster[0].cli(&["INFO", "commandstats"]).contains("cmdstat_hello"), "a port check has tried to log in");
-    cluster[0].cli(&["CONFIG", "SET", "requirepass", ""]);
+    cluster[0].cli(&accept);
     let (result, ended) = waiter.join().expect("no panic");
     (result, ended - restarted)
 }
 
 #[test]
-fn a_login_that_a_check_brings_forward_ends_no_wait() {
-    explore(5, || assert_eq!(wait_across_a_restart(Duration::from_millis(200)).0, Ok(())));
+fn a_refusal_that_a_check_brings_forward_ends_no_wait() {
+    for commands in SET_UPS {
+        explore(5, move || assert_eq!(wait_across_a_restart(commands, Duration::from_millis(500)).0, Ok(())));
+    }
 }
 
 #[test]
-fn a_login_that_stays_wrong_ends_a_wait_at_the_next_regular_attempt() {
-    explore(5, || {
-        let (result, took) = wait_across_a_restart(Duration::from_secs(5));
-        assert_eq!(result, Err(Status::Config));
-        // That attempt comes after 870 ms, and the call notices its result at its next retry, within 300 ms.
-        assert!((850..1_200).contains(&took.as_millis()), "{took:?}");
-    });
+fn a_refusal_that_lasts_ends_a_wait_at_the_next_regular_attempt() {
+    for commands in SET_UPS {
+        explore(5, move || {
+            let (result, took) = wait_across_a_restart(commands, Duration::from_secs(5));
+            assert_eq!(result, Err(Status::Config));
+            // The call notices the result of that attempt at its next retry, within 300 ms.
+            assert!((850..1_200).contains(&took.as_millis()), "{took:?}");
+        });
+    }
 }
 
 #[test]

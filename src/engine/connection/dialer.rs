@@ -114,6 +114,8 @@ pub(super) struct Dialer {
     port_check: Option<PortCheck>,
     /// While a port check goes on as an attempt: the end of the back-off that it has interrupted, and its state.
     interrupted_back_off: Option<(u64, Redial)>,
+    /// If a port check has made the current connection: the end of the back-off that it has cut short. Otherwise 0.
+    early_until_mono_ns: u64,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
     abandoned: Option<Identity>,
@@ -141,6 +143,7 @@ impl Dialer {
             port_check_interval_ms: None,
             port_check: None,
             interrupted_back_off: None,
+            early_until_mono_ns: 0,
             abandoned: None,
             abandoned_importer: None,
             redial: Redial::default(),
@@ -377,7 +380,7 @@ impl Dialer {
                 self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
                 self.capabilities.greeted(*since_mono_ns, &mut greeting);
                 self.redial.is_up(*since_mono_ns);
-                self.interrupted_back_off = None;
+                self.early_until_mono_ns = self.interrupted_back_off.take().map_or(0, |(until_ns, _)| until_ns);
                 self.renewal.accepted();
                 self.abandoned = None;
                 let Phase::Greeting { mut channel, .. } = self.take_phase() else { return Ok(None) };

@@ -68,6 +68,13 @@ impl Dialer {
         if is_premature { Fault { kind: FaultKind::Refused, ..fault } } else { fault }
     }
 
+    /// Does the same for a request that lacks a permission, until the next regular attempt would have been due.
+    pub(in crate::engine) fn leave_permission_open_if_early(&self, now: Now, fault: &mut Fault) {
+        if now.mono_ns < self.early_until_mono_ns && fault.text.starts_with("NOPERM") {
+            fault.kind = FaultKind::Refused;
+        }
+    }
+
     /// Aborts the check in progress, and schedules no further one.
     pub(super) fn end_port_checks(&mut self, registration: &mut Registration) {
         if let Some(mut stream) = self.port_check.take().and_then(|check| check.stream) {
