@@ -281,6 +281,7 @@ test("a_client_is_recognised_inside_the_sandbox_of_jest", async () => {
 
 test("a_test_double_works_in_the_test_mode_that_is_turned_on_later", async (t) => {
   const client = new Client(libraries["ioredis 5"]?.({ kind: "double" }));
+  await assert.rejects(client.lock("orders"), { code: "CONFIG", message: /test double.*memory:\/\/per-process/ });
   t.after(() => (testing.mode = undefined));
   testing.mode = "bypass";
   assert.equal(await client.using("orders", () => "done"), "done");
