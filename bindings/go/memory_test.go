@@ -134,7 +134,7 @@ func TestANodeInMemoryLeavesNoGoroutine(t *testing.T) {
 		is(t, c.Close(), nil)
 		stacks := make([]byte, 1<<20)
 		eventually(t, "the end of all goroutines", func() bool {
-			return !bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("created by github.com/libredlock"))
+			return !bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("created by github.com/libredlock/libredlock/bindings/go"))
 		})
 	})
 }
