@@ -358,4 +358,7 @@ function describeAll(scenarios, isInMemory) {
 
 // One after the other, because the package shows only a few warnings about leaders at a time, and a scenario waits for one.
 describeAll(applicable, false);
-describeAll(applicable.filter(runsInMemory), true);
+// A node in memory has no replicas.
+if (process.env["REDLOCK_MIN_REPLICAS"] === undefined) {
+  describeAll(applicable.filter(runsInMemory), true);
+}

@@ -364,6 +364,7 @@ def test_a_scenario_has_the_shared_result(
     run_scenario(urls[0], name, caplog, monkeypatch, scenario, kind)
 
 
+@pytest.mark.skipif("REDLOCK_MIN_REPLICAS" in os.environ, reason="a node in memory has no replicas")
 @pytest.mark.parametrize("kind", [Threads, Tasks])
 @pytest.mark.parametrize("scenario", IN_MEMORY, ids=lambda one: one["id"])
 def test_a_scenario_has_the_same_result_in_memory(name: str, caplog: Any, monkeypatch: Any, scenario: Any, kind: Any) -> None:

@@ -185,7 +185,10 @@ end
 class ScenarioInMemory < Scenario
   LEFT_OUT = ENV.fetch("THOROUGH", "").empty? ? %w[never thorough] : %w[never]
 
-  def self.runs?(scenario) = !scenario[:round_trip_ms] && !scenario[:own_server] && !LEFT_OUT.include?(scenario[:in_memory])
+  def self.runs?(scenario)
+    !ENV.key?("REDLOCK_MIN_REPLICAS") && !scenario[:round_trip_ms] && !scenario[:own_server] && !LEFT_OUT.include?(scenario[:in_memory])
+  end
+
   def initialize(scenario) = super(scenario, "memory://per-process/#{fresh}")
 
   private
