@@ -7,17 +7,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const FOLDERS_WITH_PAGES: [&str; 9] = [
-    "",
-    "docs",
-    "cli",
-    "packaging",
-    "bindings/go",
-    "bindings/node",
-    "bindings/python",
-    "bindings/ruby",
-    "bindings/rust",
-];
+use crate::documents::FOLDERS_WITH_PAGES;
+
 const FOLDERS_WITH_PROGRAMS: [&str; 2] = ["examples/cpp", "examples-c"];
 
 #[test]
