@@ -51,6 +51,20 @@ RSpec.describe "The gems of a release" do
     expect(configure("darwin24")).to include("STRIP=none cargo", "libredlock-darwin.0.dylib")
   end
 
+  it "install a library that was built by hand where the gem looks for it" do
+    directory = "#{@directory}/gem #1 for $5"
+    @plain.extract_files(directory)
+    FileUtils.mkdir_p("#{directory}/ext/target/release")
+    FileUtils.cp(ENV.fetch("REDLOCK_LIBRARY"), "#{directory}/ext/target/release")
+    # The library is already built, so make leaves out the target `all`.
+    [[RbConfig.ruby, "extconf.rb"], %w[make --old-file=all install]].each do |command|
+      system(*command, chdir: "#{directory}/ext", out: File::NULL, exception: true)
+    end
+    script = 'require "redlock/ffi/location"; print Redlock::FFI.const_get(:Location).library'
+    found, = Open3.capture2({ "REDLOCK_LIBRARY" => nil }, RbConfig.ruby, "-I", "#{directory}/lib", "-e", script)
+    expect(found).to include("/gem #1 for $5/lib/redlock/native/")
+  end
+
   it "use an installed library if there is no cargo, and otherwise say what to install" do
     expect(configure("linux-gnu", "PATH" => "")).to eq "all install clean:\n"
     expect(configure("linux-gnu", "PATH" => "", "REDLOCK_LIBRARY" => File::NULL)).to match(/Install either Rust .* or libredlock/)
