@@ -95,7 +95,9 @@ test(
         const refusal = await failureOf(redlock.acquire([name], 30_000));
         assert.ok(refusal instanceof ExecutionError);
         const [granted, refused] = [await lock.attempts[0], await refusal.attempts[0]];
-        assertConcealed(redlock, lock, refusal, granted, refused, redlock4, lock4, await failureOf(redlock4.lock(name, 30_000)));
+        assert.doesNotMatch([format("%s %o %s %o", redlock, redlock, lock, lock), inspect(lock, { depth: Infinity })].join(), /sesame/);
+        assert.equal(Object.getOwnPropertyDescriptor(redlock, "clients")?.value, redlock.clients);
+        assertConcealed(refusal, granted, refused, redlock4, lock4, await failureOf(redlock4.lock(name, 30_000)));
         assertConcealed(await lock.release());
 
         assert.equal(inspect([redlock.clients, granted?.votesFor]), "[ Set(1) { 'client 0' }, Set(1) { 'client 0' } ]");

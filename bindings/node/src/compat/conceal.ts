@@ -5,20 +5,24 @@ import type { Server } from "../servers";
 
 type Collection = Set<Server> | Map<Server, Error>;
 
+/** Makes a printed collection name each server by its position in `clients`. Its contents stay the same. */
+export function printPositions(servers: Collection, clients: Server[]): void {
+  Object.defineProperty(servers, inspect.custom, {
+    value(this: Collection) {
+      return withPositions(this, clients);
+    },
+  });
+}
+
 /**
- * Keeps the servers in these properties from being printed. A program can still read, replace and serialise them.
+ * Like `printPositions`, for properties that an error may contain. A program can still read, replace and serialise them.
  *
- * Each property becomes a getter, because Node.js ignores `inspect.custom` when it prints an uncaught error. A collection that is
- * printed by itself names each server by its position in `clients`.
+ * Each property becomes a getter, because Node.js ignores `inspect.custom` when it prints an uncaught error.
  */
 export function conceal<K extends string, T extends Record<K, Collection>>(owner: T, names: K[], clients: Server[]): T {
   for (const name of names) {
     let value: Collection = owner[name];
-    Object.defineProperty(value, inspect.custom, {
-      value(this: Collection) {
-        return withPositions(this, clients);
-      },
-    });
+    printPositions(value, clients);
     Object.defineProperty(owner, name, { get: () => value, set: (next: Collection) => void (value = next) });
   }
   return owner;
