@@ -129,6 +129,8 @@ def test_warnings_about_many_locks_are_summarised(urls: list[str], name: str, ca
         until(lambda: f'lock lost: "{name}' in caplog.text)
     # A closed client has its summary at once.
     until(lambda: "more locks were lost" in caplog.text)
+    # The background thread may still be logging a warning that it fetched before the close.
+    until(lambda: len(caplog.records) >= 6)
     assert len(caplog.records) == 6
 
 
