@@ -14,15 +14,25 @@ import { newName, patient, urls, withServers } from "./support.mjs";
 
 const password = "open-sesame";
 
+const deep = { depth: Infinity, showHidden: true };
+
 /**
- * Prints values in every usual way. Node.js prints an uncaught error without `customInspect`.
+ * Prints values as a log does.
+ * @param {unknown[]} values
+ */
+function assertConcealedInLogs(...values) {
+  for (const value of values) {
+    assert.doesNotMatch([format("%s %o", value, value), inspect(value, deep)].join(), /sesame/);
+  }
+}
+
+/**
+ * Also prints them as Node.js prints an uncaught error, which is without `customInspect`.
  * @param {unknown[]} values
  */
 function assertConcealed(...values) {
-  for (const value of values) {
-    const deep = { depth: Infinity, showHidden: true };
-    assert.doesNotMatch([format("%s %o", value, value), inspect(value, deep), inspect(value, { ...deep, customInspect: false })].join(), /sesame/);
-  }
+  assertConcealedInLogs(...values);
+  assert.doesNotMatch(values.map((value) => inspect(value, { ...deep, customInspect: false })).join(), /sesame/);
 }
 
 /** @param {Promise<unknown>} call */
@@ -95,7 +105,7 @@ test(
         const refusal = await failureOf(redlock.acquire([name], 30_000));
         assert.ok(refusal instanceof ExecutionError);
         const [granted, refused] = [await lock.attempts[0], await refusal.attempts[0]];
-        assert.doesNotMatch([format("%s %o %s %o", redlock, redlock, lock, lock), inspect(lock, { depth: Infinity })].join(), /sesame/);
+        assertConcealedInLogs(redlock, lock);
         assert.equal(Object.getOwnPropertyDescriptor(redlock, "clients")?.value, redlock.clients);
         assertConcealed(refusal, granted, refused, redlock4, lock4, await failureOf(redlock4.lock(name, 30_000)));
         assertConcealed(await lock.release());
