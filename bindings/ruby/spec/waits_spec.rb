@@ -73,6 +73,8 @@ RSpec.describe "What an application hears" do
     # A closed client has its summary at once.
     client.close
     eventually { log.string.match?(/WARN.* more locks were lost/) }
+    # The background thread may still be logging a warning that it fetched before the close.
+    eventually { log.string.lines.size >= 6 }
     expect(log.string.lines.size).to eq 6
     expect(lost).to match_array leases.map(&:resource)
   end
