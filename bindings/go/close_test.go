@@ -211,9 +211,10 @@ func (b *lockedBuffer) String() string {
 func TestALeakIsLoggedAndNotReleased(t *testing.T) {
 	var log lockedBuffer
 	c := client(t, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-	func() { lock(t, c, t.Name()) }()
+	_, err := c.Lock(context.Background(), t.Name())
+	is(t, err, nil)
 	eventually(t, "the message about the leak", func() bool { runtime.GC(); return strings.Contains(log.String(), t.Name()) })
-	_, err := c.TryLock(context.Background(), t.Name())
+	_, err = c.TryLock(context.Background(), t.Name())
 	is(t, err, redlock.ErrNotAcquired)
 }
 
