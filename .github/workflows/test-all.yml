@@ -39,7 +39,7 @@ jobs:
         with:
           name: test-logs
           path: target/test-logs
-  # The two commands of the README and the linters, on a system that has nothing else.
+  # The commands of the README and the linters, on a system that has nothing else.
   bare:
     strategy:
       fail-fast: false
@@ -58,6 +58,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make demo
       - run: make test
+      - run: make test-ci
       - run: make lint
       - if: failure()
         uses: actions/upload-artifact@v7

@@ -7,8 +7,9 @@ C_FIXTURE_FLAGS := -Itests/c -I$(TARGET)/tests-c -DSERVERS_PROGRAM='"$(CURDIR)/t
 C_FIXTURE := $(C_FIXTURE_FLAGS) $(C_SUPPORT)
 C_SUPPORT_OBJECTS := $(C_SUPPORT:tests/c/%.c=$(TARGET)/tests-c/%.o)
 
-.PHONY: c-tests c-tests-asan
+.PHONY: c-tests c-tests-quick c-tests-asan
 c-tests: build $(C_TESTS)
+c-tests-quick: $(C_TESTS:$(TARGET)/tests-c/%=$(TARGET)/tests-quick/%)
 c-tests-asan: $(C_TESTS:$(TARGET)/tests-c/%=$(TARGET)/tests-asan/%)
 
 $(C_SUPPORT_OBJECTS): $(TARGET)/tests-c/%.o: tests/c/%.c $(wildcard tests/c/support/*.h) include/redlock.h
@@ -18,7 +19,11 @@ $(C_SUPPORT_OBJECTS): $(TARGET)/tests-c/%.o: tests/c/%.c $(wildcard tests/c/supp
 $(TARGET)/tests-c/%: tests/c/%.c $(C_SUPPORT_OBJECTS) $(RELEASE)/libredlock.so
 	$(CC) -std=gnu11 $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(LINK) -lcmocka -o $@
 
-$(foreach build,c asan tsan,$(TARGET)/tests-$(build)/test_null): $(TARGET)/tests-c/null_calls.h
+$(TARGET)/tests-quick/%: tests/c/%.c $(C_SUPPORT_OBJECTS) | $(QUICK_LIBRARY)
+	@mkdir -p $(@D)
+	$(CC) -std=gnu11 $(CFLAGS) -O0 $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(subst $(RELEASE),$(DEMO),$(LINK)) -lcmocka -o $@
+
+$(foreach build,c quick asan tsan,$(TARGET)/tests-$(build)/test_null): $(TARGET)/tests-c/null_calls.h
 $(TARGET)/tests-c/null_calls.h: tests/c/null-calls include/redlock.json
 	@mkdir -p $(@D)
 	$< >$@.new && mv $@.new $@
