@@ -6,6 +6,19 @@ on:
   workflow_dispatch:
 permissions: {}
 jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v7
+      - run: tools/deny advisories
+      # The CLI's tests start containers with `unshare`, which Ubuntu refuses to ordinary users by default.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: make test
+      - run: make test-ci
+      - run: make lint
   build:
     runs-on: ubuntu-24.04
     # Debian 12. The tarball and the Debian packages need the glibc that they were built with, and the runner's is too new.
@@ -58,7 +71,7 @@ jobs:
       - run: tests/install/alpine target/dist/libredlock-*.tgz
   publish:
     if: github.event_name == 'push'
-    needs: [build, windows, alpine]
+    needs: [test, build, windows, alpine]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release

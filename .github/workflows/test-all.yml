@@ -39,6 +39,13 @@ jobs:
         with:
           name: test-logs
           path: target/test-logs
+  # Known vulnerabilities of the dependencies, which can appear without any change here.
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v7
+      - run: tools/deny advisories
   # The commands of the README and the linters, on a system that has nothing else.
   bare:
     strategy:
