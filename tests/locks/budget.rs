@@ -71,14 +71,13 @@ fn check_waiting(node: &Node, kind: &str, held: &LockRequest, wanted: &LockReque
     let queued = || node.get("held:redlock-queue").map_or(0, |tickets| tickets.len() / 16);
     let names = 1 + wanted.more_resources.len();
     let measured = thread::scope(|scope| {
-        let measured = [0..1, 1..2, 2..100].map(|more| {
+        let _close = OnDrop(|| clients.iter().for_each(|waiter| _ = waiter.close(false, 0)));
+        [0..1, 1..2, 2..100].map(|more| {
             let count = more.end;
             clients[more].iter().for_each(|waiter| _ = scope.spawn(|| waiter.lock(&wanted).map(drop)));
             let have_queued = wait_for(Duration::from_secs(30), || queued() == count);
             (count, have_queued, cost(node, || thread::sleep(MEASURED), |seconds| seconds * names as f64))
-        });
-        clients.iter().for_each(|waiter| _ = waiter.close(false, 0));
-        measured
+        })
     });
     let [one, two, hundred] = measured.map(|(count, have_queued, cost)| {
         assert!(have_queued, "{kind}: not all of {count} waiters have queued");

@@ -40,15 +40,9 @@ pub fn with_provider(
     provider: impl Fn() -> Result<Credentials, String> + Sync,
     work: impl FnOnce(),
 ) -> usize {
-    struct Stop(Canceller);
-    impl Drop for Stop {
-        fn drop(&mut self) {
-            self.0.cancel();
-        }
-    }
     let (canceller, asked) = (Canceller::new(), AtomicUsize::new(0));
     thread::scope(|scope| {
-        let _stop = Stop(canceller.clone());
+        let _stop = OnDrop(|| canceller.cancel());
         scope.spawn(|| {
             while handle.wait_credentials_wanted(-1, Some(&canceller)).is_ok() {
                 asked.fetch_add(1, SeqCst);
@@ -108,6 +102,7 @@ fn open_connections_log_in_again_between_requests_in_flight() {
         proxy.delay(1);
         let is_done = AtomicBool::new(false);
         thread::scope(|scope| {
+            let _stop = OnDrop(|| is_done.store(true, SeqCst));
             let work = |name: &'static str, fence: bool| {
                 while !is_done.load(SeqCst) {
                     let lease = handle.lock(&LockRequest { fence, ..request(name, 0) }).expect("free");
@@ -125,7 +120,6 @@ fn open_connections_log_in_again_between_requests_in_flight() {
                 assert!(wait_for(SOON, || calls(&cluster[0], "auth") > round
                     || workers.iter().any(|one| one.is_finished())));
             }
-            is_done.store(true, SeqCst);
         });
         let last = Credentials { username: Some("last".into()), ..Credentials::password("secret") };
         handle.set_credentials(None, &last).expect("an open handle");
@@ -193,7 +187,7 @@ fn a_provider_whose_credentials_never_work_is_a_configuration_error() {
         &handle,
         || Ok(Credentials::password("s3cret")),
         || {
-            let error = handle.lock(&request("a", -1)).expect_err("refused twice");
+            let error = handle.lock(&request("a", ENDLESS_MS)).expect_err("refused twice");
             assert!(error.status == Status::Config && error.message.contains("WRONGPASS"), "{error}");
             assert!(!error.message.contains("s3cret"));
         },
@@ -210,7 +204,7 @@ fn the_refusal_of_credentials_that_have_been_replaced_does_not_count() {
         let handle = Redlock::new(&cluster.urls(), &login).expect("valid");
         // In the other rounds, the first login is still in flight.
         if round % 2 == 0 {
-            assert_eq!(handle.lock(&request("a", -1)).expect_err("refused").status, Status::Config);
+            assert_eq!(handle.lock(&request("a", ENDLESS_MS)).expect_err("refused").status, Status::Config);
         }
         handle.set_credentials(None, &Credentials::password("right")).expect("an open handle");
         if round % 4 == 0 {
@@ -254,7 +248,7 @@ fn closing_the_handle_ends_the_wait_for_requests() {
     assert_eq!(handle.wait_credentials_wanted(1, None), Ok(0));
     assert_eq!(handle.set_credentials(Some(1), &Credentials::default()).expect_err("one node").status, Status::Invalid);
     thread::scope(|scope| {
-        let waiters = [(); 2].map(|()| scope.spawn(|| handle.wait_credentials_wanted(-1, None)));
+        let waiters = [(); 2].map(|()| scope.spawn(|| handle.wait_credentials_wanted(ENDLESS_MS, None)));
         handle.close(false, 0).expect("closed");
         for waiter in waiters {
             assert_eq!(waiter.join().expect("no panic").expect_err("closed").status, Status::Closed);

@@ -11,6 +11,10 @@ use support::{Cluster, IS_TIME_VIRTUAL, Node, resource, wait_for};
 /// Longer than any test, so that nothing expires by itself.
 pub const TTL_MS: u64 = 60_000;
 
+/// The wait of a call that something else must end. It is unlimited only in virtual time, which notices a test that hangs. In real time,
+/// it would keep a failed test from ending.
+pub const ENDLESS_MS: i64 = if IS_TIME_VIRTUAL { -1 } else { 120_000 };
+
 /// In virtual time, the default. In real time, far more than a busy machine needs for an answer. A call that takes less did
 /// not wait for a silent node.
 pub const NODE_TIMEOUT_MS: u64 = if IS_TIME_VIRTUAL { config::NODE_TIMEOUT_MS } else { 3_000 };
@@ -126,6 +130,16 @@ pub fn calls(node: &Node, command: &str) -> u64 {
 #[track_caller]
 pub fn assert_gone(cluster: &Cluster, key: &str) {
     assert!(wait_for(Duration::from_secs(3), || cluster.holding(key) == 0), "{key} remains");
+}
+
+/// Runs its function when it is dropped. `thread::scope` waits for its threads even after a panic, so a scope whose threads
+/// must be told to stop begins with one of these.
+pub struct OnDrop<F: FnMut()>(pub F);
+
+impl<F: FnMut()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        self.0();
+    }
 }
 
 /// Resident memory of this process in bytes.

@@ -38,7 +38,7 @@ fn contender() {
         u32::from_ne_bytes(found)
     };
     let handle = connect_with(&urls, &options());
-    let take = || handle.lock(&LockRequest { ttl_ms, ..request(key, -1) }).expect("its turn");
+    let take = || handle.lock(&LockRequest { ttl_ms, ..request(key, ENDLESS_MS) }).expect("its turn");
     if processes == 0 {
         let _lease = take();
         return std::thread::sleep(Duration::from_secs(60));

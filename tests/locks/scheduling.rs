@@ -18,11 +18,12 @@ fn cancellations_never_leave_the_others_without_a_reader() {
     let end = Instant::now() + Duration::from_secs(3);
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
+        let stop = OnDrop(|| is_over.store(true, Ordering::SeqCst));
         let waiters = [1, 2, 3, 4, 5, 6, 7, 8].map(|tag| {
             let (handle, is_over) = (&handle, &is_over);
             scope.spawn(move || {
                 while !is_over.load(Ordering::SeqCst) {
-                    let result = handle.lock(&LockRequest { tag, ..request("handover", -1) });
+                    let result = handle.lock(&LockRequest { tag, ..request("handover", ENDLESS_MS) });
                     assert_eq!(result.expect_err("held all the time").status, Status::Cancelled);
                 }
             })
@@ -38,7 +39,7 @@ fn cancellations_never_leave_the_others_without_a_reader() {
             handle.cancel(tag).expect("a tag");
             handle.cancel(tag % 8 + 1).expect("a tag");
         }
-        is_over.store(true, Ordering::SeqCst);
+        drop(stop);
         while !waiters.iter().all(|waiter| waiter.is_finished()) {
             (1..=8).for_each(|tag| _ = handle.cancel(tag).expect("a tag"));
             thread::sleep(Duration::from_millis(5));
@@ -91,6 +92,7 @@ fn calls_that_send_nothing_hold_up_nobody() {
     let handle = connect_with(&cluster.urls(), &short_options(3 * LEADER_SLEEP_MS as u64, 3 * LEADER_SLEEP_MS as u64));
     let (held, is_over) = (lock(&handle, "held"), AtomicBool::new(false));
     let took = thread::scope(|scope| {
+        let stop = OnDrop(|| is_over.store(true, Ordering::SeqCst));
         scope.spawn(|| held.wait_lost(LEADER_SLEEP_MS, None).expect("a wait"));
         for _ in 0..3 {
             scope.spawn(|| {
@@ -103,7 +105,7 @@ fn calls_that_send_nothing_hold_up_nobody() {
         thread::sleep(Duration::from_millis(50));
         let begun = Instant::now();
         (0..50).for_each(|_| lock(&handle, "visited").unlock().expect("ours"));
-        is_over.store(true, Ordering::SeqCst);
+        drop(stop);
         held.unlock().expect("ours");
         begun.elapsed()
     });

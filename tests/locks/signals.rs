@@ -34,7 +34,7 @@ type Waiting = thread::JoinHandle<Result<(), Error>>;
 
 /// Waits for the lock in a thread, and releases it at once.
 fn wait_in_thread(handle: &Redlock, key: &str) -> Waiting {
-    let (handle, request) = (handle.clone(), request(key, -1));
+    let (handle, request) = (handle.clone(), request(key, ENDLESS_MS));
     thread::spawn(move || handle.lock(&request)?.unlock())
 }
 
@@ -95,6 +95,7 @@ fn one_signal_is_enough_while_others_keep_the_handle_busy() {
     let held = lock(&holder, "held");
     let is_over = std::sync::atomic::AtomicBool::new(false);
     thread::scope(|scope| {
+        let _stop = OnDrop(|| is_over.store(true, Ordering::Relaxed));
         for number in 0..3 {
             let (handle, is_over) = (&handle, &is_over);
             scope.spawn(move || {
@@ -110,13 +111,9 @@ fn one_signal_is_enough_while_others_keep_the_handle_busy() {
             assert!(wait_for(SOON, is_waiting), "round {round}");
             thread::sleep(Duration::from_micros(137 * round));
             send(&waiting, libc::SIGUSR2);
-            let has_ended = wait_for(SOON, || waiting.is_finished());
-            // The scope waits for the other threads, even after a failure.
-            is_over.store(!has_ended, Ordering::Relaxed);
-            assert!(has_ended, "round {round}");
+            assert!(wait_for(SOON, || waiting.is_finished()), "round {round}");
             assert_interrupted(waiting);
         }
-        is_over.store(true, Ordering::Relaxed);
     });
     held.unlock().expect("ours");
 }

@@ -75,7 +75,7 @@ fn threads_that_take_many_inner_locks_do_not_starve_a_waiter_for_the_outer_one()
     let (turns, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
     let work = || {
         while !is_over.load(Ordering::SeqCst) {
-            let batch = worker.lock(&request("batch", -1)).expect("its turn");
+            let batch = worker.lock(&request("batch", ENDLESS_MS)).expect("its turn");
             for _ in 0..10 {
                 let record = lock(&worker, &resource("record"));
                 sleep_ms(10);
@@ -86,17 +86,16 @@ fn threads_that_take_many_inner_locks_do_not_starve_a_waiter_for_the_outer_one()
         }
     };
     let overtaken = thread::scope(|scope| {
+        let _stop = OnDrop(|| is_over.store(true, Ordering::SeqCst));
         scope.spawn(work);
         scope.spawn(work);
-        let overtaken = [(); 3].map(|()| {
+        [(); 3].map(|()| {
             sleep_ms(1_000);
             let before = turns.load(Ordering::SeqCst);
             let lease = waiter.lock(&request("batch", 8_000));
             let overtaken = turns.load(Ordering::SeqCst) - before;
             lease.and_then(|lease| lease.unlock()).map(|()| overtaken)
-        });
-        is_over.store(true, Ordering::SeqCst);
-        overtaken
+        })
     });
     assert!(overtaken.iter().all(|turns| matches!(turns, Ok(..=6))), "{overtaken:?}");
 }

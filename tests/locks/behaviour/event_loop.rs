@@ -115,12 +115,13 @@ fn threads_and_a_loop_use_one_handle_at_once() {
     let enter = || assert!(!inside.swap(true, Ordering::SeqCst), "two inside");
     let leave = || assert!(inside.swap(false, Ordering::SeqCst));
     thread::scope(|scope| {
+        let stop = OnDrop(|| is_over.store(true, Ordering::SeqCst));
         let threads: Vec<_> = (0..4)
             .map(|_| {
                 scope.spawn(|| {
                     let mut rounds = 0;
                     while !is_over.load(Ordering::SeqCst) {
-                        let lease = handle.lock(&request("faces", -1)).expect("its turn");
+                        let lease = handle.lock(&request("faces", ENDLESS_MS)).expect("its turn");
                         enter();
                         leave();
                         lease.unlock().expect("ours");
@@ -131,14 +132,14 @@ fn threads_and_a_loop_use_one_handle_at_once() {
             })
             .collect();
         for round in 0..100 {
-            submit(&handle, "faces", round, -1);
+            submit(&handle, "faces", round, ENDLESS_MS);
             let (_, lease) = next_lease(&handle);
             enter();
             leave();
             lease.submit_unlock(round).expect("held");
             end_of(&handle, round).expect("ours");
         }
-        is_over.store(true, Ordering::SeqCst);
+        drop(stop);
         for thread in threads {
             assert!(thread.join().expect("no panic") > 0);
         }
@@ -216,7 +217,7 @@ fn cancel_ends_submitted_operations_and_blocking_ones_with_the_same_tag() {
     (0..50).for_each(|_| submit(&handle, "tagged", 5, -1));
     submit(&handle, "tagged", 6, -1);
     thread::scope(|scope| {
-        let blocking = scope.spawn(|| handle.lock(&LockRequest { tag: 5, ..request("tagged", -1) }));
+        let blocking = scope.spawn(|| handle.lock(&LockRequest { tag: 5, ..request("tagged", ENDLESS_MS) }));
         thread::sleep(Duration::from_millis(200));
         handle.process().expect("live");
         assert_eq!(handle.cancel(5).expect("a tag"), 51);

@@ -80,6 +80,7 @@ fn a_waiter_for_two_names_gets_them_although_others_always_want_one_of_them() {
     let cluster = Cluster::start(3);
     let (patient, is_over) = (connect(&cluster), AtomicU32::new(0));
     thread::scope(|scope| {
+        let stop = OnDrop(|| is_over.store(1, Ordering::Relaxed));
         for name in ["a", "a", "b", "b"] {
             let (handle, is_over) = (connect(&cluster), &is_over);
             scope.spawn(move || {
@@ -94,7 +95,7 @@ fn a_waiter_for_two_names_gets_them_although_others_always_want_one_of_them() {
         let got = (0..10)
             .map(|_| patient.lock(&names("a", &["b"], 20_000)).map(|lease| lease.unlock().is_ok()))
             .collect::<Vec<_>>();
-        is_over.store(1, Ordering::Relaxed);
+        drop(stop);
         assert!(got.iter().all(|turn| matches!(turn, Ok(true))), "{got:?}");
         assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
     });
@@ -261,6 +262,7 @@ fn a_writer_gets_its_turn_although_readers_keep_coming() {
     let cluster = Cluster::start(3);
     let (writer, is_over) = (connect(&cluster), AtomicU32::new(0));
     thread::scope(|scope| {
+        let stop = OnDrop(|| is_over.store(1, Ordering::Relaxed));
         for _ in 0..4 {
             let (handle, is_over) = (connect(&cluster), &is_over);
             scope.spawn(move || {
@@ -278,7 +280,7 @@ fn a_writer_gets_its_turn_although_readers_keep_coming() {
             waits.push(writer.lock(&request("index", 20_000)).map(|lease| lease.unlock().map(|()| begun.elapsed())));
             thread::sleep(Duration::from_millis(20));
         }
-        is_over.store(1, Ordering::Relaxed);
+        drop(stop);
         assert!(waits.iter().all(|wait| matches!(wait, Ok(Ok(wait)) if *wait < Duration::from_secs(3))), "{waits:?}");
     });
 }

@@ -86,7 +86,7 @@ fn waiting_for_loss_ends_at_the_deadline_by_release_and_by_close() {
         thread::sleep(Duration::from_millis(50));
         released.unlock().expect("ours");
         assert!(waiting.join().expect("no panic") < Duration::from_secs(1));
-        let waiting = scope.spawn(|| closed.wait_lost(-1, None));
+        let waiting = scope.spawn(|| closed.wait_lost(ENDLESS_MS, None));
         thread::sleep(Duration::from_millis(50));
         handle.end();
         assert_eq!(waiting.join().expect("no panic").expect_err("closed").status, Status::Closed);

@@ -130,7 +130,7 @@ fn waiters_of_all_kinds_take_turns() {
         let run = |handle: &Redlock| {
             let mut rounds = 0;
             while Instant::now() < end {
-                let lease = handle.lock(&request("kinds", -1)).expect("its turn");
+                let lease = handle.lock(&request("kinds", ENDLESS_MS)).expect("its turn");
                 thread::sleep(Duration::from_millis(3));
                 lease.unlock().expect("ours");
                 rounds += 1;

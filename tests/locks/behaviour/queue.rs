@@ -56,6 +56,7 @@ fn a_handle_that_wants_its_lock_back_at_once_keeps_nobody_waiting() {
         lease.unlock_nowait().expect("ours");
     };
     let longest = thread::scope(|scope| {
+        let _stop = OnDrop(|| is_over.store(true, Ordering::Relaxed));
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 take_turn(&greedy);
@@ -68,9 +69,7 @@ fn a_handle_that_wants_its_lock_back_at_once_keeps_nobody_waiting() {
             take_turn(&modest);
             begun.elapsed()
         };
-        let longest = (0..20).map(wait).max();
-        is_over.store(true, Ordering::Relaxed);
-        longest.expect("some")
+        (0..20).map(wait).max().expect("some")
     });
     assert!(longest < Duration::from_millis(500), "{longest:?}");
 }

@@ -122,7 +122,7 @@ fn the_lock_of_a_dead_holder_is_taken_when_it_expires_although_no_server_announc
     let (holder, waiter) = (connect(&cluster), connect_with(&urls, &options()));
     let asked = Instant::now();
     drop(holder.lock(&LockRequest { ttl_ms: 1_500, ..request("dead", 0) }).expect("free"));
-    waiter.lock(&request("dead", -1)).expect("its turn").unlock().expect("ours");
+    waiter.lock(&request("dead", ENDLESS_MS)).expect("its turn").unlock().expect("ours");
     assert!((1_499..1_800).contains(&asked.elapsed().as_millis()), "{:?}", asked.elapsed());
 }
 

@@ -37,7 +37,7 @@ fn sixty_four_threads_share_one_handle_and_exclude_each_other() {
         for _ in 0..THREADS {
             scope.spawn(|| {
                 for _ in 0..ROUNDS {
-                    let lease = handle.lock(&request(&key, -1)).expect("every thread gets the lock");
+                    let lease = handle.lock(&request(&key, ENDLESS_MS)).expect("every thread gets the lock");
                     assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two holders");
                     cell.add_one();
                     inside.fetch_sub(1, Ordering::SeqCst);
@@ -67,7 +67,7 @@ fn threads_of_several_handles_exclude_each_other() {
             for _ in 0..4 {
                 scope.spawn(|| {
                     for _ in 0..ROUNDS {
-                        let lease = handle.lock(&request(&key, -1)).expect("every thread gets the lock");
+                        let lease = handle.lock(&request(&key, ENDLESS_MS)).expect("every thread gets the lock");
                         cell.add_one();
                         lease.unlock().expect("the holder's own");
                     }
@@ -145,7 +145,7 @@ fn cancel_ends_the_waits_that_carry_its_tag_and_no_others() {
     let cluster = Cluster::start(3);
     let (holder, handle) = (connect(&cluster), connect(&cluster));
     let lease = lock(&holder, "cancel");
-    let wait = |tag: u64| handle.lock(&LockRequest { tag, ..request("cancel", -1) });
+    let wait = |tag: u64| handle.lock(&LockRequest { tag, ..request("cancel", ENDLESS_MS) });
     thread::scope(|scope| {
         let tagged: Vec<_> = (0..6).map(|_| scope.spawn(|| wait(7))).collect();
         let other = scope.spawn(|| wait(8));
@@ -175,7 +175,7 @@ fn a_cancelled_attempt_leaves_no_key() {
     let handle = connect_with(&urls, &options());
     proxies.iter().for_each(|proxy| proxy.delay_to_client(1_000));
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| handle.lock(&LockRequest { tag: 1, ..request("cancelled", -1) }));
+        let waiting = scope.spawn(|| handle.lock(&LockRequest { tag: 1, ..request("cancelled", ENDLESS_MS) }));
         assert!(wait_for(Duration::from_secs(5), || cluster.holding("cancelled") == 3));
         assert_eq!(handle.cancel(1).expect("a tag"), 1);
         let error = waiting.join().expect("no panic").expect_err("cancelled");
@@ -229,7 +229,7 @@ fn close_ends_the_calls_inside() {
     let lease = lock(&holder, "close");
     let own = lock(&handle, "own");
     thread::scope(|scope| {
-        let waiting: Vec<_> = (0..8).map(|_| scope.spawn(|| handle.lock(&request("close", -1)))).collect();
+        let waiting: Vec<_> = (0..8).map(|_| scope.spawn(|| handle.lock(&request("close", ENDLESS_MS)))).collect();
         thread::sleep(Duration::from_millis(200));
         at_the_speed_of_the_others(|| {
             handle.end();
@@ -257,6 +257,7 @@ fn threads_wait_while_nodes_come_and_go() {
     let is_over = AtomicBool::new(false);
     let taken = AtomicU64::new(0);
     thread::scope(|scope| {
+        let _stop = OnDrop(|| is_over.store(true, Ordering::SeqCst));
         for _ in 0..8 {
             scope.spawn(|| {
                 while !is_over.load(Ordering::SeqCst) {
@@ -279,7 +280,6 @@ fn threads_wait_while_nodes_come_and_go() {
             cluster[killed].restart();
             assert!(wait_for(Duration::from_secs(10), || up_count(&handle) == 5));
         }
-        is_over.store(true, Ordering::SeqCst);
     });
     assert_eq!(cell.0.load(Ordering::SeqCst), taken.load(Ordering::SeqCst));
     assert!(wait_for(Duration::from_secs(5), || up_count(&handle) == 5 && pending_releases(&handle) == 0));

@@ -18,7 +18,7 @@ const SOON: Duration = Duration::from_secs(10);
 #[track_caller]
 fn assert_served(waiter: &Redlock, key: &str, happens: impl FnOnce()) {
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| waiter.lock(&request(key, -1)));
+        let waiting = scope.spawn(|| waiter.lock(&request(key, ENDLESS_MS)));
         thread::sleep(Duration::from_millis(300));
         assert!(!waiting.is_finished(), "held");
         happens();
