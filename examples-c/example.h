@@ -1,4 +1,4 @@
-/* Functions that all examples share: they read the list of nodes, print errors in full, and end a job.
+/* Functions that most examples share: they read the list of nodes, print errors in full, and end a job.
  *
  * The nodes are the URLs on the command line. Without any, they come from REDLOCK_NODES, which `tools/servers` sets,
  * else from REDLOCK_SERVERS or REDIS_URL, and else they are three local ports. */

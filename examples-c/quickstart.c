@@ -1,30 +1,60 @@
 /* The smallest program: acquires a lock, works, and releases the lock.
  *
  *     cc -std=c99 quickstart.c -o quickstart $(pkg-config --cflags --libs redlock)
- *     REDIS_URL=redis://127.0.0.1:7001 ./quickstart */
-#include "example.h"
+ *     ./quickstart redis://127.0.0.1:7001
+ *
+ * Pass one URL for each node. Without any, the nodes come from REDLOCK_SERVERS or REDIS_URL. */
+#include <inttypes.h>
+#include <stdio.h>
 
-static void ship_order(int number)
+#include <redlock.h>
+
+static void print_error(const char *what, const redlock_error_t *error)
 {
-    printf("order %d shipped\n", number);
+    fprintf(stderr, "%s: %s\n", what, redlock_error_message(error));
+    for (size_t node = 0; node < redlock_error_node_count(error); node++) {
+        uint64_t elapsed_ms = redlock_error_node_elapsed_ms(error, node);
+
+        fprintf(stderr, "  %s: %s", redlock_error_node_url(error, node), redlock_error_node_text(error, node));
+        /* The text of a timeout already contains the time. */
+        if (elapsed_ms > 0 && redlock_error_node_outcome(error, node) != REDLOCK_NODE_TIMEOUT)
+            fprintf(stderr, ", after %" PRIu64 " ms", elapsed_ms);
+        fputc('\n', stderr);
+    }
 }
 
 int main(int argc, char **argv)
 {
-    redlock_t *rl = example_connect(example_nodes(argc > 0 ? argv + 1 : argv));
+    redlock_t *rl = NULL;
     redlock_lease_t *lease = NULL;
     redlock_error_t *error = NULL;
-    int result = 1;
+    redlock_status_t status;
+    int failed = 1;
 
-    if (redlock_lock(rl, "orders/42", 10000 /* ttl_ms */, 5000 /* wait_ms */, &lease, &error) == REDLOCK_OK) {
+    if (argc > 1) /* this call ignores REDLOCK_MIN_REPLICAS and the other variables */
+        status = redlock_new((const char *const *)argv + 1, (size_t)argc - 1, NULL, &rl, &error);
+    else
+        status = redlock_new_from_environment(NULL, &rl, &error);
+
+    /* The work must end within the TTL. For longer work, use redlock_hold(), which extends the lock. */
+    if (status == REDLOCK_OK)
+        status = redlock_lock(rl, "orders/42", 10000 /* ttl_ms */, 5000 /* wait_ms */, &lease, &error);
+    if (status == REDLOCK_OK) {
         printf("locked for %" PRId64 " ms, on %zu of %zu nodes\n", redlock_lease_remaining_ms(lease),
                redlock_lease_node_count_held(lease), redlock_node_count(rl));
-        ship_order(42);
-        result = example_unlock(lease) ? 0 : 1;
-        redlock_lease_free(lease);
-    } else {
-        example_complain("lock", error);
+        puts("order 42 shipped");
+        failed = redlock_unlock(lease, &error) == REDLOCK_E_LOST; /* an unconfirmed release is no failure */
     }
-    example_close(rl);
-    return result;
+    if (error != NULL)
+        print_error(failed ? "lock" : "warning", error);
+    redlock_error_free(error);
+    redlock_lease_free(lease);
+
+    /* The timeout lets the release outlast a restart or a failover. */
+    error = NULL;
+    if (rl != NULL && redlock_close(rl, 0, 15000 /* timeout_ms */, &error) != REDLOCK_OK)
+        print_error("warning", error);
+    redlock_error_free(error);
+    redlock_free(rl);
+    return failed;
 }
