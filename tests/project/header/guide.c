@@ -16,6 +16,7 @@ static void store_row(int row, uint64_t fence) { rows += row >= 0 && fence > 0; 
 static int is_running(void) { return terms == 0; }
 static void start_scheduler(void) { terms++; }
 static void stop_scheduler(void) {}
+static void serve(void) {}
 
 /* the examples */
 
