@@ -53,6 +53,7 @@ NODE_SERVER = """
 import { createServer } from "node:http";
 const server = createServer().listen(`socket-${process.pid}`, () => console.log("listening"));
 """
+[NODE_LEADER] = [code for code in re.findall(r"```js\n(.*?)```", (ROOT / "docs" / "nodejs.md").read_text(), re.DOTALL) if ".lead(" in code]
 
 both_signals = pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
 
@@ -65,6 +66,13 @@ def advice(subject: str) -> str:
 
 def close(language: str) -> str:
     return advice(language).replace("client.", "locks.")
+
+
+def node_handler(calls: str) -> str:
+    """Returns the signal handler for a worker that is stopped by these calls."""
+    [handler] = re.findall(r"```js\n(.*?)```", PAGE, re.DOTALL)
+    before, after = handler.split("stopReports(), stopLeading()")
+    return f"{before}{calls}{after}"
 
 
 def events(site: Site) -> list[str]:
@@ -104,7 +112,7 @@ def test_apscheduler_finishes_its_job(site: Site, number: int) -> None:
 
 @both_signals
 def test_a_node_cron_worker_finishes_its_job(site: Site, number: int) -> None:
-    site.write("app.js", javascript(site, "node-cron", NODE_JOB) + NODE_SERVER + blocks("node-cron")[1])
+    site.write("app.js", javascript(site, "node-cron", NODE_JOB) + NODE_SERVER + node_handler("stopReports()"))
     check_scheduler(site, ["node", "app.js"], number)
 
 
@@ -112,7 +120,7 @@ def test_a_node_cron_worker_logs_a_job_that_fails_during_the_stop(site: Site) ->
     job = NODE_JOB.replace('console.log("job ends");', 'throw new Error("the report failed");') + "console.error = console.log;"
     # A later run would delay the exit, so the schedule ends with the first one.
     only_once = 'task.once("execution:started", () => task.stop());'
-    site.write("app.js", javascript(site, "node-cron", job) + only_once + NODE_SERVER + blocks("node-cron")[1])
+    site.write("app.js", javascript(site, "node-cron", job) + only_once + NODE_SERVER + node_handler("stopReports()"))
     worker = working(site, [site.start("node", "app.js")])
     worker.terminate()
     site.write("finish", "")
@@ -122,14 +130,45 @@ def test_a_node_cron_worker_logs_a_job_that_fails_during_the_stop(site: Site) ->
 
 @both_signals
 def test_a_node_worker_that_leads_releases_its_lock(site: Site, number: int) -> None:
-    [leader] = [code for code in re.findall(r"```js\n(.*?)```", (ROOT / "docs" / "nodejs.md").read_text(), re.DOTALL) if ".lead(" in code]
     link_node_packages(site)
-    site.write("app.js", leader + NODE_SERVER + blocks("node-cron")[1].replace("stopReports", "stopLeading"))
+    site.write("app.js", NODE_LEADER + NODE_SERVER + node_handler("stopLeading()"))
     worker = site.start("node", "app.js")
     site.wait_for(lambda: "job started" in site.lines())
     worker.send_signal(number)
     site.join(worker)
     assert site.server.exists("scheduler") == 0
+
+
+@pytest.mark.parametrize("busy", ["report", "scheduler"])
+def test_a_node_worker_finishes_its_work_although_one_job_is_idle_and_another_fails(site: Site, busy: str) -> None:
+    if busy == "report":
+        site.write("busy.js", javascript(site, "node-cron", NODE_JOB) + "export default stopReports;")
+    else:
+        link_node_packages(site)
+        site.write("busy.js", NODE_LEADER.replace('console.log("job started")', "await writeReport()") + NODE_JOB + "export default stopLeading;")
+    site.write("idle.js", faster("node-cron", '"report"', '"cleanup"') + "function writeReport() {}")
+    application = """
+import stopBusy from "./busy.js";
+import { stopReports as stopIdle } from "./idle.js";
+console.error = console.log;
+async function fail() {
+  await stopIdle();
+  setTimeout(() => console.log("still running"), 1000);
+  throw new Error("cannot stop");
+}
+"""
+    site.write("app.js", application + NODE_SERVER + node_handler("stopIdle(), fail(), stopBusy()"))
+    site.variables["REDLOCK_TTL"] = "10m"
+    worker = working(site, [site.start("node", "app.js")])
+    token = site.server.get(busy)
+    worker.terminate()
+    site.wait_for(lambda: "still running" in site.lines())
+    assert site.server.get(busy) == token
+    site.write("finish", "")
+    site.join(worker, 1)
+    assert events(site) == ["begins", "ends"]
+    assert "Error: cannot stop" in site.lines()
+    assert site.server.get(busy) != token
 
 
 def test_node_cron_finishes_its_job_in_the_shutdown_of_an_application(site: Site) -> None:

@@ -16,7 +16,7 @@ COPIES = 3
 BURST = 30
 SHORT_JOB = 'function writeReport() { console.log("report"); }\n'
 #: For each heading, how many code blocks the tests below run.
-RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 2, "NestJS": 1, "gocron": 1, "django-redis": 2}
+RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 1, "NestJS": 1, "gocron": 1, "django-redis": 2}
 
 
 def blocks(heading: str) -> list[str]:
