@@ -27,14 +27,16 @@ test("the_programs_of_the_page_run_as_printed", async () => {
     "report sent\n",
     "batch 1 has a fencing token: true\nbatch 2 has a fencing token: true\n",
     "job started\n",
-    "orders/42 acquired true\norder 42 shipped\norders/42 released true\n",
+    "orders/42: waited 0 ms\norder 42 shipped\norders/42: held 0 ms\n",
     "LOST\nundefined\n",
   ];
   assert.equal(programs.length, outputs.length);
   for (const [i, program] of programs.entries()) {
     // The leader runs until it is told to stop.
     const stop = `{ const { log } = console; console.log = (text) => (log(text), stopLeading()); }`;
-    assert.deepEqual(await run(program.includes("stopLeading") ? stop + program : program, { module: true }), { out: outputs[i], error: "", code: 0 });
+    const result = await run(program.includes("stopLeading") ? stop + program : program, { module: true });
+    // The times depend on the machine.
+    assert.deepEqual({ ...result, out: result.out.replace(/\d+ ms/g, "0 ms") }, { out: outputs[i], error: "", code: 0 });
   }
 });
 
