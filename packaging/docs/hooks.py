@@ -4,6 +4,7 @@ import json
 import os
 import posixpath
 import re
+import textwrap
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
@@ -15,6 +16,10 @@ SOURCES = os.environ["REPOSITORY"] + "/blob/main/"
 # Code is matched too, so that it stays as it is.
 CODE_OR_LINK = re.compile(r"```.*?```|\]\((?P<path>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)", re.DOTALL)
 TABLE_ROW = re.compile(r"^\|.*", re.MULTILINE)
+CODE_OR_LIST_ITEM = re.compile(r"(?s:```.*?```)|^(?P<first>(?P<marker>- |\d\. ).*)(?P<rest>(?:\n+  .*)+)", re.MULTILINE)
+VERSION_HEADING = re.compile(r"^## \[([^]]+)\](?!\()", re.MULTILINE)
+# The site has a page of its own for each of these source files.
+RENDERED = {"include/redlock.h": "reference/index.md"}
 
 
 def on_config(config: MkDocsConfig) -> None:
@@ -29,6 +34,7 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Files) -> str:
+    markdown = with_deep_lists(VERSION_HEADING.sub(r"## \1", markdown))
     return with_api_link(with_plain_pipes(with_site_links(markdown, page, files)), page, files)
 
 
@@ -63,6 +69,17 @@ def with_plain_pipes(markdown: str) -> str:
     return TABLE_ROW.sub(unescaped, markdown)
 
 
+def with_deep_lists(markdown: str) -> str:
+    """On GitHub, the rest of a list item lines up with its first word, but MkDocs needs four spaces."""
+
+    def indented(item: re.Match[str]) -> str:
+        if item["marker"] is None:
+            return item[0]
+        return item["first"] + textwrap.indent(item["rest"], " " * (4 - len(item["marker"])))
+
+    return CODE_OR_LIST_ITEM.sub(indented, markdown)
+
+
 def with_api_link(markdown: str, page: Page, files: Files) -> str:
     """Links the page of a language to its API reference, which exists only on the site."""
     for reference in (f"api/{page.file.name}/index.html", f"api/{page.file.name}/index.md"):
@@ -80,6 +97,7 @@ def with_site_links(markdown: str, page: Page, files: Files) -> str:
         if path is None:
             return link[0]
         file = path.removeprefix(SOURCES) if path.startswith(SOURCES) else posixpath.normpath(f"{directory}/{path}")
+        file = RENDERED.get(file, file)
         if files.get_file_from_path(file):
             return f"]({posixpath.relpath(file, directory)}{anchor})"
         # A link to a file that does not exist stays as it is, and MkDocs reports it.
