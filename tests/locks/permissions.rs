@@ -104,6 +104,20 @@ fn the_minimum_permissions_allow_to_lock_to_unlock_and_to_wait() {
 }
 
 #[test]
+fn a_permission_that_returns_is_used_on_the_next_connection() {
+    let cluster = Cluster::start(1);
+    let node = &cluster[0];
+    assert_eq!(node.cli(&["ACL", "SETUSER", "locker", "on", ">s3cret", "~*", "+@all"]), "OK");
+    let handle = connected(&[format!("redis://locker:s3cret@127.0.0.1:{}", node.port())], &options());
+    for (rule, tracks) in [("-client", false), ("+client", true)] {
+        assert_eq!(node.cli(&["ACL", "SETUSER", "locker", rule]), "OK");
+        node.cli(&["CLIENT", "KILL", "USER", "locker"]);
+        assert!(wait_for(SOON, || handle.inspect(b"job").is_ok()));
+        assert_eq!(node.cli(&["CLIENT", "LIST"]).contains("flags=t"), tracks, "{rule}");
+    }
+}
+
+#[test]
 fn missing_rights_to_fencing_are_named() {
     let cluster = Cluster::start(3);
     for node in cluster.iter() {

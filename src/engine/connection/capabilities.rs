@@ -9,6 +9,10 @@ use crate::redis::handshake::{Greeting, Steps};
 /// receiving it.
 const LEFT_OUT_NS: u64 = 3_600_000 * NS_PER_MS;
 
+/// A command that the node used to permit is left out only after this many connections in a row have lacked it. A server
+/// that has just started may know a user before that user has its permissions.
+const CONNECTIONS_REMEMBERED: usize = 3;
+
 /// If the peer keeps closing connections, the client tries the handshake without the optional command that may be the
 /// cause. If that does not help, the client repeats the experiment each time this many more connections have failed.
 const FAILURES_BETWEEN_TRIALS: u32 = 8;
@@ -21,6 +25,8 @@ pub(super) struct Capabilities {
     run_id: String,
     /// The handshake commands that the node has ever answered.
     answered: Steps,
+    /// The handshake commands that the node has permitted on each of the last connections, newest first.
+    permitted: [Steps; CONNECTIONS_REMEMBERED],
     left_out: Steps,
     /// The server refused `DELEX` or `DELIFEQ`, so releases need a Lua script.
     needs_scripts: bool,
@@ -59,6 +65,18 @@ impl Capabilities {
 
     pub(super) fn answered(&self) -> Steps {
         self.answered
+    }
+
+    /// Whether the handshake that ended with `greeting` was refused a useful command that the last connection had. If the
+    /// server also hides its `run_id`, earlier connections count too, because a restart between two connections without
+    /// a `run_id` goes unnoticed.
+    pub(super) fn has_lost_permissions(&self, greeting: &Greeting) -> bool {
+        let expected = if greeting.info.run_id.is_empty() { self.recently_permitted() } else { self.permitted[0] };
+        greeting.refused.without_labels().meets(expected)
+    }
+
+    fn recently_permitted(&self) -> Steps {
+        self.permitted.into_iter().fold(Steps::default(), Steps::or)
     }
 
     /// Decides what to do after the peer has closed the connection while the handshake's `command` was unanswered.
@@ -119,7 +137,9 @@ impl Capabilities {
             self.since_mono_ns = begun_mono_ns;
         }
         self.run_id.clone_from(run_id);
-        self.left_out = self.left_out.or(self.trial).or(greeting.refused);
+        self.permitted.rotate_right(1);
+        self.permitted[0] = greeting.answered.without(greeting.refused);
+        self.left_out = self.left_out.or(self.trial).or(greeting.refused.without(self.recently_permitted()));
         self.answered = self.answered.or(greeting.answered);
         self.trial = Steps::default();
         self.is_proven = false;

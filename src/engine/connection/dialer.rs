@@ -372,14 +372,16 @@ impl Dialer {
                     self.dial_again(now, registration);
                     return Ok(None);
                 }
+                let begun_mono_ns = *since_mono_ns;
+                self.require_permissions_if_early(&greeting)?;
                 if greeting.info.is_replica {
                     // A host name may resolve to the addresses of a master and of its replicas. This address led to a
                     // replica, so the next connection tries another one.
                     self.endpoint.was_wrong();
                 }
                 self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
-                self.capabilities.greeted(*since_mono_ns, &mut greeting);
-                self.redial.is_up(*since_mono_ns);
+                self.capabilities.greeted(begun_mono_ns, &mut greeting);
+                self.redial.is_up(begun_mono_ns);
                 self.early_until_mono_ns = self.interrupted_back_off.take().map_or(0, |(until_ns, _)| until_ns);
                 self.renewal.accepted();
                 self.abandoned = None;

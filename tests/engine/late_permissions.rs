@@ -1,0 +1,150 @@
+//! A holder whose server comes back before its user has all permissions, or with fewer permissions for good.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use modelled::engine::{Lease, LockRequest, Options, Redlock};
+use modelled::explore::explore;
+use modelled::fixture::{Cluster, Node};
+use modelled::servers;
+
+use crate::request;
+
+/// Long enough for a port check, but not for the next regular attempt.
+const MOMENT: Duration = Duration::from_millis(150);
+/// Long enough for a regular attempt.
+const BACK_OFF: Duration = Duration::from_millis(1_500);
+
+fn hold(node: &Node) -> (Redlock, Lease) {
+    let handle = Redlock::new(&[node.url()], &Options::default()).expect("a valid URL");
+    let lease = handle.lock(&LockRequest { ttl_ms: 90_000, auto_extend: true, ..request("job") }).expect("a lock");
+    assert!(!lease.wait_lost(100, None).expect("a wait"));
+    (handle, lease)
+}
+
+fn set_user(node: &Node, rule: &str) {
+    node.cli(&["ACL", "SETUSER", "default", rule]);
+}
+
+/// Restarts the server with this ACL rule, 870 ms before the holder's next regular attempt.
+fn restart(node: &Node, start: fn(usize), rule: &str) {
+    node.kill();
+    sleep(Duration::from_millis(2_400));
+    start(node.port().into());
+    set_user(node, rule);
+}
+
+/// Restarts the server with an ACL rule that lasts for `set_up`, and lets the holder connect.
+fn restart_with_late_permissions(node: &Node, start: fn(usize), rule: &str, set_up: Duration) {
+    restart(node, start, rule);
+    sleep(set_up);
+    set_user(node, "+@all");
+    sleep(BACK_OFF);
+}
+
+fn reconnect(node: &Node) {
+    assert_eq!(node.cli(&["CLIENT", "KILL", "TYPE", "normal"]), "1");
+    sleep(BACK_OFF);
+}
+
+fn calls(node: &Node, command: &str) -> u64 {
+    let stats = node.cli(&["INFO", "commandstats"]);
+    let count = stats.lines().find_map(|line| line.strip_prefix(&format!("cmdstat_{command}:calls=")));
+    count.map_or(0, |count| count.trim_end_matches(',').parse().expect("a number"))
+}
+
+fn assert_held_and_watched(node: &Node, lease: &Lease) {
+    assert!(!lease.wait_lost(100, None).expect("a wait"), "the lease is lost");
+    assert_eq!(node.cli(&["DEL", "job"]), "1", "the key is missing");
+    assert!(lease.wait_lost(10, None).expect("a wait"), "the deletion went unnoticed");
+}
+
+#[test]
+fn a_port_check_before_the_permissions_costs_neither_the_key_nor_notifications() {
+    for rule in ["-@all", "-info", "-client|tracking"] {
+        explore(5, move || {
+            let node = &Cluster::start(1)[0];
+            let (_handle, lease) = hold(node);
+            for _ in 0..5 {
+                restart_with_late_permissions(node, servers::start_empty, rule, MOMENT);
+                assert_eq!(calls(node, "hello"), 2, "{rule}: one early login, and one regular attempt");
+            }
+            assert_held_and_watched(node, &lease);
+        });
+    }
+}
+
+#[test]
+fn commands_that_a_regular_attempt_was_refused_return_with_the_next_connection() {
+    for rule in ["-@all", "-client|tracking"] {
+        explore(5, move || {
+            let node = &Cluster::start(1)[0];
+            let (_handle, lease) = hold(node);
+            restart_with_late_permissions(node, servers::start, rule, BACK_OFF);
+            lease.extend(90_000).expect("still ours");
+            reconnect(node);
+            lease.extend(90_000).expect("still ours");
+            assert_held_and_watched(node, &lease);
+        });
+    }
+}
+
+#[test]
+fn a_holder_that_was_left_without_info_restores_its_key_after_the_next_restart() {
+    for rule in ["+@all", "-@all"] {
+        explore(5, move || {
+            let node = &Cluster::start(1)[0];
+            let (_handle, lease) = hold(node);
+            restart_with_late_permissions(node, servers::start, "-info", BACK_OFF);
+            restart_with_late_permissions(node, servers::start_empty, rule, MOMENT);
+            assert_held_and_watched(node, &lease);
+        });
+    }
+}
+
+#[test]
+fn an_early_connection_that_has_lost_nothing_useful_is_kept() {
+    for (before, after) in [("-info", "-info"), ("-client", "-client"), ("+@all", "-client|setinfo")] {
+        explore(5, move || {
+            let node = &Cluster::start(1)[0];
+            set_user(node, before);
+            let _held = hold(node);
+            for _ in 0..3 {
+                restart(node, servers::start, after);
+                sleep(MOMENT);
+                assert_eq!(node.client_list().len(), 1, "{after}");
+                sleep(BACK_OFF);
+            }
+        });
+    }
+}
+
+#[test]
+fn tracking_that_is_lost_for_good_delays_only_one_restoration() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let _held = hold(node);
+        for limit in [BACK_OFF, MOMENT] {
+            restart(node, servers::start_empty, "-client|tracking");
+            sleep(limit);
+            assert!(node.get("job").is_some());
+        }
+    });
+}
+
+#[test]
+fn a_permission_that_is_lost_for_good_causes_no_loop_and_few_refusals() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (_handle, lease) = hold(node);
+        restart(node, servers::start, "-info");
+        sleep(Duration::from_secs(100));
+        assert_eq!(calls(node, "hello"), 3, "the first login, an early one, and a regular attempt");
+        for is_asked in [true, true, false, false] {
+            let before = calls(node, "info");
+            reconnect(node);
+            lease.extend(90_000).expect("still ours");
+            assert_eq!(calls(node, "info") > before, is_asked);
+        }
+    });
+}
