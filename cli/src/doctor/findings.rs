@@ -45,7 +45,7 @@ pub fn findings(
                 found.extend(replay(node, exam));
                 found.extend(permissions(node, exam, options));
                 found.extend(refusals(node, exam));
-                found.extend(version(node, exam));
+                found.extend(io_threads(node, exam).or_else(|| version(node, exam)));
                 found.extend(speed(node, exam, ttl, node_timeout_ms));
                 found.extend(proxy(node, exam, options));
                 extend_acl_cures(exam, &mut found[first..]);
@@ -195,17 +195,27 @@ fn on_replicas_too(exam: &Exam) -> &'static str {
     if connected(exam) > 0 { ", also on every replica" } else { "" }
 }
 
+/// With I/O threads, a reply can leave before the append-only file is written. Not every version was tried, so this is
+/// usually a note, which leaves the exit status alone. Redis 8.6.3 gets a warning with any settings.
+fn io_threads(node: usize, exam: &Exam) -> Option<Finding> {
+    let valkey = exam.info.get("valkey_version");
+    let version = valkey.or(exam.info.get("redis_version"))?;
+    let major: u32 = version.split('.').next()?.parse().ok()?;
+    if major < 8 || !exam.has_io_threads || exam.persistence != Some(Persistence::All) {
+        return None;
+    }
+    let severity = if valkey.is_none() && version == "8.6.3" { Severity::Warning } else { Severity::Note };
+    let message = "uses io-threads, so it may confirm a lock before it is on disk, and lose it in a crash (seen on Redis 8.6.3, \
+                   Redis 8.8.0 and Valkey 9.1.0)";
+    let cure = "io-threads 1 in its configuration file, then restart it; or --restart-guard strict --max-ttl TIME";
+    Some(Finding::new(severity, "server-defect", vec![node], message).cure(cure))
+}
+
 fn version(node: usize, exam: &Exam) -> Option<Finding> {
     let version = exam.field("redis_version");
     let parts: Vec<u64> = version.split('.').map_while(|part| part.parse().ok()).collect();
     if exam.info.contains_key("valkey_version") || parts.is_empty() {
         return None;
-    }
-    if parts[..] == [8, 6, 3] && exam.has_io_threads && exam.persistence == Some(Persistence::All) {
-        let message = "Redis 8.6.3 with io-threads answers before the lock is on disk: a crash loses confirmed locks";
-        return Some(Finding::new(Severity::Warning, "server-defect", vec![node], message).cure(
-            "io-threads 1 in its configuration file, then restart it; or --restart-guard strict --max-ttl TIME",
-        ));
     }
     if parts[..] == [8, 6, 3] {
         let message = "Redis 8.6.3 crashes when any client uses SET ... IFEQ ... PX on keys that expire";
@@ -459,6 +469,31 @@ mod tests {
         assert_eq!(judged(&Options::default(), is("8.6.3")), [(Severity::Warning, "server-defect")]);
         assert_eq!(judged(&Options::default(), is("5.0.14")), [(Severity::Warning, "server-version")]);
         assert_eq!(judged(&Options::default(), is("8.6.2")), []);
+    }
+
+    #[test]
+    fn io_threads_are_named_from_version_8_on_if_every_write_should_be_on_disk() {
+        for (field, version, has_io_threads, persistence, expected) in [
+            ("redis_version", "7.4.2", true, Persistence::All, None),
+            ("redis_version", "8.0.0", true, Persistence::All, Some(Severity::Note)),
+            ("redis_version", "8.6.3", true, Persistence::All, Some(Severity::Warning)),
+            ("redis_version", "8.8.0", true, Persistence::All, Some(Severity::Note)),
+            ("redis_version", "8.8.0", false, Persistence::All, None),
+            ("redis_version", "8.8.0", true, Persistence::Nearly, None),
+            ("redis_version", "10.0.0", true, Persistence::All, Some(Severity::Note)),
+            ("redis_version", "", true, Persistence::All, None),
+            ("valkey_version", "7.2.8", true, Persistence::All, None),
+            ("valkey_version", "8.0.0", true, Persistence::All, Some(Severity::Note)),
+            ("valkey_version", "9.1.0", true, Persistence::All, Some(Severity::Note)),
+        ] {
+            let mut found = judged(&Options::default(), |exam| {
+                exam.info.insert(field.to_owned(), version.to_owned());
+                (exam.has_io_threads, exam.persistence) = (has_io_threads, Some(persistence));
+            });
+            found.retain(|(_, check)| *check != "persistence");
+            let expected = Vec::from_iter(expected.map(|severity| (severity, "server-defect")));
+            assert_eq!(found, expected, "{field} {version} {has_io_threads} {persistence:?}");
+        }
     }
 
     #[test]
