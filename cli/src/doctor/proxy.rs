@@ -7,7 +7,9 @@ use super::exam::Exam;
 use super::finding::{Finding, Severity};
 
 /// Keeps all locks on one server.
-pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such as --prefix '{locks}:'";
+pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such as --prefix '{locks}:'; clients with \
+    different prefixes do not exclude each other, so if locks are in use, change it in two steps (see \"Changing the key \
+    prefix\" in docs/operating.md)";
 
 /// Such a proxy sends a script to the server of its first key, so the other keys are set where nobody looks for them. It
 /// shares its connections between clients, so it cannot track keys for one, even if it passes INFO and TIME on.

@@ -347,3 +347,13 @@ fn the_ttl_that_a_job_needs_follows_from_the_settings_of_a_cluster() {
     let said = stdout(&bare(&["doctor", &cluster[0].url()]).env("REDLOCK_TTL", "10s").output().unwrap());
     assert!(said.contains("about 6 s (cluster-node-timeout 1500)") && said.contains("REDLOCK_TTL=23s"), "{said}");
 }
+
+#[test]
+fn advice_to_set_a_prefix_points_to_the_change_in_two_steps() {
+    let cluster = Cluster::start_with(1, &DURABLE);
+    // Without tracking, a server looks like a proxy.
+    assert_eq!(cluster[0].cli(&["ACL", "SETUSER", "default", "-client"]), "OK");
+    let advice = stdout(&redlock(&cluster, &["doctor"]).output().unwrap());
+    let advice = Vec::from_iter(advice.split_whitespace()).join(" ");
+    assert!(advice.contains("--prefix '{locks}:'") && advice.contains("Changing the key prefix"), "{advice}");
+}
