@@ -336,4 +336,49 @@ RSpec.describe Redlock::FFI::ReentrantLock do
     end.to raise_error(Redlock::FFI::LostError)
     expect(entered).to be false
   end
+
+  context "in fibers without a scheduler" do
+    let(:lock) { client.reentrant(name, ttl: 600) }
+
+    # Runs the block in a fiber until it pauses, inside an outermost block that then ends.
+    def left_behind(&block) = lock.synchronize { Fiber.new(&block).tap(&:resume) }
+
+    it "is taken again inside an Enumerator" do
+      depths = Enumerator.new { |values| 2.times { lock.synchronize { values << lock.depth } } }
+      seen = []
+      lock.synchronize { loop { seen << depths.next } }
+      expect(seen).to eq [2, 2]
+      expect_no_key(name)
+    end
+
+    {
+      "normally" => ->(lock) { lock.synchronize { Fiber.yield } },
+      "with break" => ->(lock) { lock.synchronize { break Fiber.yield } },
+      "with return" => ->(lock) { lock.synchronize { return Fiber.yield } },
+      "with throw" => ->(lock) { catch(:done) { lock.synchronize { throw :done, Fiber.yield } } }
+    }.each do |ending, work|
+      it "raises if an inner block ends #{ending} after the outermost one" do
+        fiber = left_behind { work.call(lock) }
+        expect { fiber.resume }.to raise_error(Redlock::FFI::LostError, /another fiber released .*#{name}/)
+        expect(lock).to have_attributes(depth: 0, lease: nil)
+      end
+    end
+
+    it "raises even if the thread has acquired the lock anew, and leaves that lease alone" do
+      fiber = left_behind { lock.synchronize { Fiber.yield } }
+      lock.synchronize do
+        expect { fiber.resume }.to raise_error(Redlock::FFI::LostError)
+        expect(lock).to have_attributes(depth: 1, lease: be_held)
+      end
+    end
+
+    it "does not replace the exception of a block that was left behind" do
+      fiber = left_behind { lock.synchronize { raise Fiber.yield } }
+      expect { fiber.resume("its own") }.to raise_error("its own")
+    end
+
+    it "lets a thread end in a block that was left behind" do
+      expect(Thread.new { left_behind { lock.synchronize { Fiber.yield || Thread.exit } }.resume }.value).to be_nil
+    end
+  end
 end
