@@ -153,6 +153,13 @@ class Holder:
         self._end_lease(block)
         self._blocks.pop(block, None)
 
+    def _pass_lease(self, block: Block, heir: Block) -> None:
+        """Moves the lease of a block that ends to one that is still running."""
+        lease: Optional[Lease] = block.lease
+        if lease is not None and not lease.is_over:
+            heir.lease, lease.block, self._blocks[heir] = lease, heir, lease.owner
+            block.lease = None
+
     def _end_lease(self, block: Block, releases: bool = True) -> None:
         """Separates a block from its lease."""
         lease: Optional[Lease] = block.lease
