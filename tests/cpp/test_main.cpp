@@ -405,6 +405,21 @@ TEST_CASE("a recursive mutex is unlocked as often as it was locked")
     }).join();
 }
 
+TEST_CASE("a recursive mutex stays locked if its first guard ends before the second, as in coroutines")
+{
+    const redlock::client c = patient(), other = patient();
+    const std::string name = fresh("recursive-order");
+    redlock::recursive_mutex mine(c, name, seconds(600));
+    redlock::mutex theirs(other, name, seconds(600));
+    std::unique_lock<redlock::recursive_mutex> first(mine), second(mine);
+    first.unlock();
+    CHECK(mine.held());
+    CHECK_FALSE(theirs.try_lock());
+    second.unlock();
+    REQUIRE(theirs.try_lock_for(seconds(60)));
+    theirs.unlock();
+}
+
 TEST_CASE("a recursive mutex that was lost cannot be locked again by its holder")
 {
     const redlock::client c = patient(), other = patient();
