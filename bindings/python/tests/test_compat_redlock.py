@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 import tarfile
+import textwrap
 import time
 from pathlib import Path
 
@@ -16,7 +17,6 @@ from conftest import ELSEWHERE, NOWHERE, ask, until
 from libredlock.compat.redlock import RedLock, RedLockError, RedLockFactory, ReentrantRedLock
 from libredlock.compat.redlock_ng import Redlock
 
-HERE = Path(__file__).parent
 ALIAS = """
 import sys
 import libredlock.compat.redlock as facade
@@ -61,16 +61,18 @@ nodes.Node.__init__ = elsewhere
     assert run.returncode == 0 and "12 passed" in run.stdout, run.stdout + run.stderr
 
 
-def programs():
-    page = (HERE / "pages" / "redlock.txt").read_text()
-    blocks = [block.strip("\n") for block in page.split("----\n")]
+@pytest.fixture
+def programs(downloads):
+    with tarfile.open(downloads / "redlock-1.2.0.tar.gz") as archive:
+        page = archive.extractfile("redlock-1.2.0/README.rst").read().decode()
+    blocks = [textwrap.dedent(block) for block in re.findall(r"^\.\. code:: python\n(.*?)^(?=\S)", page, re.M | re.S)]
     assert len(blocks) == 4
     return blocks
 
 
 @pytest.mark.parametrize("number", range(4))
-def test_the_programs_of_its_page_run_as_printed(urls, number):
-    program = programs()[number]
+def test_the_programs_of_its_page_run_as_printed(urls, programs, number):
+    program = programs[number]
     ports = iter([url.rsplit(":", 1)[1] for url in urls])
     hosts = re.compile(r"'xxx\.xxx\.xxx\.xxx'(, 'port': 6379)?")
     program = hosts.sub(lambda _: f"'127.0.0.1', 'port': {next(ports)}", program)

@@ -6,7 +6,6 @@ import subprocess
 import sys
 import threading
 import time
-from pathlib import Path
 
 import pytest
 from conftest import ELSEWHERE, NOWHERE, queued
@@ -14,7 +13,6 @@ from conftest import ELSEWHERE, NOWHERE, queued
 from libredlock import ConfigError, NoQuorumError
 from libredlock.compat.redlock_ng import AsyncRedlock, Lock, Redlock, RedlockConfig, algorithm, scripts
 
-HERE = Path(__file__).parent
 ALIAS = """
 import sys
 import libredlock.compat.redlock_ng as facade
@@ -40,8 +38,9 @@ def redlock(config):
         (1, "Async lock acquired!\n"),
     ],
 )
-def test_the_programs_of_its_page_run_as_printed(urls, number, output):
-    program = (HERE / "pages" / "redlock-ng.txt").read_text().split("----\n")[number]
+def test_the_programs_of_its_page_run_as_printed(urls, original, number, output):
+    page = original("redlock-ng", "from importlib.metadata import metadata; print(metadata('redlock-ng').get_payload())")
+    program = re.findall(r"```python\n(.*?)```", page, re.S)[number]
     places = iter(urls)
     program = re.sub(r"redis://localhost:\d+/0", lambda _: next(places) + "/0", program)
     run = subprocess.run([sys.executable, "-c", ALIAS + program], capture_output=True, text=True, timeout=300)
