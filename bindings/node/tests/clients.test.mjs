@@ -291,3 +291,35 @@ test("a_client_whose_settings_are_hidden_is_refused", () => {
   const cluster = load(String("node-redis-4")).createCluster({ rootNodes: [{ socket: secured }] });
   assert.throws(() => new Client(cluster), /cannot be read: pass a URL instead.*node-redis 5/);
 });
+
+// Each in a process of its own, because the warning appears only once.
+for (const [when, step] of Object.entries({ before: "", after: "await theirs.connect();" })) {
+  test(`a_client_for_several_databases_locks_with_a_warning_${when}_it_connects`, async () => {
+    const databases = [1, 2].map((database) => ({ options: { socket: { ...secured, connectTimeout: 60_000 }, password, database } }));
+    const program = `
+      import { Client } from "libredlock";
+      import redis from "node-redis-6";
+      const { client: theirs } = redis.createMultiDbClient(${JSON.stringify({ databases, healthCheck: { timeout: 60_000, interval: 120_000 } })});
+      ${step}
+      for (const server of [theirs, theirs.withTypeMapping({})]) {
+        await new Client(server, ${JSON.stringify(patient)}).using("${newName()}", () => console.log("locked"));
+      }
+      await theirs.destroy();`;
+    const { out, error, code } = await run(program, { module: true });
+    assert.deepEqual([out, code], ["locked\nlocked\n", 0], error);
+    assert.equal(error.match(/LockWarning: .*createMultiDbClient.*different members.*URL/g)?.length, 1, error);
+    assert.ok(!error.includes(password));
+  });
+}
+
+test("a_pool_cluster_or_sentinel_client_for_several_databases_is_refused", () => {
+  const kinds = {
+    createMultiDbClientPool: { socket: secured },
+    createMultiDbCluster: { rootNodes: [{ socket: secured }] },
+    createMultiDbSentinel: { name: "main", sentinelRootNodes: [secured] },
+  };
+  for (const [create, options] of Object.entries(kinds)) {
+    const { client } = load(String("node-redis-6"))[create]({ databases: [{ options }] });
+    assert.throws(() => new Client(client), /cannot be read: pass a URL instead/);
+  }
+});

@@ -58,6 +58,11 @@ export function readNodeRedis(client: NodeRedis): Connection | undefined {
   return undefined;
 }
 
+/** Whether this is a client from `createMultiDbClient` or a similar function. It shows only the settings of its active member. */
+export function isMultiDb(client: object): boolean {
+  return "_mgr" in client;
+}
+
 function readPlain(given: Options): Connection {
   const { socket, username, password, database, keyPrefix, credentialsProvider } = withUrl(given);
   return {
