@@ -10,7 +10,7 @@ import { Client } from "libredlock";
 import Redlock, { ExecutionError } from "libredlock/compat/redlock";
 import Redlock4 from "libredlock/compat/redlock4";
 
-import { newName, patient, urls, withServers } from "./support.mjs";
+import { newName, patient, run, urls, withServers } from "./support.mjs";
 
 const password = "open-sesame";
 
@@ -117,6 +117,38 @@ test(
       } finally {
         await Promise.all([redlock.quit(), redlock4.quit()]);
       }
+    }
+  }),
+);
+
+test(
+  "a_printed_error_of_redlock_5_shows_the_reason_of_each_server",
+  withPassword(async (url) => {
+    const [server, name] = [url.replace("//", `//:${password}@`), newName()];
+    const redlock = new Redlock([server], { retryCount: 0 });
+    try {
+      await redlock.acquire([name], 600_000, { retryCount: 100 });
+      const refusal = await failureOf(redlock.acquire([name], 30_000));
+      assert.ok(refusal instanceof ExecutionError);
+      const votes = await refusal.attempts[0];
+      assert.ok(votes);
+      const reason = `'client 0' => ${String(votes.votesAgainst.get(server))}`;
+      for (const text of [inspect(votes), inspect(await Promise.all(refusal.attempts)), inspect(refusal, deep)]) {
+        assert.ok(text.includes(reason), text);
+      }
+
+      Object.assign(votes, { votesAgainst: new Map([[server, new Error("replaced")]]) });
+      assert.match(inspect(votes), /'client 0' => Error: replaced/);
+      assertConcealed(refusal, votes);
+
+      const program = `
+        import Redlock from "libredlock/compat/redlock";
+        await new Redlock([process.env.REDIS_URL], { retryCount: 0 }).acquire(["${name}"], 30_000);`;
+      const { error: uncaught } = await run(program, { module: true, env: { REDIS_URL: server } });
+      assert.match(uncaught, /ExecutionError.*\[cause\].*outcome: '\w+'/s);
+      assert.doesNotMatch(uncaught, /sesame/);
+    } finally {
+      await redlock.quit();
     }
   }),
 );

@@ -17,7 +17,8 @@ export function printPositions(servers: Collection, clients: Server[]): void {
 /**
  * Like `printPositions`, for properties that an error may contain. A program can still read, replace and serialise them.
  *
- * Each property becomes a getter, because Node.js ignores `inspect.custom` when it prints an uncaught error.
+ * Each property becomes a getter, because Node.js ignores `inspect.custom` when it prints an uncaught error. The error's
+ * `cause` shows the reasons there. Everywhere else, the owner prints the collections in place of its getters.
  */
 export function conceal<K extends string, T extends Record<K, Collection>>(owner: T, names: K[], clients: Server[]): T {
   for (const name of names) {
@@ -25,7 +26,13 @@ export function conceal<K extends string, T extends Record<K, Collection>>(owner
     printPositions(value, clients);
     Object.defineProperty(owner, name, { get: () => value, set: (next: Collection) => void (value = next) });
   }
-  return owner;
+  return Object.defineProperty(owner, inspect.custom, { value: () => printable(owner, clients) });
+}
+
+/** Also covers a collection that the program has put in place of ours. */
+function printable(owner: object, clients: Server[]): object {
+  const shown = (value: unknown): unknown => (value instanceof Set || value instanceof Map ? withPositions(value as Collection, clients) : value);
+  return Object.fromEntries(Object.entries(owner).map(([name, value]) => [name, shown(value)]));
 }
 
 function withPositions(servers: Collection, clients: Server[]): Set<string> | Map<string, Error> {
