@@ -37,8 +37,12 @@ fn examine(url: &str, run: impl Fn(&str, &str) -> Output) {
         locks.map(|lock| (lock["name"].as_str().unwrap(), lock["holders"].as_array().unwrap().len())).collect();
     assert_eq!(locks, [("jobs/report", 1), ("video/convert", 2)], "{url}");
     assert_eq!(status["keys_left_out"], 1200, "{url}");
-    // `top` counts every key under the prefix.
-    let top = json(&run(url, "top -c 1"));
+    // `top` counts every key under the prefix. It searches for at most two seconds, and says if that was not enough.
+    let mut top = json!(null);
+    support::wait_for(support::SOON, || {
+        top = json(&run(url, "top -c 1"));
+        top["complete"] == true
+    });
     assert_eq!(
         top["locks"],
         json!({ "{locks}:jobs/*": 1, "{locks}:page/*": 1200, "{locks}:video/*": 2 }),
