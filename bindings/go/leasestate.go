@@ -143,20 +143,20 @@ func (s *leaseState) lose(why *capi.Failure) {
 	if s.ended == nil && !s.mayExpire {
 		s.handle.ReportLoss()
 	}
-	if s.isExpiring && !s.isTaken && why != nil {
-		// In a goroutine of its own, because the caller is driving the library.
-		go s.engine.logLimited("locks were lost", slog.LevelWarn, "redlock: "+why.Message, "resource", s.resource)
-	}
 	s.noteLateLoss(why)
 	s.mu.Unlock()
 	s.end(ErrLost, why)
 }
 
-// noteLateLoss records a loss during Shutdown. It needs the mutex.
+// noteLateLoss records a loss during Shutdown, and logs it if the library does not. It needs the mutex.
 func (s *leaseState) noteLateLoss(why *capi.Failure) {
 	// A closed handle reports all its leases as lost, although their keys stay.
 	if s.ended == ErrClosed && s.lateLoss == nil && !s.engine.isHalted.Load() {
 		s.lateLoss = why
+		if s.isExpiring && !s.isTaken && why != nil {
+			// In a goroutine of its own, because the caller may be driving the library.
+			go s.engine.logLimited("locks were lost", slog.LevelWarn, "redlock: "+why.Message, "resource", s.resource)
+		}
 	}
 }
 
