@@ -36,10 +36,9 @@ include("${CMAKE_CURRENT_SOURCE_DIR}/packaging/cmake/find-rust.cmake")
 set(cargo_folder "${CMAKE_CURRENT_BINARY_DIR}/cargo")
 set(built "${cargo_folder}/${triple}/release")
 set(lib "${CMAKE_CURRENT_BINARY_DIR}/lib")
-set(tmp "${CMAKE_CURRENT_BINARY_DIR}/tmp")
-file(MAKE_DIRECTORY "${lib}" "${tmp}")
+file(MAKE_DIRECTORY "${lib}")
 # Cargo cannot reach the job server that MAKEFLAGS names, and would warn about it.
-set(run "${CMAKE_COMMAND}" -E env --unset=MAKEFLAGS --unset=MFLAGS "TMPDIR=${tmp}" "RUSTC=${rustc}" ${toolchain_variables})
+set(run "${CMAKE_COMMAND}" -E env --unset=MAKEFLAGS --unset=MFLAGS "RUSTC=${rustc}" ${toolchain_variables})
 
 add_library(redlock::redlock SHARED IMPORTED GLOBAL)
 if(WIN32)
