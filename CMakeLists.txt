@@ -91,15 +91,16 @@ add_custom_target(redlock_cargo ALL DEPENDS "${shared}")
 add_dependencies(redlock::redlock redlock_cargo)
 
 if(NOT WIN32)
+    # The scripts run through bash, because a copy of the sources may have lost its execute bits.
     add_custom_command(OUTPUT "${lib}/libredlock.a"
-        COMMAND ${run} "${source}/tools/archive" "${built}/libredlock.a" "${lib}/libredlock.a"
+        COMMAND ${run} bash "${source}/tools/archive" "${built}/libredlock.a" "${lib}/libredlock.a"
         DEPENDS "${shared}" "${source}/tools/archive" "${source}/tools/platform" "${source}/include/redlock.json"
         COMMENT "Preparing the static library of libredlock"
         VERBATIM)
     add_custom_target(redlock_archive DEPENDS "${lib}/libredlock.a")
     add_dependencies(redlock_archive redlock_cargo)
 
-    execute_process(COMMAND ${run} "${source}/tools/native-libs" --target "${triple}" ${runtime_flag}
+    execute_process(COMMAND ${run} bash "${source}/tools/native-libs" --target "${triple}" ${runtime_flag}
         WORKING_DIRECTORY "${source}" RESULT_VARIABLE failed OUTPUT_VARIABLE native_libs OUTPUT_STRIP_TRAILING_WHITESPACE)
     if(NOT failed EQUAL 0)
         message(FATAL_ERROR "libredlock could not run ${source}/tools/native-libs, which needs bash and ${rustc}.")
