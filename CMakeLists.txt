@@ -1,4 +1,4 @@
-# Builds the library with Cargo for FetchContent and add_subdirectory. docs/c.md shows how to use it.
+# Builds the library with Cargo, on its own or for FetchContent and add_subdirectory. docs/c.md shows how to use it.
 #
 # The targets are those of find_package(redlock):
 #   redlock::redlock   the shared library
@@ -16,9 +16,15 @@ endforeach()
 
 # A language or a version would add variables to the cache of the parent project.
 project(redlock LANGUAGES NONE)
+string(COMPARE EQUAL "${CMAKE_SOURCE_DIR}" "${CMAKE_CURRENT_SOURCE_DIR}" top_level)
+if(top_level AND REDLOCK_RUST_TARGET AND CMAKE_C_COMPILER)
+    # Finds the binutils of a cross-compiler, which the static library needs.
+    enable_language(C)
+endif()
 
 option(REDLOCK_TLS "Support rediss:// and valkeys:// URLs" ON)
 option(REDLOCK_INSTALL "Install the shared library with the parent project" ON)
+option(REDLOCK_INSTALL_PACKAGE "Install both libraries, the headers, and the files for find_package and pkg-config" ${top_level})
 if(NOT DEFINED REDLOCK_RUST_TARGET)
     set(REDLOCK_RUST_TARGET "" CACHE STRING "The Rust target for cross-compiling, such as aarch64-unknown-linux-gnu")
 endif()
@@ -115,8 +121,8 @@ if(NOT WIN32)
     add_dependencies(redlock::static redlock_archive)
 endif()
 
-if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
-    install(CODE [[message(FATAL_ERROR "To install libredlock itself, run `make install` in its source folder.")]])
+if(REDLOCK_INSTALL_PACKAGE)
+    include("${CMAKE_CURRENT_SOURCE_DIR}/packaging/cmake/install-package.cmake")
 elseif(REDLOCK_INSTALL AND WIN32)
     install(PROGRAMS "${shared}" TYPE BIN)
 elseif(REDLOCK_INSTALL)

@@ -2,7 +2,7 @@
 #
 # It reads `source`, `oldest_rust` and REDLOCK_RUST_TARGET, and sets:
 #   REDLOCK_CARGO, rustc       the programs
-#   triple                     the Rust target
+#   triple, pointer_bytes      the Rust target, and the size of its pointers
 #   cargo_flags, rustc_flags   what that target needs; runtime_flag is the one that selects the C library
 #   toolchain_variables        NAME=VALUE, for Cargo and tools/archive
 

@@ -1,0 +1,6 @@
+#include <redlock.h>
+
+void run_jobs(void)
+{
+    (void)!redlock_version();
+}
