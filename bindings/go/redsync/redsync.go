@@ -116,7 +116,7 @@ func (r *Redsync) NewMutex(name string, options ...Option) *Mutex {
 	return m
 }
 
-// Option configures a mutex.
+// Option is a setting for [Redsync.NewMutex].
 type Option interface{ Apply(*Mutex) }
 
 // OptionFunc is a function that implements [Option].
