@@ -89,6 +89,27 @@ static void a_fencing_counter_outlives_the_handles(void **state)
     assert_true(0 < fences[0] && fences[0] < fences[1]);
 }
 
+static void a_reset_frees_a_lock_that_was_left_held(void **state)
+{
+    const char *urls[] = { "memory://per-process/reset", NULL };
+    redlock_t *rl = in_memory(urls[0]);
+
+    (void)state;
+    for (int round = 0; round < 2; round++) {
+        redlock_lease_t *left = fixture_take(rl, "job", LONG_MS), *next = NULL;
+
+        assert_int_equal(redlock_reset_memory("", NULL), REDLOCK_E_INVALID);
+        assert_int_equal(redlock_reset_memory("memory://per-process/\xff", NULL), REDLOCK_E_INVALID);
+        assert_int_equal(redlock_lock(rl, "job", LONG_MS, 0, &next, NULL), REDLOCK_E_NOT_ACQUIRED);
+        OK(redlock_reset_memory(urls[round], NULL));
+        OK(redlock_lock(rl, "job", LONG_MS, 0, &next, NULL));
+        assert_int_equal(redlock_unlock(left, NULL), REDLOCK_E_LOST);
+        redlock_lease_free(left);
+        fixture_release(next);
+    }
+    redlock_free(rl);
+}
+
 static atomic_bool is_over;
 
 static void *use_the_node(void *url)
@@ -97,13 +118,14 @@ static void *use_the_node(void *url)
         redlock_t *rl = in_memory(url);
 
         fixture_release(fixture_take(rl, "busy", LONG_MS));
+        OK(redlock_reset_memory(url, NULL));
         redlock_free(rl);
     }
     return NULL;
 }
 
-/* Returns whether a forked child, and its descendants down to this depth, get the lock "held" and a warning of their own. Each one ends
- * with exec, because it cannot free what its parent's threads own, and valgrind would report that. */
+/* Returns whether a forked child, and its descendants down to this depth, get the lock "held" and a warning of their own, and can reset it.
+ * Each one ends with exec, because it cannot free what its parent's threads own, and valgrind would report that. */
 static bool descendants_start_empty(const char *url, redlock_t *inherited, int depth)
 {
     pid_t child = fork();
@@ -118,6 +140,7 @@ static bool descendants_start_empty(const char *url, redlock_t *inherited, int d
         redlock_free(inherited);
         is_right = redlock_new(&url, 1, NULL, &rl, NULL) == REDLOCK_OK && redlock_lock(rl, "held", LONG_MS, 0, &lease, NULL) == REDLOCK_OK &&
                    warnings(rl) == 1 && (depth == 1 || descendants_start_empty(url, rl, depth - 1));
+        is_right = is_right && redlock_reset_memory(NULL, NULL) == REDLOCK_OK && redlock_unlock(lease, NULL) == REDLOCK_E_LOST;
         execl("/bin/sh", "sh", "-c", is_right ? "true" : "false", (char *)NULL);
         _exit(127);
     }
@@ -162,6 +185,7 @@ int main(void)
         cmocka_unit_test(the_first_lock_of_the_process_is_reported),
         cmocka_unit_test(a_release_wakes_an_event_loop),
         cmocka_unit_test(a_fencing_counter_outlives_the_handles),
+        cmocka_unit_test(a_reset_frees_a_lock_that_was_left_held),
         cmocka_unit_test(a_forked_child_starts_with_empty_nodes),
         cmocka_unit_test(a_child_does_not_wait_for_a_thread_of_its_parent),
     };

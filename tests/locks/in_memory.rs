@@ -10,6 +10,7 @@ use crate::locking::*;
 use redlock::core::report::Status;
 use redlock::engine::{
     Credentials, ExtraOptions, Level, LockRequest, Options, Protocol, Redlock, RestartGuard, Secret, Subject,
+    reset_memory,
 };
 use support::{ran_in_own_process, resource};
 
@@ -158,4 +159,123 @@ fn a_new_url_for_every_test_does_not_make_the_process_grow() {
     (500..if support::is_thorough() { 100_000 } else { 4_000 }).for_each(test);
     assert_eq!(support::open_descriptors(), descriptors);
     assert!(resident_bytes() < resident + (512 << 10), "{} kB more", (resident_bytes() - resident) >> 10);
+}
+
+fn reset(url: &str) {
+    reset_memory(Some(url)).expect("a node in memory");
+}
+
+/// For each lock type, what to hold, and a request that is then refused.
+fn conflicts() -> [(Vec<LockRequest>, LockRequest); 7] {
+    let twice = |request: LockRequest| (vec![request.clone()], request);
+    [
+        twice(request("plain", 0)),
+        twice(LockRequest { fence: true, ..request("fenced", 0) }),
+        twice(LockRequest { min_hold_ms: TTL_MS, ..request("scheduled", 0) }),
+        twice(LockRequest { token: Some(b"chosen".to_vec()), ..request("token", 0) }),
+        twice(kinds::names("a", &["b"], 0)),
+        (vec![LockRequest { shared: true, ..request("read", 0) }], request("read", 0)),
+        (vec![kinds::limited("permits", 2, 0); 2], kinds::limited("permits", 2, 0)),
+    ]
+}
+
+#[test]
+fn after_a_reset_the_first_attempt_gets_every_lock_that_its_own_handle_has_left_held() {
+    for restart_guard in [RestartGuard::Auto, RestartGuard::Strict] {
+        for (wait_ms, auto_extend) in [(0, false), (0, true), (20_000, false), (20_000, true)] {
+            let url = new_url();
+            let options = Options { restart_guard, max_ttl_ms: Some(2 * TTL_MS), retry_delay_ms: TTL_MS, ..options() };
+            let handle = Redlock::new(&[&url], &options).expect("a valid URL");
+            let attempts = || handle.stats().expect("an open handle").attempts;
+            for (held, wanted) in conflicts() {
+                let hold = |held| handle.lock(&LockRequest { auto_extend, ..held }).expect("free");
+                let left: Vec<_> = held.into_iter().map(hold).collect();
+                assert!(is_taken(&handle, &wanted), "{wanted:?}");
+                reset(&url);
+                let (before, begun) = (attempts(), Instant::now());
+                let lease = handle.lock(&LockRequest { wait_ms, ..wanted.clone() }).expect("free again");
+                assert!(attempts() == before + 1 && begun.elapsed() < Duration::from_secs(20), "{wanted:?}");
+                left.iter().for_each(|old| assert_eq!(old.unlock().expect_err("lost").status, Status::Lost));
+                lease.unlock().expect("the old leases have not released it");
+            }
+        }
+    }
+}
+
+#[test]
+fn no_extension_brings_a_key_back_after_a_reset() {
+    // With RESP2 there are no notifications, so it is the extension that finds the key missing.
+    for url in [new_url(), new_url() + "?protocol=resp2"] {
+        let (holder, other) = (open(&url), open(&url));
+        let hold = |held| holder.lock(&LockRequest { ttl_ms: 6_000, auto_extend: true, ..held }).expect("free");
+        let leases: Vec<_> = conflicts().into_iter().flat_map(|(held, _)| held).map(hold).collect();
+        reset(&url);
+        assert!(leases.iter().all(|lease| lease.wait_lost(20_000, None).expect("an open handle")));
+        conflicts().iter().for_each(|(_, wanted)| assert!(!is_taken(&other, wanted), "{wanted:?}"));
+    }
+}
+
+#[test]
+fn after_a_reset_all_waiters_get_their_turn() {
+    for (held, wanted) in conflicts() {
+        let url = new_url();
+        let handles = [(); 3].map(|()| open(&url));
+        let _left: Vec<_> = held.iter().map(|held| handles[0].lock(held).expect("free")).collect();
+        let wanted = LockRequest { wait_ms: 20_000, min_hold_ms: 0, token: None, ..wanted };
+        let begun = Instant::now();
+        thread::scope(|scope| {
+            for handle in &handles {
+                scope.spawn(|| assert!(!is_taken(handle, &wanted)));
+                await_waiters(handle, 1);
+            }
+            reset(&url);
+        });
+        assert!(begun.elapsed() < Duration::from_secs(20), "only the last attempt got {wanted:?}");
+    }
+}
+
+#[test]
+fn fencing_tokens_grow_while_another_thread_resets() {
+    let url = new_url();
+    let handles = [open(&url), open(&url)];
+    let fence = |handle: &Redlock| {
+        reset(&url);
+        handle.lock(&LockRequest { fence: true, ..request("job", 0) }).expect("free").fence().expect("a token")
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| (0..2_000).for_each(|_| reset(&url)));
+        assert!(handles.iter().cycle().take(200).map(fence).is_sorted_by(|earlier, later| earlier < later));
+    });
+}
+
+#[test]
+fn a_reset_empties_the_node_of_its_url_or_all_nodes() {
+    if ran_in_own_process() {
+        return;
+    }
+    reset_memory(None).expect("no node exists yet");
+    let urls = ["memory://per-process", "memory://per-process/a", "memory://per-process/a/b"];
+    urls.iter().for_each(|url| drop(lock(&open(url), "job")));
+    let taken = || urls.map(|url| is_taken(&open(url), &request("job", 0)));
+    reset("memory://per-process/unused");
+    assert_eq!(taken(), [true; 3]);
+    reset(urls[0]);
+    assert_eq!(taken(), [false, true, true]);
+    reset("MEMORY://per-process/%61?min_replicas=0");
+    assert_eq!(taken(), [false, false, true]);
+    reset_memory(None).expect("no URL");
+    assert_eq!(taken(), [false; 3]);
+}
+
+#[test]
+fn a_reset_refuses_any_other_url_without_showing_it() {
+    let (server, url) = (support::Peer::silent(), new_url());
+    let (handle, with_password) = (open(&url), server.url().replace("://", "://:secret@"));
+    let lease = lock(&handle, "job");
+    let (list, huge) = (format!("{url},{with_password}"), format!("{url}{}", "secret".repeat(1_000)));
+    for wrong in ["", "secret", "memory://", "memory://:secret@per-process", &with_password, &list, &huge] {
+        let error = reset_memory(Some(wrong)).expect_err(wrong);
+        assert!(error.status == Status::Invalid && !error.message.contains("secret"), "{error}");
+    }
+    lease.unlock().expect("still held");
 }

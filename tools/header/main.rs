@@ -35,7 +35,7 @@ struct Page {
 
 impl Page {
     /// In the order of the header.
-    const ALL: [Self; 19] = [
+    const ALL: [Self; 20] = [
         page("status", "redlock_results", "status codes"),
         page("handle", "redlock_handle", "connect to a set of nodes and acquire locks"),
         page("lease", "redlock_leases", "query, extend and release acquired locks"),
@@ -54,6 +54,7 @@ impl Page {
         page("submit", "redlock_submitting", "start operations from an event loop"),
         page("event", "redlock_events", "results of submitted operations, and changes of leases and nodes"),
         page("stats", "redlock_counters", "statistics of a handle"),
+        page("testing", "redlock_testing", "empty the locks in memory between tests"),
         page("version", "redlock_versions", "versions of the header and the library"),
     ];
 }

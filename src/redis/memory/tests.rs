@@ -63,3 +63,15 @@ fn a_node_is_needed_while_it_has_a_connection_or_a_key() {
     node.close(third);
     assert_eq!(node.needed_until_ms(170_000), None);
 }
+
+#[test]
+fn a_reset_announces_its_deletions_and_keeps_only_the_fencing_counters() {
+    let mut node = TestNode::default();
+    let id = node.open(Cell::default());
+    send(&mut node, id, 0, &["SET {k}:redlock-fence 7 NX PX 5", "SET prefix:redlock-fence token NX PX 5"]);
+    send(&mut node, id, 0, &["SET k 7 NX PX 5", "SET k:redlock-queue v NX PX 5", "CLIENT CACHING YES", "GET k"]);
+    read(&mut node, id);
+    node.reset(|_| ());
+    assert_eq!(read(&mut node, id), CHANGED);
+    assert!(node.keys.values.entries().map(|entry| &entry.name).eq([b"{k}:redlock-fence"]));
+}

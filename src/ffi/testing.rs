@@ -1,0 +1,39 @@
+//! Tests of an application
+//!
+//! A handle with the URL `memory://per-process` needs no server. Its locks are in the memory of the
+//! process, where all handles with the same URL share them, and exclude no other process.
+//! `memory://per-process/NAME` is a separate node. The locks outlive their handles, so call
+//! redlock_reset_memory() between tests.
+
+use std::ffi::c_char;
+
+use super::arguments::{TEXT_BYTES_MAX, utf8};
+use super::error::{ErrorOut, redlock_error_t};
+use super::panic_guard::{CancelLater, guard};
+use super::pointer::optional_string;
+use super::status::redlock_status_t;
+use crate::engine::reset_memory;
+
+/// Deletes the locks in the memory of this process, including their minimum hold times. It never
+/// touches a server. Existing handles stay usable: a holder loses its lock as if the key had been
+/// deleted, and a waiter gets it. Fencing tokens keep growing. Other threads may be using the locks.
+/// In a forked child, it affects only the child's locks.
+///
+/// url: NULL for all nodes in memory, or the `memory://per-process` URL of one node. If that node
+/// does not exist, the call does nothing.
+///
+/// Returns REDLOCK_E_INVALID for any other URL. Since 0.10.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_reset_memory(
+    url: *const c_char,
+    error: *mut *mut redlock_error_t,
+) -> redlock_status_t {
+    // SAFETY: NULL or room for one pointer.
+    let error = unsafe { ErrorOut::new(error) };
+    guard(error, || {
+        // SAFETY: NULL or a string.
+        let url = unsafe { optional_string(url) }.map(|url| utf8(url, TEXT_BYTES_MAX, "url")).transpose()?;
+        let _cancel_later = CancelLater::new();
+        reset_memory(url)
+    })
+}
