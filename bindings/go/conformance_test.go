@@ -59,7 +59,10 @@ func runScenarios(t *testing.T, isInMemory bool) {
 	language := table.Languages["go"]
 	for _, scenario := range table.Scenarios {
 		isLeftOut := scenario.InMemory == "never" || scenario.InMemory == "thorough" && os.Getenv("THOROUGH") == ""
-		applies := !isInMemory || scenario.RoundTrip == "" && !scenario.OwnServer && !isLeftOut
+		applies := scenario.InMemory != "only"
+		if isInMemory {
+			applies = scenario.RoundTrip == "" && !scenario.OwnServer && !isLeftOut
+		}
 		for field, value := range scenario.When {
 			applies = applies && language[field] == value
 		}
@@ -407,6 +410,8 @@ func (s *stage) run(step step) {
 		s.require(left > ttl/3 && left <= cmp.Or(ttl, float64(step.Max)), left)
 	case "delete_key":
 		s.ask("DEL", name)
+	case "reset_memory":
+		is(s.t, redlock.ResetMemory(s.url), map[string]error{"invalid": redlock.ErrInvalid}[step.Is])
 	case "pause":
 		s.network("PAUSE", s.proxyPort, strconv.Itoa(int(step.Pause)))
 	case "sleep":

@@ -114,3 +114,14 @@ func TestATestModeWorksInABubble(t *testing.T) {
 		is(t, err, redlock.ErrLost)
 	})
 }
+
+func TestResetMemoryWorksInABubble(t *testing.T) {
+	url := newNodeInMemory()
+	c := clientOf(t, []string{url})
+	for range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			lock(t, c, "job", redlock.WithWait(0), redlock.WithTTL(time.Minute)).Detach()
+			is(t, redlock.ResetMemory(url), nil)
+		})
+	}
+}

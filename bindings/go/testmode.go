@@ -36,7 +36,7 @@ const nowhere = "unix:///dev/null"
 // [TestBypass], and returns [ErrInvalid] in any other mode or if the lock is not held.
 func (c *Client) LoseLock(resource string) error {
 	if c.engine.testMode != TestBypass {
-		return invalid("lose", resource, "LoseLock needs WithTestMode(TestBypass)")
+		return invalid("lose", resource, "LoseLock needs WithTestMode(TestBypass); to lose a lock in memory, use ResetMemory or UnlockToken")
 	}
 	holders := c.engine.pretendedHolders(resource)
 	if len(holders) == 0 {

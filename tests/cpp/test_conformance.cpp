@@ -218,6 +218,10 @@ public:
             CHECK((left > time(fields, "ms") / 3 && left <= time(fields, "ms")));
         } else if (action == "delete_key") {
             key("DEL", fields["name"]);
+        } else if (action == "reset_memory") {
+            std::error_code code;
+            redlock::reset_memory(url_, code);
+            CHECK(code.value() == (fields["is"] == "invalid" ? REDLOCK_E_INVALID : REDLOCK_OK));
         } else if (action == "observed") {
             await([&] { return observed() == fields["events"]; });
         } else if (action == "logged") {

@@ -160,3 +160,16 @@ TEST_CASE("nothing that a program prints shows a password")
     CHECK(has(printed.str(), "WRONGPASS"));
     CHECK_FALSE_MESSAGE(has(printed.str(), password), printed.str());
 }
+
+TEST_CASE("a reset empties the locks in memory, and a missing URL does not mean all of them")
+{
+    const std::string url = "memory://per-process/reset";
+    const redlock::client client(url);
+    const redlock::lease left = client.lock("job");
+    CHECK_THROWS_AS(redlock::reset_memory(static_cast<const char *>(nullptr)), redlock::error);
+    CHECK_THROWS_AS(redlock::reset_memory(url + '\0'), redlock::error);
+    redlock::reset_memory("memory://per-process/unused");
+    CHECK(client.inspect("job").is_held());
+    redlock::reset_memory();
+    CHECK(!client.inspect("job").is_held());
+}

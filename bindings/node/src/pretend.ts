@@ -55,7 +55,8 @@ export function inspect(name: Name, fails: boolean): Inspection {
 export function lose(name: Name): void {
   const lost = [...held].filter(([, { names }]) => names.includes(String(name)));
   if (lost.length === 0) {
-    throw new Error(`nobody holds the lock ${JSON.stringify(String(name))} in the test mode`);
+    const advice = "to lose a lock in memory, use testing.resetMemory() or client.unlock(name, token)";
+    throw new Error(`nobody holds the lock ${JSON.stringify(String(name))} in the test mode; ${advice}`);
   }
   for (const [tag, { hold }] of lost) {
     held.delete(tag);

@@ -82,6 +82,7 @@ function inMemory(other) {
 /** The state of one scenario. Each public method is a step. */
 class Adapter {
   #name;
+  #url;
   #proxy;
   #server;
   #admin;
@@ -118,6 +119,7 @@ class Adapter {
     const node = isInMemory ? `memory://per-process/${name}` : urls[0];
     const [url, timeouts] = link ? [link.url, {}] : [node + url_query, { ...patient, retryCount: retry_count }];
     this.#name = name;
+    this.#url = url;
     this.#proxy = proxy;
     this.#server = server;
     this.#closeTimeout = close_timeout_ms;
@@ -271,6 +273,12 @@ class Adapter {
   }
 
   /** @param {Step} step */
+  reset_memory({ is }) {
+    const reset = () => testing.resetMemory(this.#url);
+    return is === "invalid" ? assert.throws(reset, { code: "INVALID" }) : reset();
+  }
+
+  /** @param {Step} step */
   pause({ ms }) {
     return (this.#proxy ?? assert.fail("there is no proxy")).pause(ms);
   }
@@ -357,7 +365,7 @@ function describeAll(scenarios, isInMemory) {
 }
 
 // One after the other, because the package shows only a few warnings about leaders at a time, and a scenario waits for one.
-describeAll(applicable, false);
+describeAll(applicable.filter(({ in_memory }) => in_memory !== "only"), false);
 // A node in memory has no replicas.
 if (process.env["REDLOCK_MIN_REPLICAS"] === undefined) {
   describeAll(applicable.filter(runsInMemory), true);

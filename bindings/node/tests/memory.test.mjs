@@ -58,6 +58,23 @@ describe("a program", { concurrency: 2 }, () => {
     assert.equal(out, "undefined\n");
   });
 
+  test("any_copy_of_the_package_resets_all_nodes_in_memory", async () => {
+    const { out } = await outputOf(`
+      const { default: load } = await import("./tests/another-realm.cjs");
+      const clients = [new Client(), new Client("${MEMORY}/other")];
+      for (const round of [1, 2]) {
+        for (const client of clients) await client.using("job", { skip: true, minHold: 60_000 }, () => console.log("%s", round));
+        load().testing.resetMemory();
+      }`);
+    assert.equal(out, "1\n1\n2\n2\n");
+  });
+
+  test("a_reset_without_nodes_logs_nothing_and_keeps_no_process_alive", async () => {
+    const program = `import { testing } from "libredlock"; testing.resetMemory(); testing.resetMemory("${MEMORY}");`;
+    const { out, error, code } = await run(program, { module: true });
+    assert.deepEqual([out, error, code], ["", "", 0]);
+  });
+
   test("only_the_addon_shares_the_locks_in_memory_with_worker_threads", async () => {
     const { out } = await outputOf(`
       const { Worker } = await import("node:worker_threads");
@@ -89,5 +106,21 @@ test("the_test_mode_takes_precedence_over_memory", async () => {
     testing.mode = undefined;
   }
   assert.equal(await client.tryLock("job"), undefined);
+  await client.close();
+});
+
+test("a_reset_with_a_wrong_argument_empties_nothing", async () => {
+  const url = `${MEMORY}/${newName()}`;
+  const client = new Client(url);
+  const lease = await client.lock("job", { ttl: 60_000 });
+  for (const wrong of ["", "memory://", url + "x".repeat(2 << 20)]) {
+    assert.throws(() => testing.resetMemory(wrong), { code: "INVALID" });
+  }
+  for (const wrong of [null, client, `${url}\0`]) {
+    assert.throws(() => testing.resetMemory(/** @type {string} */ (wrong)), TypeError);
+  }
+  assert.throws(() => testing.lose("job"), /in memory, use testing.resetMemory/);
+  assert.equal(await client.tryLock("job"), undefined);
+  await lease.release();
   await client.close();
 });

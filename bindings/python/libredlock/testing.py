@@ -6,6 +6,8 @@
         ship_order(42)
 
 In this mode, ``testing.lose("orders/42")`` ends a lock that is held.
+
+With real locks on ``memory://per-process``, call ``testing.reset_memory()`` between tests.
 """
 
 from __future__ import annotations
@@ -18,8 +20,8 @@ from typing import TYPE_CHECKING, Collection, Generator, List, Optional
 from weakref import WeakValueDictionary
 
 from . import _native as native
-from ._arguments import Names, as_keys
-from ._errors import LockLostError, NotAcquiredError
+from ._arguments import Names, as_keys, as_text
+from ._errors import LockLostError, NotAcquiredError, checked
 from ._handle import Handle
 from ._lease import Lease
 from ._reports import Inspection, LockHolder
@@ -60,9 +62,23 @@ def lose(name: Names) -> None:
     """Ends a lock that is held, as if somebody had deleted its key. In an event loop, this must be called in its thread."""
     held = _holders(as_keys(name))
     if not held:
-        raise RuntimeError(f"nobody holds the lock {name!r} in the test mode")
+        raise RuntimeError(
+            f"nobody holds the lock {name!r} in the test mode; "
+            "to lose a lock in memory, use testing.reset_memory() or client.unlock(name, token)"
+        )
     for lease in held:
         lease.on_lost()
+
+
+def reset_memory(url: Optional[str] = None) -> None:
+    """Deletes the locks in the memory of this process, including their minimum hold times. It never touches a server.
+
+    A holder loses its lock as if the key had been deleted, and fencing tokens keep growing.
+
+    :param url: the ``memory://per-process`` URL of the only node to empty. By default, all nodes in memory are emptied.
+    :raises InvalidError: for any other URL.
+    """
+    checked(native.lib.redlock_reset_memory, None if url is None else as_text("the URL", url))
 
 
 def _holders(keys: Collection[bytes]) -> List[PretendedLease]:

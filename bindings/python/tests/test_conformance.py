@@ -25,6 +25,7 @@ LANGUAGE, PATIENCE = TABLE["languages"]["python"], TABLE["patience_ms"] / 1000
 SCENARIOS = [one for one in TABLE["scenarios"] if one.get("when", {}).items() <= LANGUAGE.items()]
 LEFT_OUT = ("never",) if os.environ.get("THOROUGH") else ("never", "thorough")
 WITH_FAULTS = {"round_trip_ms", "own_server"}
+ON_A_SERVER = [one for one in SCENARIOS if one.get("in_memory") != "only"]
 IN_MEMORY = [one for one in SCENARIOS if WITH_FAULTS.isdisjoint(one) and one.get("in_memory") not in LEFT_OUT]
 
 
@@ -233,6 +234,7 @@ class Adapter:
         url, options = (link.url, {}) if link else (url + scenario.get("url_query", ""), {"node_timeout": 2})
         if "retry_count" in scenario:
             options["retry_count"] = scenario["retry_count"]
+        self.url = url
         self.main = api.kind(url, **options, observer=self.observer)
         self.other = api.kind(url, **options, label="web-3:812")
         self.server = InMemory(self) if server is None else server
@@ -325,6 +327,10 @@ class Adapter:
     def do_delete_key(self, name: str = "") -> None:
         assert self.server.delete(name or self.name)
 
+    def do_reset_memory(self, **expected: str) -> None:
+        with pytest.raises(InvalidError) if expected == {"is": "invalid"} else contextlib.nullcontext():
+            testing.reset_memory(self.url)
+
     def do_pause(self, ms: int) -> None:
         self.link.pause(ms)
 
@@ -357,7 +363,7 @@ class Adapter:
 
 
 @pytest.mark.parametrize("kind", [Threads, Tasks])
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one["id"])
+@pytest.mark.parametrize("scenario", ON_A_SERVER, ids=lambda one: one["id"])
 def test_a_scenario_has_the_shared_result(
     urls: list[str], name: str, caplog: Any, monkeypatch: pytest.MonkeyPatch, scenario: Any, kind: Any
 ) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from freezegun import freeze_time
 
-from libredlock import Client, ConfigError, testing
+from libredlock import Client, ConfigError, InvalidError, testing
 from libredlock.compat.redis_py import Lock
 from libredlock.compat.redlock import RedLock, RedLockError
 from libredlock.compat.redlock_ng import Redlock
@@ -94,6 +94,33 @@ if os.fork() == 0:
 print(os.wait()[1], client.inspect("job").token == held.token)
 """)
     assert (ended.stdout, ended.stderr.count("no other process")) == ("0 True\n", 2)
+
+
+def test_a_reset_lets_a_decorated_job_run_again_and_stays_in_its_process() -> None:
+    ended = run("""
+from libredlock import testing
+job = Client().locked("job", skip=True, min_hold=60)(lambda: "ran")
+for _ in range(3):
+    testing.reset_memory()
+    print(job(), flush=True)
+if os.fork() == 0:
+    testing.reset_memory()
+    os._exit(0)
+print(os.wait()[1], job())
+""")
+    assert ended.stdout == "ran\nran\nran\n0 None\n", ended.stderr
+
+
+def test_a_reset_with_a_wrong_argument_empties_nothing(url: str) -> None:
+    with Client(url) as client, client.lock("job"):
+        for wrong in "", "memory://", f"{url}\0", url + "x" * (2 << 20):
+            with pytest.raises(InvalidError):
+                testing.reset_memory(wrong)
+        with pytest.raises(TypeError):
+            testing.reset_memory(client)
+        with pytest.raises(RuntimeError, match=r"in memory, use testing\.reset_memory"):
+            testing.lose("job")
+        assert not is_free(url)
 
 
 LAYERS = {

@@ -113,6 +113,12 @@ class Scenario
   def step_test_mode(mode:) = Redlock::FFI.testing_mode = mode.to_sym
   def step_lose = Redlock::FFI.lose_lock(@name)
 
+  def step_reset_memory(is: nil)
+    return Redlock::FFI.reset_memory(@url) unless is == "invalid"
+
+    expect { Redlock::FFI.reset_memory(@url) }.to raise_error(Redlock::FFI::InvalidError)
+  end
+
   def step_pending(call:, ms:)
     step_sleep(ms: ms)
     expect(@calls.fetch(call)).to have_attributes(entered_with: [], thread: be_alive)
@@ -208,7 +214,7 @@ RSpec.describe "The shared scenario" do
   Scenario::TABLE.fetch(:scenarios).each do |scenario|
     next unless scenario.fetch(:when, {}) <= Scenario::LANGUAGE
 
-    it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario).run }
+    it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario).run } unless scenario[:in_memory] == "only"
     it("#{scenario[:id]}, in memory") { ScenarioInMemory.new(scenario).run } if ScenarioInMemory.runs?(scenario)
   end
 end

@@ -38,6 +38,26 @@ RSpec.describe "Locks in memory" do
     end
   end
 
+  it "are gone on all nodes after a reset, but not after one in a forked child" do
+    clients = [connect(url), connect("#{url}-other")]
+    jobs = -> { clients.map { |client| client.try_lock("job", min_hold: 60) { :ran } } }
+    expect(jobs.call).to eq %i[ran ran]
+    in_child { Redlock::FFI.reset_memory.nil? }
+    expect(jobs.call).not_to include :ran
+    Redlock::FFI.reset_memory
+    expect(jobs.call).to eq %i[ran ran]
+  end
+
+  it "outlast a reset with a wrong argument, and lose_lock" do
+    client = connect(url)
+    client.synchronize("job") do
+      { "" => Redlock::FFI::InvalidError, "#{url}\0" => ArgumentError, client => TypeError, false => TypeError }.each do |wrong, error|
+        expect { Redlock::FFI.reset_memory(wrong) }.to raise_error(error)
+      end
+      expect { Redlock::FFI.lose_lock("job") }.to raise_error(ArgumentError, /in memory, use Redlock::FFI.reset_memory/)
+    end
+  end
+
   it "give way to the test mode" do
     connect(url).synchronize("job") do
       Redlock::FFI.testing_mode = :bypass

@@ -139,7 +139,11 @@ impl Client {
     pub fn lose_lock(&self, name: impl AsRef<[u8]>) -> Result<(), Error> {
         match &self.session().fake {
             Some(fake) => fake.lose(name.as_ref()).map_err(Error::of_engine),
-            None => Err(Error::new(ErrorKind::Invalid, "lose_lock needs a client that was built with test_mode")),
+            None => Err(Error::new(
+                ErrorKind::Invalid,
+                "lose_lock needs a client that was built with test_mode; to lose a lock in memory, use reset_memory or \
+                 unlock_token",
+            )),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The test mode: locks that no server knows.
+//! Aids for the tests of an application: the test mode, whose locks no server knows, and the reset of the locks in memory.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +22,22 @@ pub enum TestMode {
     /// Nobody gets a lock. Calls fail at once with [`ErrorKind::NotAcquired`](crate::ErrorKind::NotAcquired), even those that
     /// would wait without limit.
     Fail,
+}
+
+/// Deletes the locks in the memory of this process, including their minimum hold times. Call it between tests. It never
+/// touches a server. A holder loses its lock as if the key had been deleted, and fencing tokens keep growing.
+///
+/// `None` empties all nodes in memory, including those of tests in other threads. A URL empties only its node, if that exists.
+///
+/// ```
+/// libredlock::reset_memory(Some("memory://per-process/reports"))?;
+/// # Ok::<(), libredlock::Error>(())
+/// ```
+///
+/// # Errors
+/// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the URL is not a `memory://per-process` URL.
+pub fn reset_memory(url: Option<&str>) -> Result<(), crate::Error> {
+    crate::engine::reset_memory(url).map_err(crate::Error::of_engine)
 }
 
 /// Stands in for the servers of one client. Its callers have checked the arguments.

@@ -74,6 +74,23 @@ func phrase(phrases []string, i int32) string {
 	return phrases[min(uint32(i), uint32(len(phrases)-1))]
 }
 
+// ResetMemory empties the node in memory with this URL, or all of them if it is nil.
+func ResetMemory(url *string) (failure *Failure) {
+	reset := func(nodes *wasm.Instance) {
+		var text uint64
+		if url != nil {
+			text, _ = nodes.Pass(*url)
+		}
+		_, failure = (&library{Instance: nodes}).try("redlock_reset_memory", text)
+	}
+	bubble.Outside(func() {
+		if err := wasm.ChangeMemoryNodes(reset); err != nil {
+			failure = &Failure{Status: Internal, Message: err.Error()}
+		}
+	})
+	return failure
+}
+
 // library is an instance of the module with at most one handle, so that clients do not wait for each other.
 type library struct {
 	*wasm.Instance

@@ -2,7 +2,8 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 
 import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST, REPORT_IN_MEMORY } from "../constants";
 import { isInMemory, ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
-import { Host } from "./host";
+import { Host, memoryNodes } from "./host";
+import { MemoryDescriptor } from "./memory";
 import { now, type Event, type Moment, type Orders, type Questions } from "./protocol";
 import { counters, defaults, failure, inspection, logReport } from "./reports";
 import { setOptions, setRequest, wide } from "./settings";
@@ -164,6 +165,15 @@ export class Engine implements Orders, Questions {
     return host.withBytes(minReplicas, (first) => host.withBytes(ttl, (second) => host.withRoom(POINTER, (out) => parse(first, second, out))));
   }
 
+  resetMemory(url: string | undefined): Failure | undefined {
+    // Before the first node exists, any instance can check the URL.
+    const host = memoryNodes ?? this.#host;
+    const reset = (text: number): Failure | undefined => attempt(host, "reset_memory", [text]);
+    const failed = url === undefined ? reset(0) : host.withBytes(url, reset);
+    MemoryDescriptor.deliverAll();
+    return failed;
+  }
+
   beginClose(timeout: number, unused: number[]): void {
     (this.#closed ??= this.#awaitNodes(timeout, unused)).catch(this.onBroken);
   }
@@ -223,16 +233,7 @@ export class Engine implements Orders, Questions {
 
   /** Calls a function whose last parameter receives an error. */
   #try(name: string, ...values: (number | bigint)[]): Failure | undefined {
-    return this.#host.withRoom(POINTER, (out) => {
-      const status = this.#host.call(name, ...values, out);
-      if (status === 0) {
-        return undefined;
-      }
-      const error = this.#host.memory.readUInt32LE(out);
-      const copy = failure(this.#host, status, error);
-      this.#host.call("error_free", error);
-      return copy;
-    });
+    return attempt(this.#host, name, values);
   }
 
   #submitted(tag: number, failed: Failure | undefined): void {
@@ -293,4 +294,18 @@ export class Engine implements Orders, Questions {
       this.#events.push(event);
     }
   }
+}
+
+/** Calls a function whose last parameter receives an error. */
+function attempt(host: Host, name: string, values: (number | bigint)[]): Failure | undefined {
+  return host.withRoom(POINTER, (out) => {
+    const status = host.call(name, ...values, out);
+    if (status === 0) {
+      return undefined;
+    }
+    const error = host.memory.readUInt32LE(out);
+    const copy = failure(host, status, error);
+    host.call("error_free", error);
+    return copy;
+  });
 }

@@ -33,6 +33,11 @@ export class MemoryDescriptor {
     open.set(address, this.#peers);
   }
 
+  /** Delivers the notifications of all nodes, after a change that came through no connection. */
+  static deliverAll(): void {
+    open.forEach((peers) => peers.forEach((peer) => peer.#deliver()));
+  }
+
   progress(): number {
     return 0;
   }
@@ -50,13 +55,7 @@ export class MemoryDescriptor {
   /** Executes the commands, and delivers their replies and the notifications that they cause. */
   send(bytes: Buffer): number {
     this.nodes.withBytes(bytes, (...text) => this.nodes.call("memory_write", this.#connection, ...text));
-    for (const peer of this.#peers) {
-      const arrived = this.nodes.token("memory_read", peer.#connection);
-      if (arrived !== undefined) {
-        peer.#received = Buffer.concat([peer.#received, arrived]);
-        peer.onChange();
-      }
-    }
+    this.#peers.forEach((peer) => peer.#deliver());
     return bytes.length;
   }
 
@@ -66,5 +65,13 @@ export class MemoryDescriptor {
       open.delete(this.address);
     }
     this.nodes.call("memory_close", this.#connection);
+  }
+
+  #deliver(): void {
+    const arrived = this.nodes.token("memory_read", this.#connection);
+    if (arrived !== undefined) {
+      this.#received = Buffer.concat([this.#received, arrived]);
+      this.onChange();
+    }
   }
 }

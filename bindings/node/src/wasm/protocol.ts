@@ -34,9 +34,10 @@ export interface Questions {
   credentialsWanted(): number;
   isClosing(): boolean;
   setCredentials(node: number, ...login: Login): Failure | undefined;
-  /** These two come in place of `open`, for a client without a handle. */
+  /** These three come in place of `open`, for a client without a handle. */
   splitServers(list: string): string;
   parseDefaults(minReplicas: string, ttl: string): Defaults | Failure;
+  resetMemory(url: string | undefined): Failure | undefined;
   /** `unused`: leases of which the program has not heard. Returns the last reports. */
   close(timeout: number, unused: number[]): Promise<LogReport[]>;
 }

@@ -32,7 +32,7 @@ function giveUp(client: number, error: unknown): void {
 }
 
 function perform([client, , name, values]: Call): unknown {
-  const needsNoHandle = name === "splitServers" || name === "parseDefaults";
+  const needsNoHandle = name === "splitServers" || name === "parseDefaults" || name === "resetMemory";
   if (name === "open" || needsNoHandle) {
     compiled ??= compile(file);
     engines.set(client, new Engine(compiled, (events, at) => tell({ client, events, at }), (error) => giveUp(client, error)));

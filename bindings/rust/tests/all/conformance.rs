@@ -40,7 +40,8 @@ async fn the_crate_passes_the_shared_scenarios() {
     let again_in_memory: Vec<_> =
         scenarios.iter().filter(|scenario| !has_replica && runs_in_memory(scenario)).collect();
     assert!(has_replica || again_in_memory.len() >= 15, "only {} scenarios run in memory", again_in_memory.len());
-    let on_server = scenarios.iter().map(|scenario| (scenario, Some(node)));
+    let on_server =
+        scenarios.iter().filter(|scenario| scenario["in_memory"] != "only").map(|scenario| (scenario, Some(node)));
     for (scenario, node) in on_server.chain(again_in_memory.into_iter().map(|scenario| (scenario, None))) {
         let mut server = (scenario["own_server"] == true).then(OwnServer::start);
         let own_node = server.as_mut().map(|server| Node::given(&server.read_line()));
@@ -67,7 +68,9 @@ fn steps(scenario: &Value) -> impl Iterator<Item = Value> {
 }
 
 fn runs_in_memory(scenario: &Value) -> bool {
-    let is_wanted = scenario["in_memory"].as_str().is_none_or(|mark| mark == "thorough" && support::is_thorough());
+    let is_wanted = scenario["in_memory"]
+        .as_str()
+        .is_none_or(|mark| mark == "only" || mark == "thorough" && support::is_thorough());
     is_wanted && scenario["round_trip_ms"].is_null() && scenario["own_server"] != true
 }
 
@@ -404,6 +407,10 @@ impl<'a> Stage<'a> {
                 assert!((ttl_ms / 3 + 1..=step["max_ms"].as_i64().unwrap_or(ttl_ms)).contains(&left_ms), "{left_ms}");
             }
             "delete_key" => self.delete(key).await,
+            "reset_memory" => {
+                let failure = libredlock::reset_memory(Some(&self.url)).err().map(|error| error.kind());
+                assert_eq!(failure, (step["is"] == "invalid").then_some(ErrorKind::Invalid));
+            }
             "pause" => self.proxy.as_ref().expect("a proxy").pause(number(&step["ms"])),
             "sleep" => tokio::time::sleep(duration(&step["ms"])).await,
             "test_mode" => {

@@ -78,3 +78,10 @@ fn a_client_with_servers_cannot_be_told_to_lose_a_lock() {
     let error = Client::new([nobody.url()]).expect("a client").lose_lock("a").expect_err("no test mode");
     assert!(error.kind() == ErrorKind::Invalid && error.to_string().contains("test_mode"), "{error}");
 }
+
+#[test]
+fn losing_a_lock_in_memory_names_the_calls_that_work() {
+    let locks = Client::builder().server("memory://per-process/lose").build().expect("a client");
+    let message = locks.lose_lock("job").expect_err("no test mode").to_string();
+    assert!(message.contains("use reset_memory or unlock_token"), "{message}");
+}
