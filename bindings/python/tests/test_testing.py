@@ -40,13 +40,13 @@ with client.lock("orders/42", ttl=10):
 
 
 def test_the_tests_of_the_page_pass_in_memory(tmp_path):
-    first, second = [one for one in programs() if "memory://" in one]
-    (tmp_path / "test_page_in_memory.py").write_text(first + second)
+    fixture, first, second = [one for one in programs() if "memory" in one]
+    (tmp_path / "test_page_in_memory.py").write_text(fixture + first + second)
     assert pytest.main(["-q", "-p", "no:cacheprovider", str(tmp_path)]) == 0
 
 
 def test_the_fixture_of_the_page_needs_no_server(tmp_path):
-    [fixture] = [one for one in programs() if "fixture" in one]
+    [fixture] = [one for one in programs() if "testing.mode" in one]
     test = f"""
 from libredlock import Client
 def test_it():
