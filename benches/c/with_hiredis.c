@@ -9,8 +9,8 @@
 #include "../nodes.h"
 #include "contestant.h"
 
-/* On average, a retry follows after 100 ms, as in redis-py. */
-enum { RETRY_DELAY_US = 50000, RETRY_JITTER_US = 100000 };
+/* The average pause before a retry. The default is that of redis-py. */
+static int retry_delay_us = 100000;
 
 static const char RELEASE[] = "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0";
 
@@ -72,7 +72,9 @@ static size_t release(struct client *client, const char *name)
 
 void contestant_open(void)
 {
-    const char *urls = getenv("REDLOCK_NODES");
+    const char *urls = getenv("REDLOCK_NODES"), *retry_ms = getenv("BENCH_RETRY_MS");
+    if (retry_ms != NULL && atoi(retry_ms) > 0)
+        retry_delay_us = 1000 * atoi(retry_ms);
     if (urls == NULL || nodes_parse(&nodes, urls, NULL) != 0)
         errx(1, "REDLOCK_NODES must name the servers");
     printf("by hand on hiredis %d.%d.%d\n", HIREDIS_MAJOR, HIREDIS_MINOR, HIREDIS_PATCH);
@@ -87,7 +89,7 @@ void contestant_lock(unsigned caller, const char *name)
     for (size_t votes; (votes = ask_all(client, "SET %s %s NX PX %d", name, client->token, TTL_MS)) <= nodes.count / 2;) {
         if (votes > 0)
             release(client, name);
-        usleep(RETRY_DELAY_US + rand_r(&client->seed) % RETRY_JITTER_US);
+        usleep(retry_delay_us / 2 + rand_r(&client->seed) % retry_delay_us);
     }
 }
 

@@ -4,7 +4,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -15,11 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/go-redsync/redsync/v4"
-	redsyncredis "github.com/go-redsync/redsync/v4/redis"
-	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	redlock "github.com/libredlock/libredlock/bindings/go"
-	goredislib "github.com/redis/go-redis/v9"
 )
 
 // holdFunc waits for the lock with this name, runs the work, and releases the lock.
@@ -27,9 +22,16 @@ type holdFunc func(name string, work func())
 
 func main() {
 	log.SetFlags(0)
-	open := map[string]func() (string, holdFunc){"do": openRedlock, "redsync": openRedsync, "set-and-wait": openSetAndWait}[os.Args[len(os.Args)-1]]
+	open := map[string]func() (string, holdFunc){
+		"do":              openRedlock,
+		"do-on-8-clients": openEightClients,
+		"redsync":         openRedsync,
+		"redislock":       openRedislock,
+		"rueidislock":     openRueidislock,
+		"set-and-wait":    openSetAndWait,
+	}[os.Args[len(os.Args)-1]]
 	if open == nil {
-		log.Fatal("usage: bench-go do|redsync|set-and-wait")
+		log.Fatal("usage: bench-go do|do-on-8-clients|redsync|redislock|rueidislock|set-and-wait")
 	}
 	description, hold := open()
 	fmt.Println(description)
@@ -91,37 +93,6 @@ func openRedlock() (string, holdFunc) {
 			return nil
 		}))
 	}
-}
-
-func openRedsync() (string, holdFunc) {
-	var pools []redsyncredis.Pool
-	for url := range strings.SplitSeq(os.Getenv("REDLOCK_NODES"), ",") {
-		options, err := goredislib.ParseURL(url)
-		check(err)
-		pools = append(pools, goredis.NewPool(goredislib.NewClient(options)))
-	}
-	locks := redsync.New(pools...)
-	return "redsync " + versionOf("github.com/go-redsync/redsync/v4") + " with go-redis", func(name string, work func()) {
-		mutex := locks.NewMutex(name, redsync.WithExpiry(10*time.Second))
-		err := mutex.Lock()
-		for hasGivenUp(err) {
-			err = mutex.Lock()
-		}
-		check(err)
-		work()
-		if isReleased, err := mutex.Unlock(); !isReleased {
-			log.Fatal("not released: ", err)
-		}
-	}
-}
-
-func hasGivenUp(err error) bool {
-	if err == nil {
-		return false
-	}
-	var taken *redsync.ErrTaken
-	var partlyTaken *redsync.ErrNodeTaken
-	return errors.Is(err, redsync.ErrFailed) || errors.As(err, &taken) || errors.As(err, &partlyTaken)
 }
 
 func versionOf(module string) string {

@@ -6,6 +6,7 @@ import (
 	"log"
 	"math/rand/v2"
 	"os"
+	"path"
 	"slices"
 	"strconv"
 	"sync"
@@ -46,18 +47,27 @@ func jobs(hold holdFunc, prefix string, callers int, length time.Duration) time.
 	return sorted[len(sorted)/2]
 }
 
+// openEightClients spreads the callers evenly over eight clients, by the number at the end of their lock names.
+func openEightClients() (string, holdFunc) {
+	var clients [8]holdFunc
+	for i := range clients {
+		_, clients[i] = openRedlock()
+	}
+	return "libredlock", func(name string, work func()) {
+		caller, err := strconv.Atoi(path.Base(name))
+		check(err)
+		clients[caller%len(clients)](name, work)
+	}
+}
+
 // openSetAndWait takes free locks on one master, with SET and WAIT in one round trip and a connection of go-redis for each caller.
 func openSetAndWait() (string, holdFunc) {
-	options, err := goredislib.ParseURL(os.Getenv("REDLOCK_NODES"))
-	check(err)
-	// The default of ten connections for each processor would make callers queue behind each other's WAIT.
-	options.PoolSize = mostCallers
-	ctx, pool := context.Background(), goredislib.NewClient(options)
+	ctx, pool := context.Background(), openPool(os.Getenv("REDLOCK_NODES"))
 	release := goredislib.NewScript(`return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0`)
 	return "by hand on go-redis " + versionOf("github.com/redis/go-redis/v9"), func(name string, work func()) {
 		token := strconv.FormatUint(rand.Uint64(), 16)
 		batch := pool.Pipeline()
-		granted := batch.SetNX(ctx, name, token, 10*time.Second)
+		granted := batch.SetNX(ctx, name, token, ttl)
 		confirmed := batch.Do(ctx, "WAIT", 1, 1000)
 		_, err := batch.Exec(ctx)
 		check(err)

@@ -24,7 +24,12 @@ impl Contestant {
             "run" => (Contestant::Ours(Client::from_env().expect("servers in REDLOCK_SERVERS")), "libredlock"),
             "rslock" => {
                 let urls = var("REDLOCK_NODES").expect("servers in REDLOCK_NODES");
-                (Contestant::Rslock(LockManager::new(urls.split(',').collect())), "rslock 0.10.0")
+                let mut locks = LockManager::new(urls.split(',').collect());
+                if let Ok(average_ms) = var("BENCH_RETRY_MS").unwrap_or_default().parse::<u64>() {
+                    // It pauses for a random whole number of milliseconds below this limit.
+                    locks.set_retry(u32::MAX, Duration::from_millis(2 * average_ms + 1));
+                }
+                (Contestant::Rslock(locks), "rslock 0.10.0")
             }
             _ => panic!("no contestant is named {name:?}"),
         }
