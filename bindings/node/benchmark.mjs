@@ -5,8 +5,23 @@ import { createInterface } from "node:readline";
 import { setImmediate, setTimeout } from "node:timers/promises";
 
 import { Redis } from "ioredis";
+import { Mutex, RedlockMutex } from "redis-semaphore";
 
 import { Client } from "libredlock";
+
+/** Zero if a peer keeps its default. */
+const RETRY_MS = Number(process.env["BENCH_RETRY_MS"] ?? 0);
+
+/** @param {string} name */
+function describePeer(name) {
+  const { version } = JSON.parse(readFileSync(new URL(`node_modules/${name}/package.json`, import.meta.url), "utf8"));
+  return `${name} ${version.replace(/^v/, "")} with ioredis`;
+}
+
+function connectAll() {
+  const urls = String(process.env["REDLOCK_NODES"]).split(",");
+  return urls.map((url) => new Redis(url));
+}
 
 /** Returns the description of a contestant, and a function that waits for a lock, runs the work, and releases the lock.
  * @param {string | undefined} which
@@ -19,11 +34,10 @@ function contestant(which) {
   if (which === "redlock") {
     // Not by its literal name: the types of this package cannot be found through its `exports`.
     const { default: Redlock, ExecutionError } = createRequire(import.meta.url)(String("redlock"));
-    const { version } = JSON.parse(readFileSync(new URL("node_modules/redlock/package.json", import.meta.url), "utf8"));
-    const urls = String(process.env["REDLOCK_NODES"]).split(",");
-    const redlock = new Redlock(urls.map((url) => new Redis(url)));
+    const retries = RETRY_MS ? { retryCount: -1, retryDelay: RETRY_MS, retryJitter: RETRY_MS / 2 } : {};
+    const redlock = new Redlock(connectAll(), retries);
     return [
-      `redlock ${version.replace(/^v/, "")} with ioredis`,
+      describePeer(which),
       async (name, work) => {
         let hasLocked = false;
         while (!hasLocked) {
@@ -39,12 +53,28 @@ function contestant(which) {
       },
     ];
   }
+  if (which === "redis-semaphore") {
+    const nodes = connectAll();
+    const only = nodes.length === 1 && nodes[0];
+    const options = { acquireTimeout: Infinity, ...(RETRY_MS ? { retryInterval: RETRY_MS } : {}) };
+    // It gives its holders no signal, so it does not pay for one.
+    const { signal } = new AbortController();
+    return [
+      describePeer(which),
+      async (name, work) => {
+        const mutex = only ? new Mutex(only, name, options) : new RedlockMutex(nodes, name, options);
+        await mutex.acquire();
+        await work(signal);
+        await mutex.release();
+      },
+    ];
+  }
   throw new Error(`no contestant is named ${which}`);
 }
 
 const [description, hold] = contestant(process.argv[2]);
 
-/** It looks at its signal, so that both contestants have to create one.
+/** It looks at its signal, so that a contestant that offers one has to create it.
  * @param {AbortSignal} signal */
 async function yieldOnce(signal) {
   await setImmediate();

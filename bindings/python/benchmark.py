@@ -14,6 +14,8 @@ from importlib.metadata import version
 from typing import Any, Callable, Iterator, List, Tuple
 
 TTL = 10
+#: In seconds, or 0 if a peer keeps its default.
+RETRY_DELAY = int(os.environ.get("BENCH_RETRY_MS") or 0) / 1000
 
 #: Returns the context manager that holds the lock with a name.
 Locker = Callable[[str], Any]
@@ -39,13 +41,23 @@ def contestant(name: str, is_async: bool) -> Tuple[str, Locker]:
 
         [url] = urls
         client = (redis.asyncio if is_async else redis).from_url(url)
-        return f"redis-py {version('redis')} with hiredis", partial(client.lock, timeout=TTL)
+        retries = {"sleep": RETRY_DELAY} if RETRY_DELAY else {}
+        return f"redis-py {version('redis')} with hiredis", partial(client.lock, timeout=TTL, **retries)
+    if name == "python-redis-lock":
+        import redis
+        import redis_lock
+
+        [url] = urls
+        # A waiter blocks in BLPOP for up to a TTL, which the default timeout of redis-py would cut short.
+        client = redis.from_url(url, socket_timeout=2 * TTL)
+        return f"python-redis-lock {version('python-redis-lock')} with hiredis", partial(redis_lock.Lock, client, expire=TTL)
     if name == "redlock-ng":
         from redlock import AsyncRedlock, Redlock, RedlockConfig
 
         config = RedlockConfig(masters=urls, socket_timeout=2, socket_connect_timeout=2)
+        retries = {"retry_delay_min": RETRY_DELAY / 2, "retry_delay_max": 1.5 * RETRY_DELAY} if RETRY_DELAY else {}
         # Without `blocking`, it would enter the block even if it has not got the lock.
-        locker = partial((AsyncRedlock if is_async else Redlock)(config).lock, ttl=TTL * 1000, blocking=True)
+        locker = partial((AsyncRedlock if is_async else Redlock)(config, **retries).lock, ttl=TTL * 1000, blocking=True)
         return f"redlock-ng {version('redlock-ng')} with hiredis", locker
     sys.exit(f"no contestant is named {name!r}")
 

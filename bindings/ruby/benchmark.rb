@@ -3,8 +3,9 @@
 # The Ruby contestants of benches/languages, which describes the protocol: benchmark.rb CONTESTANT
 
 RELEASE = 'if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) end'
-# The default pause of redlock-rb between two attempts, in seconds.
-RETRY_DELAY = 0.2..0.25
+RETRY_MS = ENV["BENCH_RETRY_MS"].to_f
+# The pause between two attempts, in seconds. The default is that of redlock-rb.
+RETRY_DELAY = RETRY_MS.zero? ? 0.2..0.25 : (RETRY_MS * 0.0005)..(RETRY_MS * 0.0015)
 
 def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
 
