@@ -16,15 +16,20 @@ endforeach()
 
 # A language or a version would add variables to the cache of the parent project.
 project(redlock LANGUAGES NONE)
-string(COMPARE EQUAL "${CMAKE_SOURCE_DIR}" "${CMAKE_CURRENT_SOURCE_DIR}" top_level)
-if(top_level AND REDLOCK_RUST_TARGET AND CMAKE_C_COMPILER)
-    # Finds the binutils of a cross-compiler, which the static library needs.
-    enable_language(C)
+string(COMPARE EQUAL "${CMAKE_SOURCE_DIR}" "${CMAKE_CURRENT_SOURCE_DIR}" package_by_default)
+# The package contains the static library, which needs the binutils of the target. CMake finds them through the compiler.
+if(package_by_default AND REDLOCK_RUST_TARGET)
+    if(CMAKE_C_COMPILER)
+        enable_language(C)
+    elseif(NOT REDLOCK_INSTALL_PACKAGE)
+        set(package_by_default OFF)
+        message(STATUS "libredlock installs only the shared library. For the rest, set CMAKE_C_COMPILER and REDLOCK_INSTALL_PACKAGE=ON.")
+    endif()
 endif()
 
 option(REDLOCK_TLS "Support rediss:// and valkeys:// URLs" ON)
 option(REDLOCK_INSTALL "Install the shared library with the parent project" ON)
-option(REDLOCK_INSTALL_PACKAGE "Install both libraries, the headers, and the files for find_package and pkg-config" ${top_level})
+option(REDLOCK_INSTALL_PACKAGE "Install both libraries, the headers, and the files for find_package and pkg-config" ${package_by_default})
 if(NOT DEFINED REDLOCK_RUST_TARGET)
     set(REDLOCK_RUST_TARGET "" CACHE STRING "The Rust target for cross-compiling, such as aarch64-unknown-linux-gnu")
 endif()
