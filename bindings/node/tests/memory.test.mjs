@@ -110,17 +110,18 @@ test("the_test_mode_takes_precedence_over_memory", async () => {
 });
 
 test("a_reset_with_a_wrong_argument_empties_nothing", async () => {
-  const url = `${MEMORY}/${newName()}`;
+  const name = newName();
+  const url = `${MEMORY}/${name}`;
   const client = new Client(url);
-  const lease = await client.lock("job", { ttl: 60_000 });
+  const lease = await client.lock(name, { ttl: 60_000 });
   for (const wrong of ["", "memory://", url + "x".repeat(2 << 20)]) {
     assert.throws(() => testing.resetMemory(wrong), { code: "INVALID" });
   }
   for (const wrong of [null, client, `${url}\0`]) {
     assert.throws(() => testing.resetMemory(/** @type {string} */ (wrong)), TypeError);
   }
-  assert.throws(() => testing.lose("job"), /in memory, use testing.resetMemory/);
-  assert.equal(await client.tryLock("job"), undefined);
+  assert.throws(() => testing.lose(name), /in memory, use testing.resetMemory/);
+  assert.equal(await client.tryLock(name), undefined);
   await lease.release();
   await client.close();
 });
