@@ -26,13 +26,13 @@ export function conceal<K extends string, T extends Record<K, Collection>>(owner
     printPositions(value, clients);
     Object.defineProperty(owner, name, { get: () => value, set: (next: Collection) => void (value = next) });
   }
-  return Object.defineProperty(owner, inspect.custom, { value: () => printable(owner, clients) });
+  return Object.defineProperty(owner, inspect.custom, { value: () => printable(owner, names, clients) });
 }
 
 /** Also covers a collection that the program has put in place of ours. */
-function printable(owner: object, clients: Server[]): object {
+function printable(owner: object, names: string[], clients: Server[]): object {
   const shown = (value: unknown): unknown => (value instanceof Set || value instanceof Map ? withPositions(value as Collection, clients) : value);
-  return Object.fromEntries(Object.entries(owner).map(([name, value]) => [name, shown(value)]));
+  return Object.fromEntries(Object.entries(owner).map(([name, value]) => [name, names.includes(name) ? shown(value) : value]));
 }
 
 function withPositions(servers: Collection, clients: Server[]): Set<string> | Map<string, Error> {
