@@ -1,6 +1,6 @@
 //! A holder whose server comes back before its user has all permissions, or with fewer permissions for good.
 
-use std::thread::sleep;
+use std::thread::{self, sleep};
 use std::time::Duration;
 
 use modelled::engine::{Lease, LockRequest, Options, Redlock};
@@ -112,23 +112,49 @@ fn an_early_connection_that_has_lost_nothing_useful_is_kept() {
             for _ in 0..3 {
                 restart(node, servers::start, after);
                 sleep(MOMENT);
+                let logins = calls(node, "hello");
                 assert_eq!(node.client_list().len(), 1, "{after}");
                 sleep(BACK_OFF);
+                assert_eq!(calls(node, "hello"), logins, "{after}");
             }
         });
     }
 }
 
 #[test]
-fn tracking_that_is_lost_for_good_delays_only_one_restoration() {
+fn a_missing_permission_that_locks_do_not_need_delays_no_restoration() {
+    for rule in ["-info", "-client|tracking"] {
+        explore(5, move || {
+            let node = &Cluster::start(1)[0];
+            let (_handle, lease) = hold(node);
+            restart(node, servers::start_empty, rule);
+            sleep(MOMENT);
+            assert!(node.get("job").is_some(), "{rule}");
+            sleep(BACK_OFF);
+            lease.unlock().expect("still ours");
+        });
+    }
+}
+
+#[test]
+fn no_call_fails_while_an_early_connection_is_replaced() {
     explore(5, || {
         let node = &Cluster::start(1)[0];
-        let _held = hold(node);
-        for limit in [BACK_OFF, MOMENT] {
-            restart(node, servers::start_empty, "-client|tracking");
-            sleep(limit);
-            assert!(node.get("job").is_some());
-        }
+        let (handle, lease) = hold(node);
+        restart(node, servers::start_empty, "-client|tracking");
+        sleep(MOMENT);
+        set_user(node, "+@all");
+        // The regular attempt falls due while this request is in flight.
+        sleep(Duration::from_millis(500));
+        node.stop();
+        thread::scope(|scope| {
+            scope.spawn(|| handle.lock(&request("other")).expect("free").unlock().expect("ours"));
+            sleep(Duration::from_millis(500));
+            node.cont();
+        });
+        sleep(MOMENT);
+        assert_eq!((calls(node, "hello"), handle.stats().expect("open").attempts), (2, 2));
+        assert_held_and_watched(node, &lease);
     });
 }
 
@@ -140,7 +166,7 @@ fn a_permission_that_is_lost_for_good_causes_no_loop_and_few_refusals() {
         restart(node, servers::start, "-info");
         sleep(Duration::from_secs(100));
         assert_eq!(calls(node, "hello"), 3, "the first login, an early one, and a regular attempt");
-        for is_asked in [true, true, false, false] {
+        for is_asked in [true, false, false] {
             let before = calls(node, "info");
             reconnect(node);
             lease.extend(90_000).expect("still ours");

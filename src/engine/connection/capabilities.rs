@@ -67,12 +67,14 @@ impl Capabilities {
         self.answered
     }
 
-    /// Whether the handshake that ended with `greeting` was refused a useful command that the last connection had. If the
-    /// server also hides its `run_id`, earlier connections count too, because a restart between two connections without
-    /// a `run_id` goes unnoticed.
+    /// Whether the handshake that ended with `greeting` was refused a useful command that a recent connection had.
     pub(super) fn has_lost_permissions(&self, greeting: &Greeting) -> bool {
-        let expected = if greeting.info.run_id.is_empty() { self.recently_permitted() } else { self.permitted[0] };
-        greeting.refused.without_labels().meets(expected)
+        greeting.refused.without_labels().meets(self.recently_permitted())
+    }
+
+    /// Whether a restart would go unnoticed, because neither this connection nor the last one has learned the `run_id`.
+    pub(super) fn hides_restart(&self, greeting: &Greeting) -> bool {
+        self.run_id.is_empty() && greeting.info.run_id.is_empty()
     }
 
     fn recently_permitted(&self) -> Steps {

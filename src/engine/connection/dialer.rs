@@ -116,6 +116,8 @@ pub(super) struct Dialer {
     interrupted_back_off: Option<(u64, Redial)>,
     /// If a port check has made the current connection: the end of the back-off that it has cut short. Otherwise 0.
     early_until_mono_ns: u64,
+    /// The same time, if the user had fewer permissions on that connection than before. It is replaced then.
+    pub(super) replace_mono_ns: Option<u64>,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
     abandoned: Option<Identity>,
@@ -144,6 +146,7 @@ impl Dialer {
             port_check: None,
             interrupted_back_off: None,
             early_until_mono_ns: 0,
+            replace_mono_ns: None,
             abandoned: None,
             abandoned_importer: None,
             redial: Redial::default(),
@@ -372,17 +375,24 @@ impl Dialer {
                     self.dial_again(now, registration);
                     return Ok(None);
                 }
-                let begun_mono_ns = *since_mono_ns;
-                self.require_permissions_if_early(&greeting)?;
+                if self.interrupted_back_off.is_some()
+                    && self.capabilities.has_lost_permissions(&greeting)
+                    && self.capabilities.hides_restart(&greeting)
+                {
+                    // A holder would not restore its key on this connection, but it may on the next regular one.
+                    return Err(Fault::new(FaultKind::Refused, "is back, but the user lacks some permissions"));
+                }
                 if greeting.info.is_replica {
                     // A host name may resolve to the addresses of a master and of its replicas. This address led to a
                     // replica, so the next connection tries another one.
                     self.endpoint.was_wrong();
                 }
                 self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
-                self.capabilities.greeted(begun_mono_ns, &mut greeting);
-                self.redial.is_up(begun_mono_ns);
-                self.early_until_mono_ns = self.interrupted_back_off.take().map_or(0, |(until_ns, _)| until_ns);
+                self.capabilities.greeted(*since_mono_ns, &mut greeting);
+                self.redial.is_up(*since_mono_ns);
+                let regular_mono_ns = self.interrupted_back_off.take().map(|(until_ns, _)| until_ns);
+                self.early_until_mono_ns = regular_mono_ns.unwrap_or(0);
+                self.replace_mono_ns = regular_mono_ns.filter(|_| self.capabilities.has_lost_permissions(&greeting));
                 self.renewal.accepted();
                 self.abandoned = None;
                 let Phase::Greeting { mut channel, .. } = self.take_phase() else { return Ok(None) };

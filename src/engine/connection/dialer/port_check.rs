@@ -9,7 +9,6 @@ use crate::core::request::{Fault, FaultKind};
 use crate::core::time::Now;
 use crate::engine::connection::registration::Registration;
 use crate::net::stream::{Stage, Stream};
-use crate::redis::handshake::Greeting;
 
 /// The port checks between two connection attempts.
 pub(super) struct PortCheck {
@@ -74,15 +73,6 @@ impl Dialer {
         if now.mono_ns < self.early_until_mono_ns && fault.text.starts_with("NOPERM") {
             fault.kind = FaultKind::Refused;
         }
-    }
-
-    /// Fails an attempt that a check has brought forward if the user has fewer permissions than before. The connection would
-    /// lack those commands for as long as it lasts, so the next regular attempt decides.
-    pub(super) fn require_permissions_if_early(&self, greeting: &Greeting) -> Result<(), Fault> {
-        if self.interrupted_back_off.is_some() && self.capabilities.has_lost_permissions(greeting) {
-            return Err(Fault::new(FaultKind::Refused, "is back, but the user has fewer permissions than before"));
-        }
-        Ok(())
     }
 
     /// Aborts the check in progress, and schedules no further one.
