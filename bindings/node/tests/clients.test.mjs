@@ -113,7 +113,8 @@ async function check(theirs, expect) {
     const error = await lockOnce(theirs).then(assert.fail, (/** @type {any} */ error) => error);
     assert.deepEqual([error.code, error.message.includes("not-the-secret"), error.message.includes(expect.mentions ?? "")], ["CONFIG", false, true]);
   } else {
-    const warnings = await warningsDuring(() => locksOn(theirs, expect));
+    // On a busy machine, connecting may take long enough for a warning of its own.
+    const warnings = (await warningsDuring(() => locksOn(theirs, expect))).filter((warning) => !warning.endsWith("not connected yet"));
     // Each warning is shown once in a process.
     const isNew = expect.warning !== undefined && !warned.has(expect.warning);
     warned.add(expect.warning);

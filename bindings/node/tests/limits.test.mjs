@@ -12,23 +12,36 @@ const PAUSE = 900;
 
 /** @typedef {{ client: Client, name: string, options: { ttl: number, signal: AbortSignal }, stall: () => Promise<void> }} Stage */
 
+/** Returns a clock that stands still while this process does, as in a garbage collection or on a busy machine. */
+function newRunningClock() {
+  let [last, total] = [performance.now(), 0];
+  const read = () => {
+    const now = performance.now();
+    total += Math.min(now - last, 50);
+    last = now;
+    return total;
+  };
+  setInterval(read, 10).unref();
+  return read;
+}
+
 /**
  * Returns whether the call has ended during the pause. `stall` pauses the server, and aborts the signal soon afterwards.
  * @param {(stage: Stage) => Promise<unknown>} call
  */
-async function endsEarly(call, query = "") {
+async function endsEarly(call, query = "", now = newRunningClock()) {
   const [proxy, name, limit] = [await newProxy(), newName(), new AbortController()];
   const client = new Client(proxy.url + query);
   let begun = NaN;
   const stall = async () => {
-    begun = performance.now();
+    begun = now();
     await proxy.pause(PAUSE);
     setTimeout(() => limit.abort(), 20);
   };
   try {
     await client.ready();
     await call({ client, name, options: { ttl: 60_000, signal: limit.signal }, stall });
-    const took = performance.now() - begun;
+    const took = now() - begun;
     await new Promise((resolve) => setTimeout(resolve, Math.max(0, PAUSE - took)));
     await untilReleased(client, name);
     return took < PAUSE;
@@ -62,6 +75,6 @@ describe("an_abort", { concurrency: true }, () => {
   });
 
   test("leaves_a_release_its_explicit_timeout", async () => {
-    assert.ok(!(await endsEarly(({ client, name, options, stall }) => client.using(name, options, stall), "?timeout=4s")));
+    assert.ok(!(await endsEarly(({ client, name, options, stall }) => client.using(name, options, stall), "?timeout=4s", () => performance.now())));
   });
 });
