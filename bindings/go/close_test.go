@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -173,22 +174,28 @@ func TestShutdownTellsTheHolderBeforeTheNextOne(t *testing.T) {
 
 func TestShutdownEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	urls := []string{newServer(t).url()}
-	c := clientOf(t, urls, redlock.WithNodeTimeout(time.Minute), redlock.WithStallTimeout(time.Minute))
-	defer runtime.KeepAlive(lock(t, c, t.Name(), redlock.WithTTL(10*time.Minute)))
-	const pause = 3 * time.Second
-	began := time.Now()
-	commandTo(t, urls[0], "CLIENT", "PAUSE", fmt.Sprint(pause.Milliseconds()), "ALL")
-	ctx, cancel := context.WithCancel(context.Background())
-	time.AfterFunc(20*time.Millisecond, cancel)
-	is(t, c.Shutdown(ctx), redlock.ErrUnknown, context.Canceled)
-	c.Close()
-	if time.Since(began) >= pause {
-		t.Error("it waited for the nodes")
+	// The context ends before or after the close has begun. In the first case, the connection is closed at once.
+	for _, delay := range []time.Duration{0, 20 * time.Millisecond} {
+		s := newServer(t)
+		urls := []string{s.url()}
+		c := clientOf(t, urls, redlock.WithNodeTimeout(time.Minute), redlock.WithStallTimeout(time.Minute))
+		lock(t, c, t.Name(), redlock.WithTTL(10*time.Minute))
+		// Not CLIENT PAUSE, under which the server discards the commands of a connection that is closed.
+		is(t, s.process.Process.Signal(syscall.SIGSTOP), nil)
+		began := time.Now()
+		ctx, cancel := context.WithCancel(context.Background())
+		if time.AfterFunc(delay, cancel); delay == 0 {
+			<-ctx.Done()
+		}
+		is(t, c.Shutdown(ctx), redlock.ErrUnknown, context.Canceled)
+		c.Close()
+		if time.Since(began) >= 3*time.Second {
+			t.Error("it waited for the nodes")
+		}
+		is(t, s.process.Process.Signal(syscall.SIGCONT), nil)
+		// The releases were sent nevertheless.
+		isFree(t, clientOf(t, urls))
 	}
-	commandTo(t, urls[0], "PING") // waits for the end of the pause
-	// The releases were sent nevertheless.
-	isFree(t, clientOf(t, urls))
 }
 
 type lockedBuffer struct {
