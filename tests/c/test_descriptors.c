@@ -70,6 +70,8 @@ static void without_descriptors_calls_fail_and_later_they_work(void **state)
 
     assert_true(count < 256);
     assert_int_equal(errno, EMFILE);
+    /* Uptimes have whole seconds, so a server that has just started and was out of reach may look as if it had restarted. */
+    OK(redlock_options_set_restart_guard(options, REDLOCK_GUARD_OFF));
     /* A handle that is connected needs no more descriptors. */
     fixture_release(fixture_take(early, cluster_resource("early"), 30000));
     /* A new handle fails immediately, or has no connections. */
