@@ -75,6 +75,22 @@ fn a_port_check_before_the_permissions_costs_neither_the_key_nor_notifications()
 }
 
 #[test]
+fn the_second_handshake_needs_no_new_connection() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (_handle, lease) = hold(node);
+        restart(node, servers::start_empty, "-client|tracking");
+        sleep(MOMENT);
+        let connections = node.client_list();
+        assert_eq!(connections.len(), 1);
+        set_user(node, "+@all");
+        sleep(BACK_OFF);
+        assert_eq!(node.client_list(), connections);
+        assert_held_and_watched(node, &lease);
+    });
+}
+
+#[test]
 fn commands_that_a_regular_attempt_was_refused_return_with_the_next_connection() {
     for rule in ["-@all", "-client|tracking"] {
         explore(5, move || {
@@ -137,7 +153,7 @@ fn a_missing_permission_that_locks_do_not_need_delays_no_restoration() {
 }
 
 #[test]
-fn no_call_fails_while_an_early_connection_is_replaced() {
+fn no_call_fails_while_the_handshake_is_repeated() {
     explore(5, || {
         let node = &Cluster::start(1)[0];
         let (handle, lease) = hold(node);

@@ -116,8 +116,10 @@ pub(super) struct Dialer {
     interrupted_back_off: Option<(u64, Redial)>,
     /// If a port check has made the current connection: the end of the back-off that it has cut short. Otherwise 0.
     early_until_mono_ns: u64,
-    /// The same time, if the user had fewer permissions on that connection than before. It is replaced then.
-    pub(super) replace_mono_ns: Option<u64>,
+    /// The same time, if the user had fewer permissions on that connection than before. Its handshake is repeated then.
+    pub(super) second_handshake_mono_ns: Option<u64>,
+    /// An open connection that has already logged in. The next attempt uses it instead of making a new one.
+    logged_in: Option<Box<Channel>>,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
     abandoned: Option<Identity>,
@@ -146,7 +148,8 @@ impl Dialer {
             port_check: None,
             interrupted_back_off: None,
             early_until_mono_ns: 0,
-            replace_mono_ns: None,
+            second_handshake_mono_ns: None,
+            logged_in: None,
             abandoned: None,
             abandoned_importer: None,
             redial: Redial::default(),
@@ -195,6 +198,9 @@ impl Dialer {
             return self.check_port(now, registration, until_mono_ns);
         }
         self.end_port_checks(registration);
+        if let Some(channel) = self.logged_in.take() {
+            return Some(self.greet_again(now, registration, *channel));
+        }
         match &mut self.phase {
             Phase::Unprovided { until_mono_ns, .. } if now.mono_ns < *until_mono_ns => None,
             Phase::Unprovided { fault, .. } => {
@@ -312,6 +318,23 @@ impl Dialer {
         self.flush(registration).err().and_then(|fault| self.fail(now, registration, fault))
     }
 
+    /// Takes an idle connection back, so that the next attempt repeats the handshake on it.
+    pub(super) fn take_back(&mut self, now: Now, channel: Channel) {
+        self.logged_in = Some(Box::new(channel));
+        // The server works, so that attempt needs no pause.
+        self.redial.was_of_use();
+        self.back_off(now);
+    }
+
+    fn greet_again(&mut self, now: Now, registration: &mut Registration, mut channel: Channel) -> Dialled {
+        self.redial.dialled(now);
+        self.login.leave_out = self.capabilities.leave_out(now.mono_ns);
+        let handshake = Box::new(Handshake::repeated(&self.login, &mut channel.outgoing));
+        self.phase = Phase::Greeting { channel, handshake, since_mono_ns: now.mono_ns };
+        registration.interest_changed();
+        self.flush(registration).err().and_then(|fault| self.fail(now, registration, fault)).unwrap_or(Dialled::Begun)
+    }
+
     /// The channel of the new connection while its handshake is in progress; `None` at any other time.
     pub(super) fn channel(&self) -> Option<&Channel> {
         match &self.phase {
@@ -392,7 +415,8 @@ impl Dialer {
                 self.redial.is_up(*since_mono_ns);
                 let regular_mono_ns = self.interrupted_back_off.take().map(|(until_ns, _)| until_ns);
                 self.early_until_mono_ns = regular_mono_ns.unwrap_or(0);
-                self.replace_mono_ns = regular_mono_ns.filter(|_| self.capabilities.has_lost_permissions(&greeting));
+                self.second_handshake_mono_ns =
+                    regular_mono_ns.filter(|_| self.capabilities.has_lost_permissions(&greeting));
                 self.renewal.accepted();
                 self.abandoned = None;
                 let Phase::Greeting { mut channel, .. } = self.take_phase() else { return Ok(None) };
@@ -478,6 +502,7 @@ impl Dialer {
     pub(super) fn close(&mut self, registration: &mut Registration) {
         self.end_port_checks(registration);
         registration.withdraw();
+        self.logged_in = None;
         self.take_phase();
     }
 
