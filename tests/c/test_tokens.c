@@ -23,7 +23,9 @@ static void another_process_can_extend_and_release_by_token(void **state)
     struct fixture *f = *state;
     const char *resource = cluster_resource("handed-over");
     redlock_t *other = fixture_handle(f->cluster, NULL);
-    redlock_lease_t *lease = fixture_take(f->rl, resource, 10000);
+    /* Under valgrind, the first calls of a program take seconds on a busy machine. */
+    const uint64_t ttl_ms = 30000 * cluster_slowness();
+    redlock_lease_t *lease = fixture_take(f->rl, resource, ttl_ms);
     const char *token = redlock_lease_token(lease, NULL);
     redlock_error_t *error = NULL;
 
@@ -32,10 +34,10 @@ static void another_process_can_extend_and_release_by_token(void **state)
     redlock_error_free(error);
     assert_int_equal(redlock_unlock_token(other, resource, "wrong", NULL), REDLOCK_E_LOST);
     assert_true(cluster_wait_holding(f->cluster, resource, FIXTURE_NODES, 2000));
-    OK(redlock_extend_token(other, resource, token, 60000, NULL));
-    for (int i = 0; i < 500 && shortest_life_ms(f, resource) <= 50000; i++)
+    OK(redlock_extend_token(other, resource, token, 2 * ttl_ms, NULL));
+    for (int i = 0; i < 500 && shortest_life_ms(f, resource) <= (long)ttl_ms; i++)
         cluster_sleep_ms(10);
-    assert_in_range(shortest_life_ms(f, resource), 50000, 60000);
+    assert_in_range(shortest_life_ms(f, resource), ttl_ms + 1, 2 * ttl_ms);
     OK(redlock_extend_token(other, resource, token, 1, NULL));
     OK(redlock_unlock_token(other, resource, token, NULL));
     assert_true(cluster_wait_holding(f->cluster, resource, 0, 2000));
