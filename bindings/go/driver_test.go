@@ -71,3 +71,29 @@ func TestALossDuringShutdownIsLoggedEvenIfItsEventComesLate(t *testing.T) {
 		}
 	}
 }
+
+func TestACloseInTheMiddleOfUnlockIsNoLoss(t *testing.T) {
+	urls := strings.Split(os.Getenv("REDLOCK_TEST_NODES"), ",")
+	// The second client gets the lock only if the first one has released it.
+	for range 2 {
+		c, err := New(urls, WithNodeTimeout(2*time.Second), WithRestartGuard(GuardOff))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		lease, err := c.Lock(ctx, t.Name(), WithTTL(10*time.Minute))
+		if err != nil {
+			t.Fatal(err)
+		}
+		// This is the first step of Unlock.
+		lease.state.end(ErrReleased, nil)
+		// With a context that has ended, Shutdown begins the close and does not wait for it.
+		cancel()
+		_ = c.Shutdown(ctx)
+		if err := lease.Unlock(); !errors.Is(err, ErrClosed) || errors.Is(err, ErrLost) {
+			t.Fatal(err)
+		}
+	}
+}

@@ -233,6 +233,11 @@ func (s *leaseState) free() {
 // releaseUnused releases and frees a lease under which no function runs, because its client shuts down.
 func (s *leaseState) releaseUnused() {
 	s.mu.Lock()
+	if s.ended == ErrReleased {
+		// Unlock or Detach has begun, and will free the lease. Unlock would report a loss if its handle were gone.
+		s.mu.Unlock()
+		return
+	}
 	// A lease that has run out is only freed, because another process may have extended its key by token.
 	if s.handle.RemainingMs() > 0 {
 		s.handle.UnlockNowait()
