@@ -153,7 +153,7 @@ func (e *engine) finishClose(timeoutMs int64, unfinished *capi.Failure) {
 	}
 	// Freeing a lost lease would release its keys under a function that still runs, but a closed handle sends nothing.
 	for _, s := range e.fail(capi.Closed) {
-		s.free()
+		s.freeForClose()
 	}
 	// Leases that were acquired in the meantime are in the final events.
 	e.dispatchRest()

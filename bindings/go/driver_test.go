@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"os"
@@ -73,27 +74,24 @@ func TestALossDuringShutdownIsLoggedEvenIfItsEventComesLate(t *testing.T) {
 }
 
 func TestACloseInTheMiddleOfUnlockIsNoLoss(t *testing.T) {
-	urls := strings.Split(os.Getenv("REDLOCK_TEST_NODES"), ",")
-	// The second client gets the lock only if the first one has released it.
-	for range 2 {
-		c, err := New(urls, WithNodeTimeout(2*time.Second), WithRestartGuard(GuardOff))
+	for name, closeClient := range map[string]func(*Client){
+		"Close":    func(c *Client) { c.Close() },
+		"Shutdown": func(c *Client) { _ = c.Shutdown(t.Context()) },
+	} {
+		c, err := New(strings.Split(os.Getenv("REDLOCK_TEST_NODES"), ","), WithNodeTimeout(2*time.Second), WithRestartGuard(GuardOff))
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		lease, err := c.Lock(ctx, t.Name(), WithTTL(10*time.Minute))
+		// Close releases nothing, so each run needs a name of its own.
+		lease, err := c.Lock(t.Context(), t.Name()+rand.Text(), WithTTL(time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
 		// This is the first step of Unlock.
 		lease.state.end(ErrReleased, nil)
-		// With a context that has ended, Shutdown begins the close and does not wait for it.
-		cancel()
-		_ = c.Shutdown(ctx)
+		closeClient(c)
 		if err := lease.Unlock(); !errors.Is(err, ErrClosed) || errors.Is(err, ErrLost) {
-			t.Fatal(err)
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -180,6 +180,9 @@ func (s *leaseState) endedAs() (int32, *capi.Failure) {
 	if status, ok := s.ended.(code); ok {
 		return int32(status), s.loss
 	}
+	if s.isTakenByClose.Load() {
+		return capi.Closed, nil
+	}
 	return capi.Lost, &capi.Failure{Message: "already released"}
 }
 

@@ -41,6 +41,8 @@ type leaseState struct {
 	// handle stays after a loss, because freeing it would release the remaining keys while the holder may still be at work.
 	handle  capi.Lease
 	isTaken bool
+	// isTakenByClose means that Close or Shutdown has taken the handle, perhaps after Unlock had begun.
+	isTakenByClose atomic.Bool
 	// isExpiring means that Shutdown has stopped the extensions. The library then no longer reports a loss.
 	isExpiring bool
 	ended      error // nil while it is held
@@ -233,14 +235,19 @@ func (s *leaseState) free() {
 // releaseUnused releases and frees a lease under which no function runs, because its client shuts down.
 func (s *leaseState) releaseUnused() {
 	s.mu.Lock()
-	if s.ended == ErrReleased {
-		// Unlock or Detach has begun, and will free the lease. Unlock would report a loss if its handle were gone.
-		s.mu.Unlock()
-		return
-	}
 	// A lease that has run out is only freed, because another process may have extended its key by token.
 	if s.handle.RemainingMs() > 0 {
 		s.handle.UnlockNowait()
+	}
+	s.mu.Unlock()
+	s.freeForClose()
+}
+
+// freeForClose gives up the handle because the client is being closed.
+func (s *leaseState) freeForClose() {
+	s.mu.Lock()
+	if !s.isTaken {
+		s.isTakenByClose.Store(true)
 	}
 	s.mu.Unlock()
 	s.free()
