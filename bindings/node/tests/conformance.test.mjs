@@ -324,6 +324,10 @@ class Adapter {
     const server = own_server ? await newServer() : undefined;
     const adapter = new Adapter(name, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms), server, scenario, isInMemory);
     try {
+      // This connects in advance. On a busy machine, that could use up the time for which a step expects a key to last.
+      if (round_trip_ms !== undefined) {
+        await adapter.#admin.exists(name);
+      }
       for (const step of JSON.parse(JSON.stringify(steps).replaceAll("$id", name))) {
         await Reflect.apply(Reflect.get(adapter, step["do"]), adapter, [{ ...step, ...step["except"]?.node }]);
       }
