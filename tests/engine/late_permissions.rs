@@ -3,6 +3,7 @@
 use std::thread::{self, sleep};
 use std::time::Duration;
 
+use modelled::core::report::Status;
 use modelled::engine::{Lease, LockRequest, Options, Redlock};
 use modelled::explore::explore;
 use modelled::fixture::{Cluster, Node};
@@ -170,6 +171,84 @@ fn no_call_fails_while_the_handshake_is_repeated() {
         });
         sleep(MOMENT);
         assert_eq!((calls(node, "hello"), handle.stats().expect("open").attempts), (2, 2));
+        assert_held_and_watched(node, &lease);
+    });
+}
+
+/// Lets the holder log in early, and then gives it all permissions. Returns the server's connections.
+fn log_in_early(node: &Node) -> Vec<String> {
+    restart(node, servers::start_empty, "-client|tracking");
+    sleep(MOMENT);
+    set_user(node, "+@all");
+    assert!(node.get("job").is_some());
+    node.client_list()
+}
+
+fn hang_until_second_handshake(node: &Node) {
+    node.stop();
+    sleep(Duration::from_millis(800));
+}
+
+#[test]
+fn a_server_that_hangs_in_the_second_handshake_costs_no_connection() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (_handle, lease) = hold(node);
+        let connections = log_in_early(node);
+        hang_until_second_handshake(node);
+        sleep(Duration::from_secs(5));
+        node.cont();
+        sleep(BACK_OFF);
+        assert_eq!(node.client_list(), connections);
+        assert_held_and_watched(node, &lease);
+    });
+}
+
+#[test]
+fn a_close_sends_its_releases_during_the_second_handshake() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (handle, _lease) = hold(node);
+        log_in_early(node);
+        hang_until_second_handshake(node);
+        handle.close(true, 50).expect_err("no confirmation");
+        node.cont();
+        sleep(MOMENT);
+        assert_eq!(node.get("job"), None);
+    });
+}
+
+#[test]
+fn requests_behind_the_second_handshake_get_their_own_replies() {
+    explore(20, || {
+        let node = &Cluster::start(1)[0];
+        let (handle, lease) = hold(node);
+        log_in_early(node);
+        node.cli(&["SET", "taken", "by another client"]);
+        let taken = LockRequest { wait_ms: 0, ..request("taken") };
+        hang_until_second_handshake(node);
+        thread::scope(|scope| {
+            scope.spawn(|| handle.lock(&request("free")).expect("free").unlock().expect("ours"));
+            scope.spawn(|| assert_eq!(handle.lock(&taken).expect_err("taken").status, Status::NotAcquired));
+            sleep(MOMENT);
+            node.cont();
+        });
+        assert_held_and_watched(node, &lease);
+    });
+}
+
+#[test]
+fn a_server_that_is_busy_in_the_second_handshake_is_asked_again_on_the_same_connection() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (_handle, lease) = hold(node);
+        let connections = log_in_early(node);
+        node.cli(&["EVAL", "while true do end", "0"]);
+        sleep(Duration::from_millis(3_200));
+        node.cli(&["SCRIPT", "KILL"]);
+        sleep(BACK_OFF);
+        assert_eq!(node.client_list(), connections);
+        assert_eq!(calls(node, "hello"), 5, "the early login, three refused handshakes, and the last one");
         assert_held_and_watched(node, &lease);
     });
 }

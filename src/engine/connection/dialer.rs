@@ -12,7 +12,7 @@ use crate::net::stream::{Endpoint, Progress, Stream};
 use crate::net::sys::Interest;
 use crate::redis::cluster::ServerAddress;
 use crate::redis::dialect::Dialect;
-use crate::redis::handshake::{Handshake, Identity, Login, Steps};
+use crate::redis::handshake::{Greeting, Handshake, Identity, Login, Steps};
 
 use super::capabilities::Capabilities;
 use super::channel::Channel;
@@ -88,8 +88,10 @@ pub(super) struct Made {
     pub(super) allows_digests: bool,
     pub(super) identity: Option<Identity>,
     /// The lock keys may migrate to another server, because this server is in a cluster or may be in one. See
-    /// [`Greeting::may_be_moving`](crate::redis::handshake::Greeting::may_be_moving).
+    /// [`Greeting::may_be_moving`].
     pub(super) may_be_moving: bool,
+    /// When to repeat the handshake, if a port check has logged in while the user had fewer permissions than before.
+    pub(super) second_handshake_mono_ns: Option<u64>,
 }
 
 /// Connects to one node. Holds the settings for that, and what earlier connection attempts have learned about the node.
@@ -116,10 +118,6 @@ pub(super) struct Dialer {
     interrupted_back_off: Option<(u64, Redial)>,
     /// If a port check has made the current connection: the end of the back-off that it has cut short. Otherwise 0.
     early_until_mono_ns: u64,
-    /// The same time, if the user had fewer permissions on that connection than before. Its handshake is repeated then.
-    pub(super) second_handshake_mono_ns: Option<u64>,
-    /// An open connection that has already logged in. The next attempt uses it instead of making a new one.
-    logged_in: Option<Box<Channel>>,
     /// An earlier connection that the client has aborted, but that may still be open on the server. The next handshake
     /// closes it with `CLIENT KILL`.
     abandoned: Option<Identity>,
@@ -148,8 +146,6 @@ impl Dialer {
             port_check: None,
             interrupted_back_off: None,
             early_until_mono_ns: 0,
-            second_handshake_mono_ns: None,
-            logged_in: None,
             abandoned: None,
             abandoned_importer: None,
             redial: Redial::default(),
@@ -198,9 +194,6 @@ impl Dialer {
             return self.check_port(now, registration, until_mono_ns);
         }
         self.end_port_checks(registration);
-        if let Some(channel) = self.logged_in.take() {
-            return Some(self.greet_again(now, registration, *channel));
-        }
         match &mut self.phase {
             Phase::Unprovided { until_mono_ns, .. } if now.mono_ns < *until_mono_ns => None,
             Phase::Unprovided { fault, .. } => {
@@ -318,23 +311,6 @@ impl Dialer {
         self.flush(registration).err().and_then(|fault| self.fail(now, registration, fault))
     }
 
-    /// Takes an idle connection back, so that the next attempt repeats the handshake on it.
-    pub(super) fn take_back(&mut self, now: Now, channel: Channel) {
-        self.logged_in = Some(Box::new(channel));
-        // The server works, so that attempt needs no pause.
-        self.redial.was_of_use();
-        self.back_off(now);
-    }
-
-    fn greet_again(&mut self, now: Now, registration: &mut Registration, mut channel: Channel) -> Dialled {
-        self.redial.dialled(now);
-        self.login.leave_out = self.capabilities.leave_out(now.mono_ns);
-        let handshake = Box::new(Handshake::repeated(&self.login, &mut channel.outgoing));
-        self.phase = Phase::Greeting { channel, handshake, since_mono_ns: now.mono_ns };
-        registration.interest_changed();
-        self.flush(registration).err().and_then(|fault| self.fail(now, registration, fault)).unwrap_or(Dialled::Begun)
-    }
-
     /// The channel of the new connection while its handshake is in progress; `None` at any other time.
     pub(super) fn channel(&self) -> Option<&Channel> {
         match &self.phase {
@@ -360,8 +336,7 @@ impl Dialer {
     /// server may have answered in time while the client was paused.
     pub(super) fn limit_login(&mut self, now: Now, registration: &mut Registration) -> Option<Dialled> {
         let Phase::Greeting { since_mono_ns, .. } = &self.phase else { return None };
-        let is_due = now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns);
-        if !is_due || self.prolongs() || self.asks_another(now, registration) {
+        if !self.is_overdue(now, *since_mono_ns) || self.prolongs() || self.asks_another(now, registration) {
             return None;
         }
         Some(self.down(now, registration, too_slow(self.connect_timeout_ns, "logging in")))
@@ -405,17 +380,12 @@ impl Dialer {
                     // A holder would not restore its key on this connection, but it may on the next regular one.
                     return Err(Fault::new(FaultKind::Refused, "is back, but the user lacks some permissions"));
                 }
-                if greeting.info.is_replica {
-                    // A host name may resolve to the addresses of a master and of its replicas. This address led to a
-                    // replica, so the next connection tries another one.
-                    self.endpoint.was_wrong();
-                }
-                self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
-                self.capabilities.greeted(*since_mono_ns, &mut greeting);
-                self.redial.is_up(*since_mono_ns);
+                let since_mono_ns = *since_mono_ns;
+                self.accept(now, since_mono_ns, &mut greeting)?;
+                self.redial.is_up(since_mono_ns);
                 let regular_mono_ns = self.interrupted_back_off.take().map(|(until_ns, _)| until_ns);
                 self.early_until_mono_ns = regular_mono_ns.unwrap_or(0);
-                self.second_handshake_mono_ns =
+                let second_handshake_mono_ns =
                     regular_mono_ns.filter(|_| self.capabilities.has_lost_permissions(&greeting));
                 self.renewal.accepted();
                 self.abandoned = None;
@@ -431,10 +401,28 @@ impl Dialer {
                     allows_digests: greeting.allows_digests,
                     identity: greeting.identity,
                     may_be_moving: greeting.may_be_moving,
+                    second_handshake_mono_ns,
                 }));
             }
         }
         self.flush(registration).map(|()| None)
+    }
+
+    /// Records the result of a handshake that began at `since_mono_ns`. Fails if the server cannot be this node.
+    pub(super) fn accept(&mut self, now: Now, since_mono_ns: u64, greeting: &mut Greeting) -> Result<(), Fault> {
+        if greeting.info.is_replica {
+            // A host name may resolve to the addresses of a master and of its replicas. This address led to a
+            // replica, so the next connection tries another one.
+            self.endpoint.was_wrong();
+        }
+        self.route.arrive(now, &mut greeting.info, greeting.members.take())?;
+        self.capabilities.greeted(since_mono_ns, greeting);
+        Ok(())
+    }
+
+    /// Whether the connect timeout has passed since `since_mono_ns`.
+    pub(super) fn is_overdue(&self, now: Now, since_mono_ns: u64) -> bool {
+        now.mono_ns >= since_mono_ns.saturating_add(self.connect_timeout_ns)
     }
 
     /// Writes the queued handshake commands to the socket, as far as possible without blocking.
@@ -502,7 +490,6 @@ impl Dialer {
     pub(super) fn close(&mut self, registration: &mut Registration) {
         self.end_port_checks(registration);
         registration.withdraw();
-        self.logged_in = None;
         self.take_phase();
     }
 

@@ -1,30 +1,133 @@
 //! Repeats the handshake of a connection on which a port check has logged in before the user had all its permissions.
 //!
 //! Such a connection would lack `INFO` or notifications for as long as it lasts. But it must not be refused either,
-//! because a holder has to restore its key before another client asks for the lock. So it is used until the next regular
-//! attempt is due. That attempt accepts whatever the server permits, so there is no loop. It uses the same connection,
-//! because the server might refuse a new one: the password may have changed, or `maxclients` may have been reached.
+//! because a holder has to restore its key before another client asks for the lock. So the handshake is repeated when
+//! the next regular attempt would have been due, and then accepts whatever the server permits.
+//!
+//! The connection keeps serving requests meanwhile, and the handshake has no timeout, because the server might refuse a
+//! new connection: the password may have changed, or `maxclients` may have been reached. Each batch of the handshake is
+//! sent when no request is in flight, so the replies to it are always the next ones.
 
-use super::{Link, LinkEvent};
+use std::mem;
+
+use super::{Connection, Link, LinkEvent};
 use crate::core::request::{Fault, FaultKind};
 use crate::core::time::Now;
+use crate::redis::command::SentScripts;
+use crate::redis::handshake::{Greeting, Handshake};
 
-impl Link {
-    /// When to repeat the handshake, on the wait clock. `None` also while the server owes any replies.
-    #[inline]
-    pub(super) fn second_handshake_mono_ns(&self) -> Option<u64> {
-        let due_mono_ns = self.dialer.second_handshake_mono_ns?;
-        let counts = &self.connection.as_ref()?.relogin;
-        (counts.asked == counts.answered && !counts.is_next()).then_some(due_mono_ns)
+/// The pause after the server was loading or busy. It equals the longest pause between two connection attempts.
+const PAUSE_MS: u64 = 1_000;
+
+/// The progress of a repeated handshake.
+pub(super) struct SecondHandshake {
+    next: Step,
+    /// When the handshake is to begin or has begun, on the wait clock.
+    begin_mono_ns: u64,
+    /// How many replies to the last batch have not arrived yet.
+    owed_replies: usize,
+}
+
+/// What to do when the connection is idle.
+enum Step {
+    Begin,
+    /// Send these further commands.
+    Continue(Box<Handshake>, Vec<u8>),
+    Finish(Box<Greeting>),
+    /// Leave the connection as it is. If the server's error also affects requests, they report it.
+    Cancel,
+}
+
+impl SecondHandshake {
+    pub(super) fn at(begin_mono_ns: u64) -> Box<SecondHandshake> {
+        Box::new(SecondHandshake { next: Step::Begin, begin_mono_ns, owed_replies: 0 })
     }
 
-    /// Gives the connection back to the dialer if that time has come. To the state machine, this is a reconnection.
+    /// Processes `frame` if it is a reply to the handshake, and returns whether it is one.
+    #[cold]
+    pub(super) fn takes(&mut self, now: Now, frame: &[u8]) -> Result<bool, Fault> {
+        if self.owed_replies == 0 || frame.starts_with(b">") {
+            return Ok(false);
+        }
+        self.owed_replies -= 1;
+        if let Step::Continue(handshake, commands) = &mut self.next {
+            match handshake.on_frame(frame, commands) {
+                Ok(None) => {}
+                Ok(Some(greeting)) if greeting.elsewhere.is_none() => self.next = Step::Finish(Box::new(greeting)),
+                Err(fault) if fault.kind == FaultKind::Protocol => return Err(fault),
+                Err(fault) if fault.kind == FaultKind::Refused => {
+                    (self.next, self.begin_mono_ns) = (Step::Begin, now.mono_after_ms(PAUSE_MS));
+                }
+                Ok(Some(_)) | Err(_) => self.next = Step::Cancel,
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Link {
+    /// When the next step of the second handshake is due, on the wait clock. `None` also while the server owes any replies.
     #[inline]
-    pub(super) fn repeat_early_handshake(&mut self, now: Now) -> Option<LinkEvent> {
-        self.second_handshake_mono_ns().filter(|&due_mono_ns| due_mono_ns <= now.mono_ns)?;
-        self.registration.withdraw();
-        self.dialer.take_back(now, self.connection.take()?.channel);
-        let text = "repeating the handshake, because the user lacked some permissions";
-        Some(LinkEvent::Down(Fault::new(FaultKind::Unreachable, text)))
+    pub(super) fn second_handshake_mono_ns(&self) -> Option<u64> {
+        let Connection { second_handshake, relogin, .. } = self.connection.as_ref()?;
+        let second = second_handshake.as_ref()?;
+        let is_idle = second.owed_replies == 0 && relogin.asked == relogin.answered && !relogin.is_next();
+        is_idle.then_some(second.begin_mono_ns)
+    }
+
+    /// Whether [`Link::advance_second_handshake`] must be called now.
+    #[inline]
+    pub(crate) fn is_second_handshake_due(&self, now: Now) -> bool {
+        self.second_handshake_mono_ns().is_some_and(|due_mono_ns| due_mono_ns <= now.mono_ns)
+    }
+
+    /// Takes the step that is due, and returns the resulting events.
+    #[cold]
+    pub(crate) fn advance_second_handshake(&mut self, now: Now) -> Result<Vec<LinkEvent>, Fault> {
+        let Some(connection) = &mut self.connection else { return Ok(Vec::new()) };
+        let Some(mut second) = connection.second_handshake.take() else { return Ok(Vec::new()) };
+        let handshake = match mem::replace(&mut second.next, Step::Cancel) {
+            Step::Begin => {
+                second.begin_mono_ns = now.mono_ns;
+                let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
+                Box::new(Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing))
+            }
+            Step::Continue(handshake, commands) => {
+                connection.channel.outgoing.extend(commands);
+                handshake
+            }
+            Step::Finish(greeting) => return self.finish_second_handshake(now, second.begin_mono_ns, *greeting),
+            Step::Cancel => return Ok(Vec::new()),
+        };
+        second.owed_replies = handshake.awaited_replies();
+        second.next = Step::Continue(handshake, Vec::new());
+        connection.second_handshake = Some(second);
+        self.flush().map(|()| Vec::new())
+    }
+
+    /// Applies what the handshake has learned. To the state machine, this is a reconnection that takes no time.
+    fn finish_second_handshake(
+        &mut self,
+        now: Now,
+        begin_mono_ns: u64,
+        mut greeting: Greeting,
+    ) -> Result<Vec<LinkEvent>, Fault> {
+        if self.dialer.is_overdue(now, begin_mono_ns) {
+            // The reading of the server's clock may be old. A request that needs the clock asks for it again.
+            greeting.info.time_us = 0;
+        }
+        self.dialer.accept(now, begin_mono_ns, &mut greeting)?;
+        if let Some(connection) = &mut self.connection {
+            connection.dialect = greeting.dialect;
+            connection.sent_scripts = greeting.allows_digests.then(SentScripts::default);
+            connection.identity = greeting.identity;
+            connection.redirect = greeting.may_be_moving.then(|| connection.redirect.take().unwrap_or_default());
+        }
+        let text = "repeated the handshake, because the user had lacked some permissions";
+        Ok(vec![
+            LinkEvent::Down(Fault::new(FaultKind::Unreachable, text)),
+            LinkEvent::Dialing,
+            LinkEvent::Up(greeting.info.into(), greeting.lineage),
+        ])
     }
 }
