@@ -1,5 +1,6 @@
 //! Two of five nodes misbehave in every possible way, differently on each connection. Locks on the others must still be
-//! acquired, extended and released, with one holder at a time, and memory use must stay bounded.
+//! acquired, extended and released, and memory use must stay bounded. Unless a node forges votes, there is one holder at
+//! a time.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -41,7 +42,7 @@ enum Manner {
     Closes,
     /// Stops reading after a number of bytes from the client.
     Deaf,
-    /// Sends everything twice.
+    /// Sends everything twice. This can forge a vote, because a second `+OK` looks like the reply to the next `SET`.
     Repeats,
     /// Sends random bytes.
     Raves,
@@ -63,7 +64,8 @@ const MANNERS: [Manner; 8] = [
 ];
 
 impl Adversary {
-    fn before(server_port: u16, seed: u64) -> Adversary {
+    fn before(server_port: u16, seed: u64, manners: &[Manner]) -> Adversary {
+        let manners = manners.to_vec();
         let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port");
         let port = listener.local_addr().expect("a bound socket").port();
         let (connections, is_over) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
@@ -77,7 +79,7 @@ impl Adversary {
                 counted.fetch_add(1, SeqCst);
                 // Knuth's linear congruential generator.
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                let manner = MANNERS[(state >> 33) as usize % MANNERS.len()];
+                let manner = manners[(state >> 33) as usize % manners.len()];
                 let after = (state >> 40) as usize % 4_000;
                 let (Ok(client), Ok(server)) = (client, TcpStream::connect(("127.0.0.1", server_port))) else {
                     continue;
@@ -175,19 +177,36 @@ fn goes_on(begun: Instant, has_enough: bool) -> bool {
 }
 
 #[test]
-fn a_minority_that_behaves_as_badly_as_it_can_costs_the_others_nothing() {
+fn a_bad_minority_that_forges_no_votes_causes_no_second_holder() {
     if ran_in_own_process() {
         return;
     }
+    // A shorter list would change what the seeds draw, which begins with floods and lags.
+    let manners = MANNERS.map(|manner| if matches!(manner, Manner::Repeats) { Manner::Closes } else { manner });
+    assert_eq!(assert_progress_and_count_overlaps(&manners), 0, "one holder at a time");
+}
+
+/// Two quorums may share only one node. If that node forges its vote, a majority quorum cannot prevent a second holder.
+#[test]
+fn a_bad_minority_that_forges_votes_stops_no_client() {
+    if ran_in_own_process() {
+        return;
+    }
+    assert_progress_and_count_overlaps(&MANNERS);
+}
+
+/// Lets three clients contend for a lock, and checks their progress, memory and connection attempts. Returns how often
+/// the lock had a second holder.
+fn assert_progress_and_count_overlaps(manners: &[Manner]) -> u64 {
     let cluster = Cluster::start(5);
     let adversaries: Vec<Adversary> =
-        (0..2).map(|node| Adversary::before(cluster[node].port(), 7 + node as u64)).collect();
+        (0..2).map(|node| Adversary::before(cluster[node].port(), 7 + node as u64, manners)).collect();
     let bad = adversaries.iter().map(|adversary| format!("redis://127.0.0.1:{}", adversary.port));
     let urls: Vec<String> = bad.chain((2..5).map(|node| cluster[node].url())).collect();
     let handles: Vec<Redlock> =
         (0..3).map(|_| Redlock::new(&urls, &short_options(100, 1_000)).expect("valid options")).collect();
     let (name, inside, before) = (resource("spoiled"), Mutex::new(()), resident_bytes());
-    let begun = Instant::now();
+    let (begun, overlaps) = (Instant::now(), AtomicU64::new(0));
     // The three handles connect, and not only once.
     let are_redialled = || adversaries.iter().all(|adversary| adversary.connections.load(SeqCst) > 3);
     let turns: Vec<u32> = thread::scope(|scope| {
@@ -195,7 +214,8 @@ fn a_minority_that_behaves_as_badly_as_it_can_costs_the_others_nothing() {
             let mut turns = 0;
             while goes_on(begun, turns > ENOUGH_PAIRS && are_redialled()) {
                 let lease = handle.lock(&request(&name, 20_000)).unwrap_or_else(|error| panic!("{error}"));
-                let holder = inside.try_lock().expect("one holder at a time");
+                let holder = inside.try_lock();
+                overlaps.fetch_add(holder.is_err().into(), SeqCst);
                 // If one node of the majority misbehaves, the result may be unknown.
                 let is_told = |error: &Error| matches!(error.status, Status::Unknown | Status::NoQuorum | Status::Lost);
                 let extended = if turns % 3 == 0 { lease.extend(TTL_MS) } else { Ok(()) };
@@ -216,6 +236,7 @@ fn a_minority_that_behaves_as_badly_as_it_can_costs_the_others_nothing() {
     let allowed = DIALS_A_SECOND_MAX * begun.elapsed().as_secs();
     assert!(dials.iter().all(|&dials| dials < allowed), "more than the back-off allows: {dials:?}");
     println!("{turns:?} turns, {grown} bytes more, {dials:?} dials");
+    overlaps.into_inner()
 }
 
 /// The descriptor of the event loop is readable only if there is something to do: the loop must not run in vain,
@@ -224,7 +245,7 @@ fn a_minority_that_behaves_as_badly_as_it_can_costs_the_others_nothing() {
 fn an_event_loop_beside_such_nodes_sleeps_between_its_turns() {
     let cluster = Cluster::start(5);
     let adversaries: Vec<Adversary> =
-        (0..2).map(|node| Adversary::before(cluster[node].port(), 23 + node as u64)).collect();
+        (0..2).map(|node| Adversary::before(cluster[node].port(), 23 + node as u64, &MANNERS)).collect();
     let bad = adversaries.iter().map(|adversary| format!("redis://127.0.0.1:{}", adversary.port));
     let urls: Vec<String> = bad.chain((2..5).map(|node| cluster[node].url())).collect();
     let handle = Redlock::new(&urls, &short_options(100, 1_000)).expect("valid options");
