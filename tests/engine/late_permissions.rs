@@ -43,6 +43,20 @@ fn restart_with_late_permissions(node: &Node, start: fn(usize), rule: &str, set_
     sleep(BACK_OFF);
 }
 
+/// Lets the holder log in early, and then gives it all permissions. Returns the server's connections.
+fn log_in_early(node: &Node) -> Vec<String> {
+    restart(node, servers::start_empty, "-client|tracking");
+    sleep(MOMENT);
+    set_user(node, "+@all");
+    assert!(node.get("job").is_some());
+    node.client_list()
+}
+
+fn hang_until_second_handshake(node: &Node) {
+    node.stop();
+    sleep(Duration::from_millis(800));
+}
+
 fn reconnect(node: &Node) {
     assert_eq!(node.cli(&["CLIENT", "KILL", "TYPE", "normal"]), "1");
     sleep(BACK_OFF);
@@ -80,11 +94,8 @@ fn the_second_handshake_needs_no_new_connection() {
     explore(5, || {
         let node = &Cluster::start(1)[0];
         let (_handle, lease) = hold(node);
-        restart(node, servers::start_empty, "-client|tracking");
-        sleep(MOMENT);
-        let connections = node.client_list();
+        let connections = log_in_early(node);
         assert_eq!(connections.len(), 1);
-        set_user(node, "+@all");
         sleep(BACK_OFF);
         assert_eq!(node.client_list(), connections);
         assert_held_and_watched(node, &lease);
@@ -158,9 +169,7 @@ fn no_call_fails_while_the_handshake_is_repeated() {
     explore(5, || {
         let node = &Cluster::start(1)[0];
         let (handle, lease) = hold(node);
-        restart(node, servers::start_empty, "-client|tracking");
-        sleep(MOMENT);
-        set_user(node, "+@all");
+        log_in_early(node);
         // The regular attempt falls due while this request is in flight.
         sleep(Duration::from_millis(500));
         node.stop();
@@ -173,20 +182,6 @@ fn no_call_fails_while_the_handshake_is_repeated() {
         assert_eq!((calls(node, "hello"), handle.stats().expect("open").attempts), (2, 2));
         assert_held_and_watched(node, &lease);
     });
-}
-
-/// Lets the holder log in early, and then gives it all permissions. Returns the server's connections.
-fn log_in_early(node: &Node) -> Vec<String> {
-    restart(node, servers::start_empty, "-client|tracking");
-    sleep(MOMENT);
-    set_user(node, "+@all");
-    assert!(node.get("job").is_some());
-    node.client_list()
-}
-
-fn hang_until_second_handshake(node: &Node) {
-    node.stop();
-    sleep(Duration::from_millis(800));
 }
 
 #[test]
