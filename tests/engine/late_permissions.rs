@@ -233,6 +233,24 @@ fn requests_behind_the_second_handshake_get_their_own_replies() {
 }
 
 #[test]
+fn a_push_during_the_second_handshake_is_not_taken_for_a_reply() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (_handle, lease) = hold(node);
+        restart(node, servers::start_empty, "-info");
+        sleep(MOMENT);
+        let connections = node.client_list();
+        assert_eq!(node.cli(&["PEXPIRE", "job", "800"]), "1");
+        sleep(MOMENT);
+        hang_until_second_handshake(node);
+        assert!(!lease.wait_lost(0, None).expect("a wait"));
+        node.cont();
+        assert!(lease.wait_lost(100, None).expect("a wait"), "the expiry went unnoticed");
+        assert_eq!(node.client_list(), connections);
+    });
+}
+
+#[test]
 fn a_server_that_is_busy_in_the_second_handshake_is_asked_again_on_the_same_connection() {
     explore(5, || {
         let node = &Cluster::start(1)[0];
