@@ -16,7 +16,8 @@
 //
 // Every operation that can fail has three overloads. The first throws redlock::error, the second takes a
 // std::error_code, and the third takes a redlock::failure, which contains the outcome on each node. The latter two are
-// noexcept, except where they copy a std::vector or a URL. With -fno-exceptions only these two are declared. RTTI is not needed.
+// noexcept, except where they copy a std::vector or a URL, or run your function. With -fno-exceptions only these two are
+// declared. RTTI is not needed.
 // Options and requests are values; all other objects are move-only. They may be destroyed in any order, unless a comment
 // says otherwise. Destructors never throw, and never wait for a server.
 //
