@@ -83,6 +83,11 @@ int main(int argc, char **argv)
     expect(!code, "a mutex is locked with a code");
     mutex.unlock(code);
     expect(!code, "and unlocked");
+    const redlock::canceller stop;
+    nodes.lead(name, stop, [](const redlock::leader_term &term) { expect(!term.stop_requested(), "a term"); }, why);
+    expect(!why, "a leader that returns by itself");
+    nodes.lead(name, stop, [&](const redlock::leader_term &) { stop.cancel(); }, code);
+    expect(code == redlock::errc::cancelled, "a leader that is stopped");
     nodes.close(true, ttl, code);
     (void)nodes.lock(name, ttl, redlock::milliseconds(0), code);
     expect(code == redlock::errc::closed, "a closed client");
