@@ -7,7 +7,7 @@ use crate::behaviour::closing::warnings;
 use crate::locking::*;
 use crate::test;
 use redlock::core::report::Status;
-use redlock::engine::{Canceller, Lease, LockRequest, Options, Redlock, Subject, Term};
+use redlock::engine::{Canceller, Lease, LockRequest, Options, Redlock, Term};
 use support::{Cluster, Proxy};
 
 const TTL_MS: u64 = 15_000;
@@ -150,10 +150,9 @@ fn a_close_waits_for_at_most_one_ttl_and_then_reports_the_loss() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);
     let (_leader, begun) = (lead(&handle, "job"), Instant::now());
-    handle.close(true, -1).expect("no lock stays taken");
+    assert_eq!(handle.close(true, -1).expect_err("the leader is still working").status, Status::Unknown);
     assert!((14_000..15_000).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
-    let report = handle.next_report().expect("a handle of this process").expect("a warning");
-    assert_eq!((report.subject, &report.resource[..]), (Subject::Lost, &b"job"[..]));
+    assert_eq!(warnings(&handle), ["the leader of \"job\" has not stopped in time, and its lock is lost"]);
 }
 
 #[test]
