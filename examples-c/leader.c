@@ -22,19 +22,20 @@ static void run_job(void)
 static void *lead(void *rl)
 {
     redlock_request_t *request = redlock_request_for(rl, "examples/leader");
+    redlock_status_t status = REDLOCK_OK;
 
-    while (!redlock_canceller_is_cancelled(stop)) {
+    while (status != REDLOCK_E_CLOSED && !redlock_canceller_is_cancelled(stop)) {
         redlock_lease_t *lease = NULL;
         redlock_error_t *error = NULL;
-        redlock_status_t status = redlock_lead(rl, request, stop, &lease, &error);
 
+        status = redlock_lead(rl, request, stop, &lease, &error);
         if (status == REDLOCK_OK) {
             do
                 run_job();
             while ((status = redlock_wait_term(lease, 1000 /* timeout_ms */, &error)) == REDLOCK_OK);
             redlock_unlock(lease, NULL);
         }
-        if (status != REDLOCK_E_CANCELLED) {
+        if (status != REDLOCK_E_CANCELLED && status != REDLOCK_E_CLOSED) {
             fprintf(stderr, "not leading: %s\n", redlock_error_message(error));
             sleep(1); /* a refused login, for example, may be temporary */
         }

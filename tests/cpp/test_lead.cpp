@@ -20,6 +20,34 @@ TEST_CASE("a stop ends lead without an exception, and is no refusal for the obse
     CHECK(told.take() == "acquired " + name + "; released " + name + "; ");
 }
 
+TEST_CASE("lead hides only the reason of its own term")
+{
+    const redlock::client client = patient();
+    const redlock::canceller first, second;
+    CHECK_NOTHROW(client.lead(fresh("own"), first, [&](const redlock::leader_term &term) {
+        first.cancel();
+        throw redlock::error(term.why_stopped());
+    }));
+    const auto locks_inside = [&](const redlock::leader_term &) {
+        second.cancel();
+        (void)client.lock(redlock::request(fresh("inner")).ended_by(&second));
+    };
+    CHECK_THROWS_AS(client.lead(fresh("outer"), second, locks_inside), redlock::error);
+}
+
+TEST_CASE("a job that goes on after a stop can notice a loss")
+{
+    const redlock::client client = patient();
+    const redlock::canceller stop;
+    const std::string name = fresh("late");
+    client.lead(redlock::request(name).token("mine"), stop, [&](const redlock::leader_term &term) {
+        stop.cancel();
+        CHECK((term.stop_requested() && term.held()));
+        client.unlock_token(name, "mine");
+        CHECK_FALSE(term.held());
+    });
+}
+
 TEST_CASE("lead refuses what cannot elect a leader")
 {
     const redlock::client client = patient();
