@@ -10,6 +10,7 @@ from libredlock.compat.redlock import RedLock
 from libredlock.compat.redlock_ng import Redlock
 
 assert metadata.version("libredlock") == libredlock.__version__ == libredlock.version()
+assert "redlock-ng, by" in metadata.distribution("libredlock").read_text("licenses/NOTICE")
 urls = os.environ["REDLOCK_NODES"].split(",")
 # The nodes may have to wait for a processor.
 urls = [f"{url}?socket_timeout=4&socket_connect_timeout=4" for url in urls]
