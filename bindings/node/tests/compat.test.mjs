@@ -12,6 +12,7 @@ import { Client } from "libredlock";
 import Redlock from "libredlock/compat/redlock";
 import Redlock4 from "libredlock/compat/redlock4";
 
+import { newProxy } from "./network.mjs";
 import { newName, patient, patientUrls, run, until, urls } from "./support.mjs";
 
 const require = createRequire(import.meta.url);
@@ -254,5 +255,16 @@ test("programs_change_only_the_name_of_the_package", async () => {
     })();`;
   for (const code of [program, program.replace('"redlock"', '"libredlock/compat/redlock"')]) {
     assert.deepEqual(await run(code, { bare: true }), { out: "done\n", error: "", code: 0 });
+  }
+});
+
+test("the_layer_awaits_a_slow_connection", async () => {
+  const proxy = await newProxy();
+  await proxy.pause(800);
+  const [redlock, name] = [new Redlock([proxy.url], { retryCount: 0 }), newName()];
+  try {
+    assert.deepEqual((await redlock.acquire([name], 30_000)).resources, [name]);
+  } finally {
+    await redlock.quit();
   }
 });

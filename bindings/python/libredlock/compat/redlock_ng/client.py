@@ -51,8 +51,12 @@ class RedlockConfig:
         timeouts = {"socket_timeout": self.socket_timeout, "socket_connect_timeout": self.socket_connect_timeout}
         chosen = {name: seconds for name, seconds in timeouts.items() if seconds is not _UNSET}
         nodes = Nodes({"url": url, **chosen} for url in self.masters)
+        options = nodes.options()
+        # The original's default timeouts are shorter than ours.
+        if "node_timeout_ms" in options:
+            options.setdefault("connect_timeout_ms", nodes.connect_timeout_ms())
         return nodes.urls, {
-            **nodes.options(),
+            **options,
             "retry_delay_ms": max(1, round(retry_delay_min * 1000)),
             "retry_jitter_ms": round((retry_delay_max - retry_delay_min) * 1000),
         }

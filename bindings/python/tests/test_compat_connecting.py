@@ -1,0 +1,47 @@
+"""The layers give a new connection as much time as their originals do, up to two seconds."""
+
+from __future__ import annotations
+
+from typing import Any, Callable
+
+import pytest
+import redis
+from network import Proxy
+
+from libredlock.compat.redis_py import Lock
+from libredlock.compat.redlock import RedLock
+from libredlock.compat.redlock.nodes import Nodes
+from libredlock.compat.redlock_ng import Redlock, RedlockConfig
+
+LAYERS: dict[str, Callable[[str, str], object]] = {
+    "redis-py": lambda url, name: Lock(redis.Redis.from_url(url, socket_timeout=3), name, 30).acquire(blocking=False),
+    "redlock": lambda url, name: RedLock(name, [{"url": url}]).acquire(),
+    "redlock with a timeout": lambda url, name: RedLock(name, [{"url": url, "socket_timeout": 3}], 1).acquire(),
+    "redlock-ng": lambda url, name: Redlock(RedlockConfig(masters=[url], socket_timeout=3), 0).acquire(name, 30_000),
+}
+
+
+@pytest.mark.parametrize("layer", LAYERS)
+def test_a_slow_connection_is_awaited(layer: str, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    proxy = Proxy(monkeypatch)
+    proxy.pause(800)
+    assert LAYERS[layer](proxy.url, name)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "timeouts", "expected_ms"),
+    [
+        ("redis", {"socket_timeout": 0.1}, 500),
+        ("redis", {"socket_timeout": 0.3}, 600),
+        ("rediss", {"socket_timeout": 0.3}, 1200),
+        ("redis", {"socket_timeout": 30}, 2000),
+        ("redis", {"socket_timeout": 30, "socket_connect_timeout": 0.2}, 200),
+    ],
+)
+def test_the_time_for_connecting_follows_the_settings(
+    scheme: str, timeouts: dict[str, Any], expected_ms: int, urls: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = urls[0].replace("redis", scheme, 1)
+    assert RedlockConfig(masters=[url], **timeouts).arguments(0, 0)[1]["connect_timeout_ms"] == expected_ms
+    monkeypatch.setattr("libredlock.compat.redlock.nodes.Client", lambda _, **options: options["connect_timeout_ms"])
+    assert Nodes([{"url": url, **timeouts}]).client == expected_ms
