@@ -1,0 +1,91 @@
+package redsync
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"time"
+
+	redlock "github.com/libredlock/libredlock/bindings/go"
+)
+
+func missingServer(t *testing.T) Pool { return NewPool("unix://" + t.TempDir() + "/s") }
+
+func expectOutage(t *testing.T, err error, isTimeout bool) {
+	t.Helper()
+	var network net.Error
+	if !errors.As(err, &network) || network.Timeout() != isTimeout || !errors.As(err, new(*RedisError)) || errors.Is(err, ErrFailed) {
+		t.Errorf("%v has the net.Error %#v", err, network)
+	}
+}
+
+func TestAServerThatIsDownGivesANetError(t *testing.T) {
+	rs := New(missingServer(t))
+	defer rs.Close()
+	mutex := rs.NewMutex(name(t), WithValue("ours"))
+	expectOutage(t, mutex.TryLock(), false)
+	for _, call := range []func() (bool, error){mutex.Extend, mutex.Valid, mutex.Unlock} {
+		_, err := call()
+		expectOutage(t, err, false)
+	}
+}
+
+func TestAServerThatHangsGivesATimeout(t *testing.T) {
+	url, pause := pausableServer(t)
+	connected, connecting := New(NewPool(url)), New(NewPool(url+"?dial_timeout=100ms"))
+	defer connected.Close()
+	defer connecting.Close()
+	if err := connected.NewMutex(name(t)).Lock(); err != nil {
+		t.Fatal(err)
+	}
+	pause(time.Minute)
+	defer pause(0)
+	expectOutage(t, connected.NewMutex(name(t)).TryLock(), true)
+	expectOutage(t, connecting.NewMutex(name(t)).TryLock(), true)
+}
+
+func TestABusyLockIsNoNetError(t *testing.T) {
+	rs, key := New(append(pools(t)[:2], missingServer(t))...), name(t)
+	defer rs.Close()
+	if err := rs.NewMutex(key, WithExpiry(time.Minute)).Lock(); err != nil {
+		t.Fatal(err)
+	}
+	if err := rs.NewMutex(key).TryLock(); !errors.As(err, new(*ErrTaken)) || errors.As(err, new(net.Error)) {
+		t.Error("with one node down:", err)
+	}
+	// The later waiters queue behind the first one in this process, and give up before it.
+	results := make(chan error)
+	for i := range 3 {
+		go func() {
+			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(2400-200*i)*time.Millisecond)
+			defer cancel()
+			results <- rs.NewMutex(key, WithTries(1000)).LockContext(ctx)
+		}()
+	}
+	for range 3 {
+		err := <-results
+		if errors.As(err, new(net.Error)) {
+			t.Error("at a deadline:", err)
+		}
+		if !errors.Is(err, ErrFailed) || !errors.Is(err, context.DeadlineExceeded) || !errors.As(err, new(*redlock.Error)) {
+			t.Error("a match is missing:", err)
+		}
+	}
+}
+
+func TestADeadlineDuringAnOutageIsANetError(t *testing.T) {
+	url, pause := pausableServer(t)
+	pause(time.Minute)
+	defer pause(0)
+	for _, pool := range []Pool{missingServer(t), NewPool(url)} {
+		rs := New(pool)
+		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+		if err := rs.NewMutex(name(t)).LockContext(ctx); !errors.As(err, new(net.Error)) {
+			t.Error(err)
+		}
+		cancel()
+		rs.Close()
+	}
+}
