@@ -29,6 +29,16 @@ RSpec.describe Redlock::Client do
     expect(system(check, RbConfig.ruby, "-I", lib, "-r", "redlock/compat", "-e", program, out: File::NULL)).to be true
   end
 
+  it "calls #lock and #unlock of a subclass from #lock!, and leaves #lock with the block's value" do
+    calls = []
+    subclass = Class.new(described_class) do
+      define_method(:lock) { |*given, &block| (calls << given) && super(*given, &block).tap { calls << :returned } }
+      define_method(:unlock) { |info| (calls << info[:resource]) && super(info) }
+    end
+    expect(subclass.new(URLS).lock!(name, 30_000) { |*given| [:value, *given] }).to eq [:value]
+    expect(calls).to eq [[name, 30_000, {}], name]
+  end
+
   it "has the version of redlock-rb" do
     expect(Redlock::VERSION).to start_with "2."
   end

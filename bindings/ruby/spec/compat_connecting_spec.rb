@@ -1,0 +1,33 @@
+# frozen_string_literal: true
+
+require_relative "spec_helper"
+require_relative "slow_proxy"
+require "redis"
+require "redlock/compat"
+
+RSpec.describe "A new connection of Redlock::Client" do
+  def connect_timeout(server, **options)
+    found = nil
+    allow(Redlock::FFI::Client).to receive(:new) { |_urls, given| found = given[:connect_timeout] }
+    Redlock::Client.new([server], key_prefix: fresh, **options)
+    found
+  end
+
+  it "may be slow if the timeout is only in the URL of a Redis client" do
+    proxy = SlowProxy.new
+    proxy.pause(800)
+    expect(Redlock::Client.new([{ url: "#{proxy.url}?timeout=3" }], retry_count: 0).lock!(fresh, 30_000) { :held }).to eq :held
+  end
+
+  it "gets redis_timeout for each round trip, up to two seconds" do
+    expect([nil, 0.1, 0.3, 1.5, 5].map { |time| connect_timeout(URLS[0], redis_timeout: time) }).to eq [nil, 0.5, 0.6, 2, 5]
+    expect(connect_timeout(URLS[0].sub("redis", "rediss"), redis_timeout: 0.3)).to eq 1.2
+  end
+
+  it "follows the timeouts of a Redis client, to which redlock-rb does not apply redis_timeout" do
+    { {} => 2, { timeout: 0.1 } => 0.5, { timeout: 0.4 } => 0.8, { connect_timeout: 0.7 } => 0.7 }.each do |timeouts, expected|
+      settings = { url: URLS[0], **timeouts }
+      expect([settings, Redis.new(**settings)].map { |server| connect_timeout(server, redis_timeout: 0.2) }).to all(eq(expected))
+    end
+  end
+end
