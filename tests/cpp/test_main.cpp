@@ -1,6 +1,8 @@
 // Tests the C++ layer on real servers: tools/servers run 3 -- test_cpp. Compiled once per standard and compiler.
 #include "support.hpp"
 
+#include <sys/resource.h>
+
 #include <atomic>
 #include <cstdio>
 #include <functional>
@@ -664,6 +666,23 @@ task refuse(redlock::event_loop &loop, std::error_code &code, int &thrown)
 }
 
 } // namespace
+
+TEST_CASE("a coroutine is told that the descriptors have run out")
+{
+    const redlock::client c = patient();
+    redlock::event_loop loop(c);
+    const redlock::request what("unused");
+    auto operation = loop.lock(what);
+    rlimit usual{};
+    REQUIRE(getrlimit(RLIMIT_NOFILE, &usual) == 0);
+    const rlimit none{ 0, usual.rlim_max };
+    // The steps of co_await are separate here, because sanitizers need descriptors while an exception is thrown.
+    setrlimit(RLIMIT_NOFILE, &none);
+    const bool waits = operation.await_suspend(std::noop_coroutine());
+    setrlimit(RLIMIT_NOFILE, &usual);
+    REQUIRE_FALSE(waits);
+    CHECK_THROWS_WITH((void)operation.await_resume(), "internal error: the process has no file descriptor to spare");
+}
 
 TEST_CASE("coroutines lock, extend, unlock and see a loss")
 {

@@ -45,7 +45,7 @@ public:
     {
         const int fd = loop_.fd();
         if (fd < 0)
-            throw error(failure(fd));
+            throw error(detail::why_no_descriptor(nodes.get(), fd));
         readable_.assign(fd);
     }
     asio_loop(const detail::io::any_io_executor &, client &&) = delete;
