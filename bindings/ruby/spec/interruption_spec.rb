@@ -185,8 +185,11 @@ RSpec.describe "Interrupted waits" do
     before = trap(:USR2) { handled += 1 }
     order = []
     rival = Thread.new do
-      sleep 0.01 until (helper = Thread.list.find { |thread| thread.name == "redlock call" })
-      await_blocking(helper, place)
+      sleep 0.01 until Thread.list.any? { |thread| thread.name == "redlock call" }
+      # That thread looks blocked before it has reached the library, so wait for its place in the queue. The round trip
+      # lets the nodes first remove the place that the main thread has given up.
+      client.inspect_lock(name)
+      await_waiter(name)
       second = waiter { client.lock(name, ttl: 600, wait: nil) { order << :second } }
       Process.kill(:USR2, Process.pid) && sleep(0.02) while handled < 5
       other.unlock
