@@ -100,6 +100,15 @@ async fn another_client_extends_and_releases_a_detached_lock() {
 }
 
 #[tokio::test]
+async fn an_inspection_tells_a_minimum_hold_time_from_a_holder() {
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let is_min_hold = async || locks.inspect("a").await.expect("answers").holders()[0].is_min_hold();
+    assert!(!locks.lock("a").min_hold(LONG).run(is_min_hold()).await.expect("a lock"));
+    assert!(is_min_hold().await);
+}
+
+#[tokio::test]
 async fn extreme_durations_mean_what_they_say() {
     let cluster = Cluster::start(1);
     let locks = connect(&cluster);
