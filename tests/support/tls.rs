@@ -50,14 +50,16 @@ impl Certificates {
     }
 
     /// Creates more certificates for `localhost` and 127.0.0.1, signed by `ca`, that must be rejected: valid from the
-    /// year 2090 (`not-yet`), with an RSA key of 1024 bits (`weak-key`), signed with SHA-1 (`weak-signature`), only for
-    /// clients (`for-clients`), without a valid name (`no-name`), and changed after signing (`damaged`).
+    /// year 2090 (`not-yet`), with an RSA key of 1024 bits (`weak-key`), signed with SHA-1 (`weak-signature`) or with
+    /// ECDSA and SHA-512 (`sha-512`), only for clients (`for-clients`), without a valid name (`no-name`), and changed
+    /// after signing (`damaged`).
     pub fn make_flawed(&self) {
         let here = "subjectAltName=DNS:localhost,IP:127.0.0.1";
         self.issue("for-clients", &format!("{here}\nextendedKeyUsage=clientAuth"), 30);
         self.issue("no-name", "basicConstraints=CA:FALSE", 30);
         self.issue_with("weak-key", "-newkey rsa:1024 -nodes", here, "-sha256 -days 30");
         self.issue_with("weak-signature", NEW_KEY, here, "-sha1 -days 30");
+        self.issue_with("sha-512", NEW_KEY, here, "-sha512 -days 30");
         self.issue_in_year("not-yet", "not-yet", here, "-cert ca.pem -keyfile ca.key", 2090);
         self.issue("damaged", here, 30);
         self.openssl("x509 -in damaged.pem -outform DER -out damaged.der");
