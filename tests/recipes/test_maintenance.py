@@ -108,7 +108,7 @@ def test_scripts_that_end_during_the_pause_leave_no_lock(ports: list[int], site:
 
 
 def test_a_job_keeps_its_lock_while_a_single_server_without_persistence_restarts(ports: list[int], site: Site) -> None:
-    [shut_down] = re.findall(r"Stop the server with `redis-cli (.*?)`", (ROOT / "docs" / "operating.md").read_text())
+    [shut_down] = re.findall(r"Stop\s+the\s+server\s+with\s+`redis-cli (.*?)`", (ROOT / "docs" / "operating.md").read_text())
     server = Server(site, ports[0], 'save ""')
     site.variables.update(REDLOCK_SERVERS="", REDIS_URL=server.url, REDLOCK_TTL="90s")
     site.write("app.py", APPLICATION)
