@@ -3,6 +3,8 @@ package redlock_test
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -65,4 +67,37 @@ func TestAPanicOfALeaderReleasesTheLock(t *testing.T) {
 		_ = c.Lead(context.Background(), t.Name(), func(context.Context) error { panic("mine") }, redlock.WithTTL(10*time.Minute))
 	}()
 	isFree(t, c)
+}
+
+func TestOnlyAnErrorThatEndsTheElectionIsLogged(t *testing.T) {
+	s := newServer(t, "--requirepass", "right")
+	for name, test := range map[string]struct {
+		password string
+		work     func(c *redlock.Client, stop func()) error
+		reason   string
+	}{
+		"a refused login":       {"wrong", nil, "WRONGPASS"},
+		"a failed job":          {"right", func(*redlock.Client, func()) error { return errors.New("no database") }, "no database"},
+		"another closed client": {"right", func(*redlock.Client, func()) error { return redlock.ErrClosed }, "closed"},
+		"a return":              {"right", func(*redlock.Client, func()) error { return nil }, ""},
+		"a stop":                {"right", func(_ *redlock.Client, stop func()) error { stop(); return context.Canceled }, ""},
+		"a close":               {"right", func(c *redlock.Client, _ func()) error { return c.Close() }, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var written lockedBuffer
+			url := strings.Replace(s.url(), "//", "//:"+test.password+"@", 1)
+			c, _ := connect(t, []string{url}, redlock.WithLogger(slog.New(slog.NewTextHandler(&written, nil))))
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			err := c.Lead(ctx, t.Name(), func(context.Context) error { return test.work(c, stop) })
+			warnings := strings.Split(written.String(), `level=WARN msg="redlock: left the election" resource=`+t.Name())[1:]
+			if test.reason == "" {
+				if len(warnings) != 0 {
+					t.Errorf("the log has %q", written.String())
+				}
+			} else if err == nil || len(warnings) != 1 || !strings.Contains(warnings[0], test.reason) {
+				t.Errorf("Lead returned %v, and the log has %q", err, written.String())
+			}
+		})
+	}
 }

@@ -8,7 +8,7 @@ import anyio
 import pytest
 from conftest import servers
 
-from libredlock import AsyncClient
+from libredlock import AsyncClient, ClosedError, ConfigError, Term
 
 
 def test_functions_that_could_not_run_are_refused_at_once(client, urls, name):
@@ -128,3 +128,51 @@ def test_an_exception_of_a_coroutine_ends_leadership(start, urls, name, client):
     with pytest.raises(ZeroDivisionError):
         start(body)
     assert client.lock(name, ttl=1).acquire(timeout=120)
+
+
+def departures(caplog: pytest.LogCaptureFixture) -> list[str]:
+    return [f"{record.levelname} {record.message}" for record in caplog.records if "left the election" in record.message]
+
+
+@pytest.mark.parametrize("error", [OSError("no database"), ClosedError("another client is closed")])
+def test_an_error_of_a_coroutine_is_logged_once(
+    urls: list[str], name: str, caplog: pytest.LogCaptureFixture, error: Exception
+) -> None:
+    async def run(term: Term) -> None:
+        raise error
+
+    with pytest.raises(type(error)):
+        asyncio.run(AsyncClient(urls, node_timeout=2).lead(name, run))
+    assert departures(caplog) == [f"WARNING left the election for {name!r}: {type(error).__name__}: {error}"]
+
+
+def test_a_refused_login_of_a_task_is_logged_once(urls: list[str], name: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def run(term: Term) -> None:
+        pytest.fail("it leads without a login")
+
+    with pytest.raises(ConfigError):
+        asyncio.run(AsyncClient(urls[0].replace("//", "//nobody:wrong@"), node_timeout=2).lead(name, run))
+    [warning] = departures(caplog)
+    assert "WRONGPASS" in warning
+
+
+@pytest.mark.parametrize("end", ["cancel", "close", "release"])
+def test_a_stop_or_a_close_of_tasks_is_not_logged(urls: list[str], name: str, caplog: pytest.LogCaptureFixture, end: str) -> None:
+    async def body() -> list[object]:
+        mine, leading = AsyncClient(urls, node_timeout=2), asyncio.Event()
+
+        async def run(term: Term) -> None:
+            leading.set()
+            await asyncio.sleep(300)
+
+        tasks = [asyncio.create_task(mine.lead(name, run)) for _ in range(2)]
+        await leading.wait()
+        if end == "cancel":
+            for task in tasks:
+                task.cancel()
+        else:
+            await mine.close(release=end == "release")
+        return await asyncio.gather(*tasks, return_exceptions=True)
+
+    assert {type(result) for result in asyncio.run(body())} == {asyncio.CancelledError if end == "cancel" else ClosedError}
+    assert departures(caplog) == []

@@ -4,6 +4,7 @@
 use std::sync::{Mutex, Once};
 use std::time::Duration;
 
+use libredlock::ErrorKind;
 use support::{Cluster, Proxy};
 use tracing::Instrument;
 use tracing_subscriber::filter::LevelFilter;
@@ -142,4 +143,37 @@ async fn many_losses_are_summarised_by_the_time_the_client_is_closed() {
     locks.close().await.expect("a close");
     assert_eq!(count(&["WARN", "lock=\"often\""]), 5);
     logged(&["WARN", "7 more guards of lost locks were dropped"]).await;
+}
+
+#[tokio::test]
+async fn an_error_that_ends_an_election_is_logged_once() {
+    listen();
+    let node = support::Node::start(&[]);
+    let locks = patient().server(node.url().replace("//", "//nobody:wrong@")).build().expect("a client");
+    let error = soon(locks.lock("barred").lead(|_| async {})).await.expect_err("a refused login");
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert_eq!(count(&["WARN", "left the election for \"barred\"", "WRONGPASS"]), 1);
+}
+
+#[tokio::test]
+async fn an_election_that_ends_by_a_return_a_stop_or_a_close_logs_no_warning() {
+    listen();
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let lock = locks.lock("orderly").ttl(LONG);
+    let start = || tokio::spawn(lock.clone().lead(|_| std::future::pending::<()>()));
+    let terms = || count(&[": leading \"orderly\""]);
+    soon(lock.clone().lead(|_| async {})).await.expect("a term");
+
+    let stopped = start();
+    until("the second term begins", || terms() == 2).await;
+    stopped.abort();
+
+    let closed = [start(), start()];
+    until("the third term begins", || terms() == 3).await;
+    locks.close().await.expect("a close");
+    for task in closed {
+        assert_eq!(soon(task).await.expect("no panic").expect_err("a close").kind(), ErrorKind::Closed);
+    }
+    assert_eq!(count(&["left the election", "orderly"]), 0);
 }
