@@ -17,6 +17,8 @@ from conftest import ROOT, URL, Server, Site
 from test_frameworks import blocks, compile_gocron, compile_nestjs, faster, javascript, link_node_packages
 
 PAGE = (ROOT / "docs" / "shutdown.md").read_text()
+#: The page without the table for leaders, which has rows for the same languages.
+CLOSING = re.sub(r"## Stopping a leader\n.*?\n## ", "## ", PAGE, flags=re.DOTALL)
 #: Longer than a release and a close try by default.
 OUTAGE_S = 4
 # Each job prints its process ID, and works until the file `finish` exists.
@@ -60,7 +62,7 @@ both_signals = pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT]
 
 def advice(subject: str) -> str:
     """Returns the last piece of code in the second cell of the subject's row."""
-    [cell] = re.findall(rf"^\|[^|]*\b{subject}\b[^|]*\|([^|]*)", PAGE, re.MULTILINE)
+    [cell] = re.findall(rf"^\|[^|]*\b{subject}\b[^|]*\|([^|]*)", CLOSING, re.MULTILINE)
     return str(re.findall(r"`(.*?)`", cell)[-1])
 
 
@@ -126,17 +128,6 @@ def test_a_node_cron_worker_logs_a_job_that_fails_during_the_stop(site: Site) ->
     site.write("finish", "")
     site.join(worker)
     assert any("the report failed" in line for line in site.lines())
-
-
-@both_signals
-def test_a_node_worker_that_leads_releases_its_lock(site: Site, number: int) -> None:
-    link_node_packages(site)
-    site.write("app.js", NODE_LEADER + NODE_SERVER + node_handler("stopLeading()"))
-    worker = site.start("node", "app.js")
-    site.wait_for(lambda: "job started" in site.lines())
-    worker.send_signal(number)
-    site.join(worker)
-    assert site.server.exists("scheduler") == 0
 
 
 @pytest.mark.parametrize("busy", ["report", "scheduler"])

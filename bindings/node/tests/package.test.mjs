@@ -17,7 +17,9 @@ const header = JSON.parse(read(`${ROOT}/include/redlock.json`));
 
 test("the_programs_of_the_page_run_as_printed", async () => {
   const pages = read(`${PACKAGE}/README.md`) + read(`${ROOT}/docs/nodejs.md`);
-  const programs = [...pages.matchAll(/```js\n(.*?)```/gs)].map(([, program]) => String(program));
+  const blocks = [...pages.matchAll(/```js\n(.*?)```/gs)].map(([, program]) => String(program));
+  // tests/leaders runs the leader.
+  const programs = blocks.filter((block) => !block.includes(".lead("));
   const outputs = [
     "no other process is here\n",
     "no other process is here\n",
@@ -26,15 +28,12 @@ test("the_programs_of_the_page_run_as_printed", async () => {
     "logged in with a token\n",
     "report sent\n",
     "batch 1 has a fencing token: true\nbatch 2 has a fencing token: true\n",
-    "job started\n",
     "orders/42: waited 0 ms\norder 42 shipped\norders/42: held 0 ms\n",
     "LOST\nundefined\n",
   ];
   assert.equal(programs.length, outputs.length);
   for (const [i, program] of programs.entries()) {
-    // The leader runs until it is told to stop.
-    const stop = `{ const { log } = console; console.log = (text) => (log(text), stopLeading()); }`;
-    const result = await run(program.includes("stopLeading") ? stop + program : program, { module: true });
+    const result = await run(program, { module: true });
     // The times depend on the machine.
     assert.deepEqual({ ...result, out: result.out.replace(/\d+ ms/g, "0 ms") }, { out: outputs[i], error: "", code: 0 });
   }

@@ -15,7 +15,9 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 fn every_example_of_the_guide_is_here_and_runs() {
     let squeezed = |text: &str| text.split_whitespace().collect::<String>();
     let page = include_str!("../../../../docs/rust.md");
-    for example in page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()) {
+    let examples = page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next());
+    // tests/leaders runs the leader.
+    for example in examples.filter(|example| !example.contains(".lead(")) {
         assert!(squeezed(include_str!("guide.rs")).contains(&squeezed(example)), "not in guide.rs:\n{example}");
     }
     let node = Node::start(&[]);
@@ -35,7 +37,6 @@ async fn the_examples_run() -> Outcome {
     provider().await?;
     wait(Client::from_env()?).await?;
     fencing(Client::from_env()?).await?;
-    lead(Client::from_env()?).await?;
     metrics()?;
     testing().await?;
     Ok(())
@@ -107,19 +108,6 @@ async fn fencing(locks: Client) -> Outcome {
     Ok(())
 }
 
-async fn lead(locks: Client) -> Outcome {
-    let leader = tokio::spawn(locks.lock("scheduler").fenced().lead(schedule));
-    // At shutdown:
-    if let Err(error) = locks.close().await {
-        eprintln!("warning: {error}");
-    }
-    match leader.await? {
-        Err(error) if error.kind() == ErrorKind::Closed => {}
-        result => result?,
-    }
-    Ok(())
-}
-
 fn metrics() -> Outcome {
     struct Metrics;
 
@@ -151,8 +139,4 @@ fn migrate() {}
 
 async fn fetch_token() -> std::io::Result<String> {
     Ok("token".to_owned())
-}
-
-async fn schedule(_: Option<u64>) {
-    std::future::pending().await
 }
