@@ -328,23 +328,18 @@ fn killed_connections_and_flushed_scripts_between_calls_are_not_noticed() {
         lease.extend(TTL_MS).expect("extended");
         for node in cluster.iter() {
             node.cli(&["SCRIPT", "FLUSH"]);
-            node.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
         }
-        thread::sleep(Duration::from_millis(2));
+        close_connections(&cluster);
         lease.extend(TTL_MS).expect("extended on new connections");
         for node in cluster.iter() {
             node.cli(&["SCRIPT", "FLUSH"]);
-            node.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
         }
-        thread::sleep(Duration::from_millis(2));
+        close_connections(&cluster);
         lease.unlock().expect("released on new connections");
         // The third node's release may still wait for its connection, which makes progress only during a call.
         assert!(wait_for(MOMENT, || up_count(&handle) == 3));
         assert_gone(&cluster, &key);
-        for node in cluster.iter() {
-            node.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
-        }
-        thread::sleep(Duration::from_millis(2));
+        close_connections(&cluster);
     }
 }
 
