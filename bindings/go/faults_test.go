@@ -44,6 +44,8 @@ func (s *server) start(t *testing.T, arguments ...string) {
 	t.Helper()
 	arguments = append([]string{"--port", "0", "--unixsocket", s.socket, "--save", "", "--dir", filepath.Dir(s.socket)}, arguments...)
 	s.process = exec.Command(cmp.Or(os.Getenv("REDIS_SERVER"), "redis-server"), arguments...)
+	// From Redis 7.2 on, a server does not start with a locale that is not installed.
+	s.process.Env = append(os.Environ(), "LC_ALL=C")
 	is(t, s.process.Start(), nil)
 	eventually(t, "the server listens", func() bool {
 		conn, err := net.Dial("unix", s.socket)

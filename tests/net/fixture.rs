@@ -313,3 +313,11 @@ fn given_nodes_are_taken_from_their_urls() {
     let node = support::Node::given("redis://:pw@127.0.0.1:7001/0");
     assert_eq!(node.url(), "redis://:pw@127.0.0.1:7001");
 }
+
+#[test]
+fn a_server_does_not_get_the_users_locale() {
+    // A new title would overwrite the environment that procfs shows.
+    let node = support::Node::start(&["--set-proc-title", "no"]);
+    let environment = std::fs::read(format!("/proc/{}/environ", node.pid())).expect("procfs");
+    assert!(environment.split(|&byte| byte == 0).any(|variable| variable == b"LC_ALL=C"));
+}

@@ -1,6 +1,6 @@
 //! A Sentinel that watches one master.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use super::resp::Conn;
 use super::{Node, SOON, TempDir, spawn, wait_for};
@@ -23,7 +23,7 @@ impl Sentinel {
             master.port()
         );
         std::fs::write(&file, text).expect("a file in the temporary folder");
-        let mut command = Command::new(super::node::server_binary());
+        let mut command = super::node::server_command();
         command.arg(&file).arg("--sentinel").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let child = spawn::spawn(command).expect("a Sentinel starts");
         let sentinel = Sentinel { port, child, _dir: dir };

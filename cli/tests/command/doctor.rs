@@ -151,7 +151,7 @@ fn a_sentinel_is_recognised_without_further_advice() {
     let port = free_port();
     let path = directory.path().join("sentinel.conf");
     std::fs::write(&path, format!("port {port}\nbind 127.0.0.1\ndir {}\n", directory.path().display())).unwrap();
-    let mut command = std::process::Command::new(std::env::var("REDIS_SERVER").unwrap_or("redis-server".into()));
+    let mut command = support::node::server_command();
     let sentinel = Running::start({
         command.arg(&path).arg("--sentinel");
         command
