@@ -3,8 +3,6 @@
 REDIS_URL=redis://127.0.0.1:6379 python guard_a_job.py
 """
 
-import os
-
 from libredlock import Client
 
 
@@ -12,7 +10,7 @@ def write_report() -> None:
     print("report written")
 
 
-with Client(os.environ["REDIS_URL"]) as client:
+with Client() as client:
     # The lock is extended while the block runs. If this process crashes, the next copy can run within 10 seconds.
     with client.lock("examples/report"):
         write_report()

@@ -1,7 +1,6 @@
 """Long work under a lock that is extended automatically. Each step checks whether the lock is still held, and each read
 and write carries a fencing token, so that the store can reject a holder that was paused for too long."""
 
-import os
 from typing import Dict
 
 from libredlock import Client, LockLostError
@@ -26,7 +25,7 @@ def write(batches: int, fence: int) -> None:
     store["batches"] = batches
 
 
-with Client(os.environ["REDIS_URL"]) as client:
+with Client() as client:
     with client.lock("examples/migration", ttl=30, auto_extend=True, fence=True) as lock:
         assert lock.fence is not None
         for _ in range(3):

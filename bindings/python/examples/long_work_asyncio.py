@@ -1,13 +1,12 @@
 """Long work with asyncio: if the lock is lost, the body is cancelled and LockLostError is raised instead."""
 
 import asyncio
-import os
 
 from libredlock import AsyncClient, LockLostError
 
 
 async def main() -> None:
-    async with AsyncClient(os.environ["REDIS_URL"]) as client:
+    async with AsyncClient() as client:
         async with client.lock("examples/migration-2", ttl=30, wait=5) as lock:
             print("held for", round(lock.remaining), "s")
         try:

@@ -1,7 +1,5 @@
 """Metrics of locks for OpenTelemetry: pip install opentelemetry-sdk"""
 
-import os
-
 from opentelemetry import metrics
 from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
@@ -35,7 +33,7 @@ class Telemetry(Observer):
 reader = InMemoryMetricReader()
 metrics.set_meter_provider(MeterProvider([reader]))
 
-with Client(os.environ["REDIS_URL"], observer=Telemetry()) as client:
+with Client(observer=Telemetry()) as client:
     with client.lock("orders/44", ttl=10):
         pass
     try:

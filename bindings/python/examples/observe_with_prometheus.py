@@ -1,7 +1,5 @@
 """Metrics of locks for Prometheus: pip install prometheus-client"""
 
-import os
-
 from prometheus_client import Counter, Histogram, generate_latest
 
 from libredlock import Client, LockLostError, Observer
@@ -31,7 +29,7 @@ class Metrics(Observer):
         LOST.labels(kind(name)).inc()
 
 
-with Client(os.environ["REDIS_URL"], observer=Metrics()) as client:
+with Client(observer=Metrics()) as client:
     with client.lock("orders/42", ttl=10):
         pass
     try:

@@ -1,7 +1,6 @@
 """Waits two seconds for a lock, and does something else if it is not free by then."""
 
 import logging
-import os
 
 from libredlock import Client, NoQuorumError, UnknownOutcomeError
 
@@ -28,7 +27,7 @@ def ship_once(client: Client, number: int) -> str:
             logging.warning("%s", error)
 
 
-with Client(os.environ["REDIS_URL"]) as client:
+with Client() as client:
     print(ship_once(client, 42))
     with client.lock("examples/orders/42", ttl=10):
         print(ship_once(client, 42))
