@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::model::{Function, Interface};
 
 /// A machine-readable description, from which bindings take their declarations.
-pub fn json(interface: &Interface) -> String {
+pub fn json(interface: &Interface, abi_version: u32) -> String {
     let types = interface.types().map(|one| {
         let kind = one.alias_of.as_deref().unwrap_or("opaque");
         let freed_by = one.freed_by().map_or_else(|| "null".to_owned(), |function| format!("\"{function}\""));
@@ -27,9 +27,8 @@ pub fn json(interface: &Interface) -> String {
         )
     });
     let version = &interface.version;
-    let major = version.split('.').next().expect("a version");
     let mut out = format!(
-        "{{\n  \"library\": \"redlock\",\n  \"version\": \"{version}\",\n  \"soname\": \"libredlock.so.{major}\""
+        "{{\n  \"library\": \"redlock\",\n  \"version\": \"{version}\",\n  \"soname\": \"libredlock.so.{abi_version}\""
     );
     let lists: [(&str, Vec<String>); 3] =
         [("types", types.collect()), ("constants", constants.collect()), ("functions", functions.collect())];
