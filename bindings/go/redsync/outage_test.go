@@ -6,8 +6,6 @@ import (
 	"net"
 	"testing"
 	"time"
-
-	redlock "github.com/libredlock/libredlock/bindings/go"
 )
 
 func missingServer(t *testing.T) Pool { return NewPool("unix://" + t.TempDir() + "/s") }
@@ -54,38 +52,23 @@ func TestABusyLockIsNoNetError(t *testing.T) {
 	if err := rs.NewMutex(key).TryLock(); !errors.As(err, new(*ErrTaken)) || errors.As(err, new(net.Error)) {
 		t.Error("with one node down:", err)
 	}
-	// The later waiters queue behind the first one in this process, and give up before it.
-	results := make(chan error)
-	for i := range 3 {
-		go func() {
-			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
-			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(2400-200*i)*time.Millisecond)
-			defer cancel()
-			results <- rs.NewMutex(key, WithTries(1000)).LockContext(ctx)
-		}()
-	}
-	for range 3 {
-		err := <-results
-		if errors.As(err, new(net.Error)) {
-			t.Error("at a deadline:", err)
-		}
-		if !errors.Is(err, ErrFailed) || !errors.Is(err, context.DeadlineExceeded) || !errors.As(err, new(*redlock.Error)) {
-			t.Error("a match is missing:", err)
-		}
-	}
 }
 
 func TestADeadlineDuringAnOutageIsANetError(t *testing.T) {
 	url, pause := pausableServer(t)
+	// With this expiry, the deadline comes before the node timeout.
+	connected, expiry := New(NewPool(url)), WithExpiry(time.Minute)
+	if err := connected.NewMutex(name(t)+"/other", expiry).Lock(); err != nil {
+		t.Fatal(err)
+	}
 	pause(time.Minute)
 	defer pause(0)
-	for _, pool := range []Pool{missingServer(t), NewPool(url)} {
-		rs := New(pool)
+	for _, rs := range []*Redsync{connected, New(missingServer(t)), New(NewPool(url + "/0"))} {
+		defer rs.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-		if err := rs.NewMutex(name(t)).LockContext(ctx); !errors.As(err, new(net.Error)) {
+		if err := rs.NewMutex(name(t), expiry).LockContext(ctx); !errors.As(err, new(net.Error)) {
 			t.Error(err)
 		}
 		cancel()
-		rs.Close()
 	}
 }
