@@ -30,8 +30,19 @@ RSpec.describe "The layer beside redlock-rb" do
           puts e.class, e.errors.size, e.message
         end
       RUBY
+      text = order.last == "redlock" ? "theirs" : "failed to acquire lock on 'a\\nb'"
       expect(ruby("-I", @folder, *order.map { |name| "-r#{name}" }, "-e", program, NOWHERE, &:read))
-        .to start_with "Redlock::LockAcquisitionError\n1\nfailed to acquire lock on 'a\\nb': #{NOWHERE}: connection refused"
+        .to start_with "Redlock::LockAcquisitionError\n1\n#{text}: #{NOWHERE}: connection refused"
+    end
+  end
+
+  %w[name name,_=nil].each do |parameters|
+    it "calls an application's own LockError#initialize(#{parameters})" do
+      program = <<~RUBY
+        class Redlock::LockError; attr_reader :name; def initialize(#{parameters}) = super(@name = name); end
+        puts Redlock::LockError.new("busy").name, Redlock::LockAcquisitionError.new("down", []).name
+      RUBY
+      expect(ruby("-rredlock/compat", "-e", program, &:read)).to eq "busy\ndown\n"
     end
   end
 
