@@ -203,21 +203,23 @@ class Block:
         self.blocking = blocking
         self.lock_obj: Optional[Lock] = None
 
-    def _request(self) -> Any:
-        """Asks the manager for the lock. With asyncio, the result must be awaited."""
-        return self.redlock.acquire(self.resource, self.ttl, blocking=self.blocking)
 
-    def _begin(self, granted: Optional[Lock]) -> Lock:
-        """Keeps the lock for the end of the block. The body gets a lock even if none was granted, to check ``valid``."""
-        self.lock_obj = granted
-        return granted or _invalid(self.resource, self.redlock)
+def _request(block: Block) -> Any:
+    """Asks the manager for the lock. With asyncio, the result must be awaited."""
+    return block.redlock.acquire(block.resource, block.ttl, blocking=block.blocking)
+
+
+def _begin(block: Block, granted: Optional[Lock]) -> Lock:
+    """Keeps the lock for the end of the block. The body gets a lock even if none was granted, to check ``valid``."""
+    block.lock_obj = granted
+    return block.lock_obj or _invalid(block.resource, block.redlock)
 
 
 class LockContext(Block):
     """The context manager returned by :meth:`Redlock.lock`."""
 
     def __enter__(self) -> Lock:
-        return self._begin(self._request())
+        return _begin(self, _request(self))
 
     def __exit__(self, exc_type: object, exc_val: Optional[BaseException], exc_tb: object) -> None:
         lock, self.lock_obj = self.lock_obj, None
@@ -308,7 +310,7 @@ class AsyncLockContext(Block):
     """The context manager returned by :meth:`AsyncRedlock.lock`."""
 
     async def __aenter__(self) -> Lock:
-        return self._begin(await self._request())
+        return _begin(self, await _request(self))
 
     async def __aexit__(self, exc_type: object, exc_val: Optional[BaseException], exc_tb: object) -> None:
         lock, self.lock_obj = self.lock_obj, None
