@@ -13,41 +13,28 @@ const (
 	maxConnectTimeout = 2 * time.Second
 )
 
-// nodeTimeoutParameter matches the parameters of a URL that the library takes as its node timeout.
-var nodeTimeoutParameter = regexp.MustCompile(`[?&](timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
+// impatientURL matches a URL with Sentinels, with several addresses, or with a node timeout of its own.
+var impatientURL = regexp.MustCompile(`^[^:]*sentinel|,[^@]*$|[?&](addr|timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
 
-// dialing has the settings of a server that decide how long connecting may take.
-type dialing struct {
-	timeout time.Duration
-	// followsContext is set if go-redis would end its login when the mutex's timeout has passed.
-	followsContext bool
-	hasNodeTimeout bool
-}
-
-func dialingOf(given any) dialing {
+// connectTimeoutOf returns how long connecting to a server may take, within the library's two defaults. Sentinels and the members of a
+// cluster get the shorter one, because one that hangs delays the attempt on the next.
+func connectTimeoutOf(given any) time.Duration {
 	if url, isURL := given.(string); isURL {
-		return dialing{timeout: maxConnectTimeout, hasNodeTimeout: nodeTimeoutParameter.MatchString(url)}
-	}
-	timeout, followsContext := settings.Dialing(given)
-	if timeout <= 0 {
-		timeout = maxConnectTimeout
-	}
-	return dialing{timeout: min(timeout, maxConnectTimeout), followsContext: followsContext}
-}
-
-// connectTimeout returns the time that go-redis would get for connecting, within the library's two defaults. It returns
-// libraryTimeouts if there is no node timeout, because the library then chooses between the two by itself.
-func connectTimeout(servers []*server, nodeTimeout time.Duration) time.Duration {
-	longest, hasNodeTimeout := minConnectTimeout, nodeTimeout != libraryTimeouts
-	for _, s := range servers {
-		timeout := s.dialing.timeout
-		if s.dialing.followsContext && nodeTimeout != libraryTimeouts {
-			timeout = min(timeout, nodeTimeout)
+		if impatientURL.MatchString(url) {
+			return minConnectTimeout
 		}
-		longest, hasNodeTimeout = max(longest, timeout), hasNodeTimeout || s.dialing.hasNodeTimeout
+		return maxConnectTimeout
 	}
-	if !hasNodeTimeout {
-		return libraryTimeouts
+	dial, read, hasAlternatives := settings.Dialing(given)
+	if hasAlternatives {
+		return minConnectTimeout
 	}
-	return longest
+	timeout := maxConnectTimeout
+	// redsync gives up after two read timeouts: one for the attempt, and one for its release.
+	for _, limit := range []time.Duration{dial, 2 * read} {
+		if limit > 0 {
+			timeout = min(timeout, limit)
+		}
+	}
+	return max(timeout, minConnectTimeout)
 }

@@ -31,7 +31,7 @@ func pausableServer(t *testing.T) (url string, pause func(time.Duration)) {
 }
 
 func TestANodeTimeoutLeavesTimeForConnecting(t *testing.T) {
-	for query, option := range map[string]Option{"": WithExpiry(time.Minute), "/0": WithTimeoutFactor(0.5), "?read_timeout=3s": WithTries(1)} {
+	for query, option := range map[string]Option{"": WithExpiry(time.Minute), "/0": WithTimeoutFactor(0.5)} {
 		url, pause := pausableServer(t)
 		rs := New(NewPool(url + query))
 		// The first client of a process may have to compile WebAssembly.
@@ -46,15 +46,24 @@ func TestANodeTimeoutLeavesTimeForConnecting(t *testing.T) {
 	}
 }
 
-func TestTheProgramsConnectTimeoutTakesPrecedence(t *testing.T) {
+func TestTheProgramsTimeoutsTakePrecedence(t *testing.T) {
 	url, pause := pausableServer(t)
 	pause(time.Minute)
 	defer pause(0)
-	for _, pool := range []Pool{NewPool(url + "?dial_timeout=80ms"), NewPoolLike(url, redlock.WithConnectTimeout(80*time.Millisecond))} {
-		rs, begun := New(pool), time.Now()
-		mutex := rs.NewMutex(name(t), WithExpiry(time.Minute))
+	for _, c := range []struct {
+		pool     Pool
+		factor   float64
+		expected string
+	}{
+		{NewPool(url + "?dial_timeout=80ms"), 0.05, "80 ms"},
+		{NewPoolLike(url, redlock.WithConnectTimeout(80*time.Millisecond)), 0.05, "80 ms"},
+		{NewPoolLike(url, redlock.WithNodeTimeout(80*time.Millisecond)), 0.05, "500 ms"},
+		{NewPool(url), 0.001, "500 ms"},
+	} {
+		rs, begun := New(c.pool), time.Now()
+		mutex := rs.NewMutex(name(t), WithExpiry(time.Minute), WithTimeoutFactor(c.factor))
 		// On a busy machine, a call can give up before the connection attempt has ended.
-		for err := mutex.TryLock(); !strings.Contains(fmt.Sprint(err), "no connection within 80 ms"); err = mutex.TryLock() {
+		for err := mutex.TryLock(); !strings.Contains(fmt.Sprint(err), "no connection within "+c.expected); err = mutex.TryLock() {
 			if time.Since(begun) > 30*time.Second {
 				t.Fatal(err)
 			}
@@ -63,27 +72,19 @@ func TestTheProgramsConnectTimeoutTakesPrecedence(t *testing.T) {
 	}
 }
 
-func TestGoRedisSettingsLimitTheTimeForConnecting(t *testing.T) {
-	type options struct {
-		Addr                  string
-		DialTimeout           time.Duration
-		ContextTimeoutEnabled bool
-	}
+func TestAServersSettingsLimitTheTimeForConnecting(t *testing.T) {
+	type options struct{ DialTimeout, ReadTimeout time.Duration }
 	const ms = time.Millisecond
-	for _, c := range []struct {
-		given          options
-		node, expected time.Duration
-	}{
-		{options{}, libraryTimeouts, libraryTimeouts},
-		{options{}, 64 * ms, 2000 * ms},
-		{options{DialTimeout: 5000 * ms}, 1024 * ms, 2000 * ms},
-		{options{DialTimeout: 700 * ms}, 1024 * ms, 700 * ms},
-		{options{DialTimeout: 100 * ms}, 1024 * ms, 500 * ms},
-		{options{ContextTimeoutEnabled: true}, 1024 * ms, 1024 * ms},
-		{options{ContextTimeoutEnabled: true}, 64 * ms, 500 * ms},
+	for expected, servers := range map[time.Duration][]any{
+		2000 * ms: {options{}, options{5000 * ms, 3000 * ms}, options{ReadTimeout: -1}, "redis://:a,b@sentinel", nil},
+		700 * ms:  {options{DialTimeout: 700 * ms}, options{ReadTimeout: 350 * ms}},
+		500 * ms: {options{DialTimeout: 100 * ms}, options{ReadTimeout: 200 * ms}, struct{ SentinelAddrs []string }{}, struct{ Addrs []string }{},
+			"redis+sentinel://a/master", "redis://a,b", "redis://a?addr=b", "redis://a?read_timeout=200ms"},
 	} {
-		if found := connectTimeout([]*server{NewPoolLike(c.given).server}, c.node); found != c.expected {
-			t.Errorf("%+v: %v", c, found)
+		for _, server := range servers {
+			if found := connectTimeoutOf(server); found != expected {
+				t.Errorf("%+v: %v", server, found)
+			}
 		}
 	}
 }

@@ -1,4 +1,4 @@
-"""The layers give a new connection as much time as their originals do, up to two seconds."""
+"""The layers give a new connection as much time as their originals take to give up, up to two seconds."""
 
 from __future__ import annotations
 
@@ -29,19 +29,21 @@ def test_a_slow_connection_is_awaited(layer: str, name: str, monkeypatch: pytest
 
 
 @pytest.mark.parametrize(
-    ("scheme", "timeouts", "expected_ms"),
+    ("url", "timeouts", "redlock_ms", "ng_ms"),
     [
-        ("redis", {"socket_timeout": 0.1}, 500),
-        ("redis", {"socket_timeout": 0.3}, 600),
-        ("rediss", {"socket_timeout": 0.3}, 1200),
-        ("redis", {"socket_timeout": 30}, 2000),
-        ("redis", {"socket_timeout": 30, "socket_connect_timeout": 0.2}, 200),
+        ("redis://a", {"socket_timeout": 0.1}, 500, 500),
+        ("redis://a", {"socket_timeout": 0.7}, 700, 1400),
+        ("rediss://a", {"socket_timeout": 0.3}, 500, 600),
+        ("redis://:a,b@sentinel", {"socket_timeout": 30}, 2000, 2000),
+        ("redis://a", {"socket_timeout": 30, "socket_connect_timeout": 0.2}, 200, 200),
+        ("redis://a?socket_connect_timeout=0.2", {"socket_timeout": 30}, 200, 200),
+        ("redis+sentinel://a/master", {"socket_timeout": 30}, None, None),
+        ("redis://a,b", {"socket_timeout": 30}, None, None),
     ],
 )
 def test_the_time_for_connecting_follows_the_settings(
-    scheme: str, timeouts: dict[str, Any], expected_ms: int, urls: list[str], monkeypatch: pytest.MonkeyPatch
+    url: str, timeouts: dict[str, Any], redlock_ms: int | None, ng_ms: int | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url = urls[0].replace("redis", scheme, 1)
-    assert RedlockConfig(masters=[url], **timeouts).arguments(0, 0)[1]["connect_timeout_ms"] == expected_ms
-    monkeypatch.setattr("libredlock.compat.redlock.nodes.Client", lambda _, **options: options["connect_timeout_ms"])
-    assert Nodes([{"url": url, **timeouts}]).client == expected_ms
+    assert RedlockConfig(masters=[url], **timeouts).arguments(0, 0)[1].get("connect_timeout_ms") == ng_ms
+    monkeypatch.setattr("libredlock.compat.redlock.nodes.Client", lambda _, **options: options.get("connect_timeout_ms"))
+    assert Nodes([{"url": url, **timeouts}]).client == redlock_ms

@@ -13,19 +13,25 @@ RSpec.describe "A new connection of Redlock::Client" do
     found
   end
 
-  it "may be slow if the timeout is only in the URL of a Redis client" do
+  it "may be slow if the Redis client allows it" do
     proxy = SlowProxy.new
     proxy.pause(800)
-    expect(Redlock::Client.new([{ url: "#{proxy.url}?timeout=3" }], retry_count: 0).lock!(fresh, 30_000) { :held }).to eq :held
+    client = Redlock::Client.new([{ url: proxy.url, timeout: 3 }], retry_count: 0, redis_timeout: 0.7)
+    expect(client.lock!(fresh, 30_000) { :held }).to eq :held
   end
 
-  it "gets redis_timeout for each round trip, up to two seconds" do
+  it "gets twice redis_timeout, up to two seconds" do
     expect([nil, 0.1, 0.3, 1.5, 5].map { |time| connect_timeout(URLS[0], redis_timeout: time) }).to eq [nil, 0.5, 0.6, 2, 5]
-    expect(connect_timeout(URLS[0].sub("redis", "rediss"), redis_timeout: 0.3)).to eq 1.2
+    expect(connect_timeout(URLS[0].sub("redis", "rediss"), redis_timeout: 0.3)).to eq 0.6
+  end
+
+  it "gets no extra time if another Sentinel or cluster member can be tried" do
+    expect(%w[redis+sentinel://a/master redis://a,b].map { |url| connect_timeout(url, redis_timeout: 0.4) }).to all(eq(0.5))
   end
 
   it "follows the timeouts of a Redis client, to which redlock-rb does not apply redis_timeout" do
-    { {} => 2, { timeout: 0.1 } => 0.5, { timeout: 0.4 } => 0.8, { connect_timeout: 0.7 } => 0.7 }.each do |timeouts, expected|
+    { { timeout: 5 } => 2, { timeout: 0.1 } => 0.5, { read_timeout: 0.4 } => 0.8, { connect_timeout: 0.7 } => 0.7,
+      { connect_timeout: 0.6, read_timeout: 0.6 } => 0.6 }.each do |timeouts, expected|
       settings = { url: URLS[0], **timeouts }
       expect([settings, Redis.new(**settings)].map { |server| connect_timeout(server, redis_timeout: 0.2) }).to all(eq(expected))
     end

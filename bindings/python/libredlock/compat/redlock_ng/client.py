@@ -54,7 +54,7 @@ class RedlockConfig:
         options = nodes.options()
         # The original's default timeouts are shorter than ours.
         if "node_timeout_ms" in options:
-            options.setdefault("connect_timeout_ms", nodes.connect_timeout_ms())
+            options = nodes.patient_options(commands=2)  # The attempt and its release.
         return nodes.urls, {
             **options,
             "retry_delay_ms": max(1, round(retry_delay_min * 1000)),
