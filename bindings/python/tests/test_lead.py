@@ -134,7 +134,7 @@ def departures(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [f"{record.levelname} {record.message}" for record in caplog.records if "left the election" in record.message]
 
 
-@pytest.mark.parametrize("error", [OSError("no database"), ClosedError("another client is closed")])
+@pytest.mark.parametrize("error", [OSError("no database %s\nERROR a second line"), ClosedError("another client is closed")])
 def test_an_error_of_a_coroutine_is_logged_once(
     urls: list[str], name: str, caplog: pytest.LogCaptureFixture, error: Exception
 ) -> None:
@@ -143,7 +143,29 @@ def test_an_error_of_a_coroutine_is_logged_once(
 
     with pytest.raises(type(error)):
         asyncio.run(AsyncClient(urls, node_timeout=2).lead(name, run))
-    assert departures(caplog) == [f"WARNING left the election for {name!r}: {type(error).__name__}: {error}"]
+    assert departures(caplog) == [f"WARNING left the election for {name!r}: {type(error).__name__}: {str(error)!r}"]
+
+
+def test_an_error_that_cannot_be_printed_reaches_the_caller(urls: list[str], name: str) -> None:
+    class Unprintable(Exception):
+        def __str__(self) -> str:
+            raise AttributeError
+
+    async def run(term: Term) -> None:
+        raise Unprintable
+
+    with pytest.raises(Unprintable):
+        asyncio.run(AsyncClient(urls, node_timeout=2).lead(name, run))
+
+
+def test_a_subclass_with_a_campaign_of_its_own_can_lead(urls: list[str], name: str) -> None:
+    class Mailer(AsyncClient):
+        _campaign = "spring"
+
+    async def run(term: Term) -> str:
+        return "sent"
+
+    assert asyncio.run(Mailer(urls, node_timeout=2).lead(name, run)) == "sent"
 
 
 def test_a_refused_login_of_a_task_is_logged_once(urls: list[str], name: str, caplog: pytest.LogCaptureFixture) -> None:
