@@ -122,3 +122,17 @@ EVENTS: dict[str, Callable[[Election], None]] = {
 def test_a_recipe_does_what_the_manual_says(recipe: Recipe, event: str, tmp_path: Path) -> None:
     with election_of(recipe, tmp_path) as election:
         EVENTS[event](election)
+
+
+@pytest.mark.parametrize("recipe", [one for one in selected() if not one.cancels_job], ids=lambda recipe: recipe.language)
+def test_a_job_that_fails_during_a_stop_is_logged_and_the_process_ends(recipe: Recipe, tmp_path: Path) -> None:
+    with election_of(recipe, tmp_path) as election:
+        election.expect("failed job")
+        election.busy.touch()
+        leader, _ = election.start_two(LONG_TTL_S)
+        leader.stop()
+        election.run_for(1)
+        election.outage.touch()
+        election.busy.unlink()
+        election.wait_until("the stopped process ends", leader.has_ended, AT_ONCE_S)
+        assert "no database" in leader.log.read_text()

@@ -20,7 +20,7 @@ def run_due_jobs() -> None:
 async def main() -> None:
     client, shutdown = AsyncClient(), asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, shutdown.set)
-    async with leading(client):
+    async with leading(client, "scheduler", schedule):
         await shutdown.wait()
     await client.close(release=True, timeout=15)
 
