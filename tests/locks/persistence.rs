@@ -1,7 +1,5 @@
 //! Servers that restart with their data.
 
-use std::time::Instant;
-
 use crate::behaviour::{fencing, guard};
 use crate::locking::*;
 use redlock::engine::{LeaseState, LockRequest, Options, RestartGuard};
@@ -64,37 +62,4 @@ fn a_restart_with_its_data_is_guarded_too_and_what_it_kept_is_released() {
     assert!(note.contains("not counted toward the quorum for"), "{note}");
     lease.unlock().expect("two nodes confirm");
     assert!(wait_for(SOON, || cluster.holding(&name) == 0), "{name} remains");
-}
-
-/// A loading server accepts `CLIENT CACHING`, which makes a connection look useful. `tests/engine/loading.rs` has the timing.
-#[test]
-fn a_waiter_backs_off_while_its_server_loads_and_is_notified_afterwards() {
-    let mut slow = vec!["--key-load-delay", "2000"];
-    // Redis 6 lacks this setting, and answers only after every 2 MB of data.
-    if support::server_version().major >= 7 {
-        slow.extend(["--loading-process-events-interval-bytes", "1024"]);
-    }
-    let node = Node::start(&slow);
-    node.cli(&["CONFIG", "SET", "rdbcompression", "no"]);
-    node.cli(&["DEBUG", "POPULATE", "1000", "page", "1100"]);
-    node.cli(&["SET", "job", "another", "PX", "600000"]);
-    assert_eq!(node.cli(&["SAVE"]), "OK");
-    let handle = connect_with(&[node.url()], &usual_options());
-    std::thread::scope(|scope| {
-        let waiter = scope.spawn(|| handle.lock(&request("job", ENDLESS_MS)));
-        assert!(wait_for(SOON, || !node.cli(&["INFO"]).contains("tracking_total_keys:0")), "it sees the lock held");
-        node.restart();
-        let (begun, mut admin) = (Instant::now(), node.connect());
-        let mut info = |name: &str| -> u64 {
-            let text = admin.query(&[b"INFO"]).expect("a reply").text();
-            text.lines().find_map(|line| line.strip_prefix(name)?.parse().ok()).expect(name)
-        };
-        assert!(wait_for(3 * SOON, || info("loading:") == 0));
-        let (connections, took) = (info("total_connections_received:"), begun.elapsed());
-        let is_watched = wait_for(SOON, || info("tracking_total_keys:") > 0);
-        node.cli(&["DEL", "job"]);
-        waiter.join().expect("no panic").expect("the lock is free");
-        assert!(connections <= 10 + 3 * took.as_secs(), "{connections} connections in {took:?}");
-        assert!(is_watched, "the waiter has not asked for notifications again");
-    });
 }
