@@ -43,7 +43,9 @@ fn a_waiter_sees_a_release_just_after_the_loading() {
         let released = Instant::now();
         cluster[0].cli(&["DEL", "taken"]);
         let took = waiter.join().expect("no panic") - released;
-        assert!(took < Duration::from_millis(SOON_MS), "{took:?}");
+        // The waiter may be in the pause that follows a failed attempt.
+        let Options { retry_delay_ms, retry_jitter_ms, .. } = Options::default();
+        assert!(took < Duration::from_millis(retry_delay_ms + retry_jitter_ms + SOON_MS), "{took:?}");
     });
 }
 
