@@ -1,4 +1,4 @@
-//! How soon clients are back when a restarted server has loaded its data. A back-off during the loading would fail these tests.
+//! What clients cost a server that is loading its data or running a slow script, and how soon they are back afterwards.
 
 use std::thread::{self, JoinHandle, sleep};
 use std::time::{Duration, Instant};
@@ -16,6 +16,10 @@ fn client_of(cluster: &Cluster) -> Redlock {
 
 fn set_loading(node: &Node, is_loading: bool) {
     node.cli(&["CONFIG", "SET", "key-load-delay", if is_loading { "1" } else { "0" }]);
+}
+
+fn set_busy(node: &Node, is_busy: bool) {
+    node.cli(if is_busy { &["EVAL", "while true do end", "0"] } else { &["SCRIPT", "KILL"] });
 }
 
 /// Waits for the lock `taken`, which somebody else holds, while the first server restarts and loads for three seconds.
@@ -64,6 +68,73 @@ fn a_holder_that_also_waits_restores_its_key_as_soon_as_a_server_has_loaded() {
             assert_eq!(cluster.holding("job"), node_count);
             cluster.iter().for_each(|node| drop(node.cli(&["DEL", "taken"])));
             waiter.join().expect("no panic");
+        });
+    }
+}
+
+#[test]
+fn a_waiter_connects_once_a_second_while_the_server_loads() {
+    explore(5, || {
+        let cluster = Cluster::start(1);
+        let waiter = wait_across_a_restart(&client_of(&cluster), &cluster);
+        let before = servers::connects();
+        sleep(Duration::from_secs(5));
+        // Without any new connection, it would not follow an address that has moved.
+        let connects = servers::connects() - before;
+        assert!((4..=5).contains(&connects), "{connects} connections");
+        set_loading(&cluster[0], false);
+        sleep(Duration::from_millis(SOON_MS));
+        cluster[0].cli(&["DEL", "taken"]);
+        waiter.join().expect("no panic");
+    });
+}
+
+#[test]
+fn waiters_take_turns_again_after_a_loading_or_a_slow_script() {
+    for set_refusing in [set_loading, set_busy] {
+        explore(3, move || {
+            let cluster = Cluster::start(1);
+            let clients = [(); 5].map(|()| client_of(&cluster));
+            let queue_up = |name: &'static str| {
+                cluster[0].cli(&["SET", name, "another", "PX", "600000"]);
+                clients.clone().map(|client| {
+                    sleep(Duration::from_millis(SOON_MS));
+                    thread::spawn(move || {
+                        let (lease, locked) = (client.lock(&request(name)).expect("a lock"), Instant::now());
+                        lease.unlock().map(|()| locked).expect("a release")
+                    })
+                })
+            };
+            let earlier = queue_up("taken");
+            sleep(Duration::from_millis(SOON_MS));
+            set_refusing(&cluster[0], true);
+            sleep(Duration::from_secs(2));
+            set_refusing(&cluster[0], false);
+            sleep(Duration::from_secs(1));
+            let later = queue_up("job");
+            sleep(Duration::from_millis(SOON_MS));
+            assert!(cluster[0].cli(&["KEYS", "*"]).contains("job:redlock-queue"));
+            cluster[0].cli(&["DEL", "job"]);
+            assert!(later.map(|waiter| waiter.join().expect("no panic")).is_sorted());
+            cluster[0].cli(&["DEL", "taken"]);
+            earlier.into_iter().for_each(|waiter| _ = waiter.join().expect("no panic"));
+        });
+    }
+}
+
+#[test]
+fn a_holder_whose_check_was_refused_still_notices_a_loss_at_once() {
+    for set_refusing in [set_loading, set_busy] {
+        explore(5, move || {
+            let cluster = Cluster::start(1);
+            let handle = client_of(&cluster);
+            let lease = handle.lock(&request("job")).expect("a lock");
+            set_refusing(&cluster[0], true);
+            assert!(!lease.wait_lost(500, None).expect("a wait"));
+            set_refusing(&cluster[0], false);
+            assert!(!lease.wait_lost(1_100, None).expect("a wait"));
+            cluster[0].cli(&["DEL", "job"]);
+            assert!(lease.wait_lost(100, None).expect("a wait"));
         });
     }
 }

@@ -38,4 +38,6 @@ pub struct Connection {
     pub renewals: Renewals,
     /// The server sends invalidation pushes.
     pub tracks: bool,
+    /// When the reads of all watched keys were last queued, on the wait clock.
+    pub read_all_mono_ns: u64,
 }

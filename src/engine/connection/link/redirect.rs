@@ -234,7 +234,7 @@ impl AskRedirect {
                 channel.consume(length);
                 continue;
             }
-            if let Some((fault, _)) = farewell(frame, false, true) {
+            if let Some((fault, _)) = farewell(frame, false, false, true) {
                 // The importing server has answered MOVED. Either the migration has ended, or the slot is going to yet
                 // another server. The error makes the client reconnect to the node, which finds out where the slot is.
                 // The fault is `Unreachable` (outcome unknown) and not a definite refusal, because the node's own

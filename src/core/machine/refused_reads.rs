@@ -1,0 +1,65 @@
+//! Repeats the reads with client tracking that a server has refused for the time being. A refused read tracks nothing,
+//! so the server would never report the release or the loss of that key.
+//!
+//! A server that is loading its data is asked again almost at once, on the same connection. After a restart, a waiter
+//! avoids a lock until it has seen the holder's key again (`sighted.rs`). If the holder releases the lock before that
+//! read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
+
+use super::{Context, Machine};
+use crate::core::request::{NodeId, Reply};
+use crate::core::state::node::{LinkState, Node};
+use crate::core::state::node_timers::NodeTimer;
+use crate::core::state::pending::ReplyTo;
+use crate::core::time::{NS_PER_MS, Now};
+
+/// The pause before the reads are repeated on a server that is loading its data.
+const LOADING_PAUSE_NS: u64 = 10 * NS_PER_MS;
+
+/// The pause before they are repeated on a server that is running a slow script. It has lost no key, so there is no
+/// hurry.
+const BUSY_PAUSE_NS: u64 = 1_000 * NS_PER_MS;
+
+impl Machine {
+    /// Records that the node's next reply is a refusal because the server is loading its data. Call it before that
+    /// `Input::Reply`. The reply cannot say so itself, because a new variant of `Cause` would break Rust programs.
+    #[doc(hidden)]
+    #[cold]
+    pub fn note_loading(&mut self, now: Now, node: NodeId) {
+        let Node { connection, timers, .. } = &mut self.nodes[node];
+        let refused = connection.in_flight.get(connection.confirmations.answers()).map(|pending| &pending.reply_to);
+        if matches!(refused, Some(ReplyTo::Question(_) | ReplyTo::Sighting(_) | ReplyTo::Check(_))) {
+            timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);
+        }
+    }
+
+    /// Handles the reply to the request that turns on tracking for the next read. Only a lasting refusal shows that the
+    /// server cannot track keys. A timeout or a lost connection does not.
+    pub(super) fn on_tracking(&mut self, now: Now, from: NodeId, reply: &Reply) {
+        let Reply::Refused(fault) = reply else { return };
+        if fault.is_of_busy_server() {
+            self.nodes[from].timers[NodeTimer::ReadRetry].within(now, BUSY_PAUSE_NS);
+        } else {
+            self.nodes[from].connection.tracks = false;
+        }
+    }
+
+    /// Reads all watched keys again, as a new connection does. The previous batch of these reads must have been answered,
+    /// so that they do not pile up on a slow server.
+    #[cold]
+    pub(super) fn repeat_reads(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let node = &mut self.nodes[at];
+        if node.link() != LinkState::Up {
+            return;
+        }
+        let oldest = node.connection.in_flight.front();
+        if node.is_suspect() || oldest.is_some_and(|oldest| oldest.queued.mono_ns <= node.connection.read_all_mono_ns) {
+            return node.timers[NodeTimer::ReadRetry].within(cx.now, LOADING_PAUSE_NS);
+        }
+        node.connection.read_all_mono_ns = cx.now.mono_ns;
+        // A key that may be lost is checked only after it has been restored, so its renewal must not pause any longer.
+        node.timers.stop(NodeTimer::RenewalRetry);
+        self.check_leases_at(at);
+        self.watch_again(cx, at);
+        self.watch_sighted(cx.now, at);
+    }
+}
