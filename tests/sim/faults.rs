@@ -295,8 +295,9 @@ impl World {
         }
         self.nodes[node].is_evicting = !self.is_calm && self.rng.one_in(16);
         // A server that is out of memory refuses to restore keys, but still answers extensions.
-        if !self.is_calm && self.knobs.faults.contains(&Fault::Mood) && self.rng.one_in(2) {
-            self.set_mood(node, Mood::Full);
+        if !self.is_calm && self.knobs.faults.contains(&Fault::Mood) && !self.rng.one_in(4) {
+            let mood = self.rng.pick(&[Mood::Full, Mood::Full, Mood::Loading]);
+            self.set_mood(node, mood);
         }
     }
 
@@ -410,8 +411,8 @@ impl World {
     }
 
     fn upset(&mut self, node: usize) {
-        let mood =
-            self.rng.pick(&[Mood::Refusing, Mood::Full, Mood::Demoted, Mood::CutOff, Mood::Forbidding, Mood::Unclear]);
+        use Mood::*;
+        let mood = self.rng.pick(&[Loading, Busy, Full, Demoted, CutOff, Forbidding, Unclear]);
         self.set_mood(node, mood);
     }
 

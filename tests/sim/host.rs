@@ -5,6 +5,7 @@ use redlock::core::operation::{Completion, Input, OpId, Operation, Output};
 use redlock::core::report::Failure;
 use redlock::core::request::{Fault, FaultKind, Push, Reply, Request, RequestKind, ServerInfo};
 use redlock::core::time::NS_PER_MS;
+use redlock::redis::reply::is_loading;
 
 use crate::client::{Asked, Phase};
 use crate::net::{Conn, ConnId, Item, Message};
@@ -48,6 +49,7 @@ impl World {
         if self.clients[client].machine.next_deadline().is_some_and(|due| due <= now.mono_ns) {
             self.handle(client, Input::Tick);
         }
+        self.check_repeated_reads(client);
         let connect_timeout_ns = self.clients[client].connect_timeout_ns();
         for node in 0..self.nodes.len() {
             let deadline = self.clients[client].links[node].deadline_mono_ns(connect_timeout_ns);
@@ -146,6 +148,7 @@ impl World {
         while let Some(conn) = self.clients[client].links[node].conn()
             && let Some(message) = self.conns[conn].client_buffer.pop_front()
         {
+            self.conns[conn].heard_ns = self.now;
             match message {
                 Message::Welcome(info) => {
                     let now = self.clients[client].now(self.now);
@@ -189,6 +192,11 @@ impl World {
                     self.clients[client].note_news(&reply);
                     self.note_freed_lock(client, kind, &reply, about);
                     let before = about.and_then(|(_, token)| self.before_release(client, kind, &reply, token));
+                    self.note_temporary_refusal(conn, kind, &reply);
+                    if is_loading(&reply) {
+                        let now = self.clients[client].now(self.now);
+                        self.clients[client].machine.note_loading(now, node);
+                    }
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
                     self.check_warning(client, before);
                     self.check_place(client, kind, &reply);
@@ -209,6 +217,7 @@ impl World {
                     tell!(self, "c{client} <- n{node} {push:?}");
                     self.conns[conn].was_flushed |= push == Push::Flush;
                     self.clients[client].history.refusal = None;
+                    self.forget_reads(client);
                     self.handle(client, Input::Push { node, push });
                 }
                 Message::Moved => self.redirected(client, node),
@@ -307,6 +316,7 @@ impl World {
                 Output::Completed { op, result } => self.completed(client, op, result),
                 Output::Extended { result, .. } => self.summary.extended += u64::from(result.is_ok()),
                 Output::Lease { lease, view } => {
+                    self.forget_reads(client);
                     if !self.lease_changed(client, lease, view) {
                         self.step(client, Input::Expired { lease });
                     }
@@ -328,6 +338,7 @@ impl World {
                 self.note_departure(client, node, &request);
                 self.check_nothing_new(conn, &request);
                 self.check_memory(client, &request);
+                self.note_read(conn, &request);
                 self.conns[conn].unanswered += 1;
                 self.clients[client].unsent.push((conn, Item::Request(request)));
             }
@@ -336,6 +347,7 @@ impl World {
     }
 
     fn completed(&mut self, client: usize, op: OpId, result: Result<Completion, Failure>) {
+        self.forget_reads(client);
         if self.ends_inside(client, op, &result) {
             return;
         }

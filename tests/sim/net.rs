@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use redlock::core::request::{Bytes, Lineage, Push, Reply, Request, RequestKind, ServerInfo};
 
 use crate::busy::Proof;
+use crate::refusals::TrackedRead;
 use crate::rng::TokenId;
 
 pub type ConnId = usize;
@@ -83,6 +84,9 @@ pub struct Conn {
     pub client_buffer: VecDeque<Message>,
     /// `CLIENT CACHING YES` was the last command.
     pub tracks_next: bool,
+    pub tracked_read: TrackedRead,
+    /// When the client last read a message.
+    pub heard_ns: u64,
     /// Until then the server knows the script for releases, which it had to be sent again.
     pub remembers_until_ns: u64,
     /// Keys whose next change is pushed.
@@ -117,8 +121,17 @@ impl Conn {
             server_buffer: VecDeque::new(),
             client_buffer: VecDeque::new(),
             tracks_next: false,
+            tracked_read: TrackedRead::Obsolete,
+            heard_ns: 0,
             remembers_until_ns: 0,
             watched: BTreeSet::new(),
+        }
+    }
+
+    /// The client learns that its last read with tracking was refused, and must repeat it by this time.
+    pub fn refuse_read(&mut self, due_ns: u64) {
+        if self.tracked_read == TrackedRead::Sent {
+            self.tracked_read = TrackedRead::Refused { due_ns };
         }
     }
 

@@ -13,8 +13,10 @@ use crate::workloads::INNER_PREFIX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mood {
     Obliging,
-    /// LOADING, …: nothing is applied.
-    Refusing,
+    /// LOADING: only `CLIENT CACHING` is accepted.
+    Loading,
+    /// BUSY: nothing is applied.
+    Busy,
     /// Its memory is full: it applies only what needs no more.
     Full,
     /// The server has become a replica of another server, and keeps its connections.
@@ -297,7 +299,9 @@ impl Node {
                 self.data.fill(false);
                 applied
             }
-            Mood::Refusing => (refuse("LOADING Redis is loading the dataset in memory"), None),
+            Mood::Loading if matches!(request, Request::Track) => self.apply(now_ns, request, rng),
+            Mood::Loading => (refuse("LOADING Redis is loading the dataset in memory"), None),
+            Mood::Busy => (refuse("BUSY Redis is busy running a script."), None),
             Mood::CutOff => (refuse("CLUSTERDOWN The cluster is down"), None),
             Mood::Forbidding => {
                 // It may have been a renewal.

@@ -52,6 +52,10 @@ pub struct History {
     pub refusal: Option<Refusal>,
     /// For each resource, when the client learned that it had deleted its key, unless it may have seen a holder since.
     freed_ns: [Option<u64>; RESOURCES_MAX],
+    /// From when the client must join queues again, if a server has refused that and the client has not tried since.
+    pub queue_due_ns: Option<u64>,
+    /// A server has answered with an error other than LOADING, BUSY and OOM.
+    pub had_other_error: bool,
 }
 
 /// A refusal that did not say for how long the lock is taken.
