@@ -25,11 +25,11 @@ test("the_programs_of_the_page_run_as_printed", async () => {
     "no other process is here\n",
     "held: true\n",
     "locked on the server of ioredis\n",
-    "logged in with a token\n",
     "report sent\n",
     "batch 1 has a fencing token: true\nbatch 2 has a fencing token: true\n",
     "orders/42: waited 0 ms\norder 42 shipped\norders/42: held 0 ms\n",
     "LOST\nundefined\n",
+    "logged in with a token\n",
   ];
   assert.equal(programs.length, outputs.length);
   for (const [i, program] of programs.entries()) {
