@@ -1,4 +1,4 @@
-# Builds the library with Cargo, on its own or for FetchContent and add_subdirectory. docs/c.md shows how to use it.
+# Builds the library with Cargo, on its own or for FetchContent and add_subdirectory. See packaging/README.md.
 #
 # The targets are those of find_package(redlock):
 #   redlock::redlock   the shared library
