@@ -17,8 +17,6 @@ from conftest import ROOT, URL, Server, Site
 from test_frameworks import blocks, compile_gocron, compile_nestjs, faster, javascript, link_node_packages
 
 PAGE = (ROOT / "docs" / "shutdown.md").read_text()
-#: The page without the table for leaders, which has rows for the same languages.
-CLOSING = re.sub(r"## Stopping a leader\n.*?\n## ", "## ", PAGE, flags=re.DOTALL)
 #: Longer than a release and a close try by default.
 OUTAGE_S = 4
 # Each job prints its process ID, and works until the file `finish` exists.
@@ -62,7 +60,7 @@ both_signals = pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT]
 
 def advice(subject: str) -> str:
     """Returns the last piece of code in the second cell of the subject's row."""
-    [cell] = re.findall(rf"^\|[^|]*\b{subject}\b[^|]*\|([^|]*)", CLOSING, re.MULTILINE)
+    [cell] = re.findall(rf"^\|[^|]*\b{subject}\b[^|]*\|([^|]*)", PAGE, re.MULTILINE)
     return str(re.findall(r"`(.*?)`", cell)[-1])
 
 
