@@ -1,4 +1,4 @@
-"""Holds every language's leader to the table "What the recipes do" in docs/leader-election.md."""
+"""Holds every language's leader to the section "What the recipes do" in docs/leader-election.md."""
 
 from __future__ import annotations
 
