@@ -1,4 +1,4 @@
-//! Checks every ACL rule of docs/operating.md with every feature that it permits.
+//! Checks every ACL rule of docs/permissions.md with every feature that it permits.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use redlock::core::report::Status;
 use redlock::engine::{LockRequest, Options, Protocol, Redlock};
 use support::{Cluster, SOON, resource, wait_for};
 
-/// The lines `ACL SETUSER …` of docs/operating.md.
+/// The lines `ACL SETUSER …` of docs/permissions.md.
 fn recipes() -> Vec<Vec<String>> {
-    let page = include_str!("../../docs/operating.md");
+    let page = include_str!("../../docs/permissions.md");
     let lines = page.lines().filter(|line| line.starts_with("ACL SETUSER "));
     lines.map(|line| line.split(' ').map(str::to_owned).collect()).collect()
 }
@@ -129,7 +129,7 @@ fn missing_rights_to_fencing_are_named() {
     assert!(error.message.contains("+eval"), "{error}");
 }
 
-/// The least that docs/operating.md permits, and what it takes to inspect.
+/// The least that docs/permissions.md permits, and what it takes to inspect.
 #[test]
 fn without_the_permissions_for_it_one_holder_is_named_as_before() {
     let cluster = Cluster::start(1);
