@@ -6,7 +6,7 @@
 //! read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
 
 use super::{Context, Machine};
-use crate::core::request::{NodeId, Reply};
+use crate::core::request::{NodeId, Reply, RequestKind};
 use crate::core::state::node::{LinkState, Node};
 use crate::core::state::node_timers::NodeTimer;
 use crate::core::state::pending::ReplyTo;
@@ -26,8 +26,8 @@ impl Machine {
     #[cold]
     pub fn note_loading(&mut self, now: Now, node: NodeId) {
         let Node { connection, timers, .. } = &mut self.nodes[node];
-        let refused = connection.in_flight.get(connection.confirmations.answers()).map(|pending| &pending.reply_to);
-        if matches!(refused, Some(ReplyTo::Question(_) | ReplyTo::Sighting(_) | ReplyTo::Check(_))) {
+        let Some(refused) = connection.in_flight.get(connection.confirmations.answers()) else { return };
+        if refused.kind == RequestKind::Remaining || matches!(refused.reply_to, ReplyTo::Check(_)) {
             timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);
         }
     }
