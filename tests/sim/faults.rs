@@ -12,6 +12,7 @@ use crate::liveness;
 use crate::net::{Conn, Message};
 use crate::node::{Boot, Former, Key, Mood, Remains, key_of};
 use crate::rng::TokenId;
+use crate::workloads::Workload;
 use crate::world::{Event, World, tell};
 
 /// `min-replicas-max-lag`
@@ -412,7 +413,10 @@ impl World {
 
     fn upset(&mut self, node: usize) {
         use Mood::*;
-        let mood = self.rng.pick(&[Loading, Busy, Full, Demoted, CutOff, Forbidding, Unclear]);
+        let mood = match self.knobs.workload {
+            Workload::Refusals => self.rng.pick(&[Loading, Busy]),
+            _ => self.rng.pick(&[Loading, Busy, Full, Demoted, CutOff, Forbidding, Unclear]),
+        };
         self.set_mood(node, mood);
     }
 

@@ -1,7 +1,7 @@
 //! What a server that is loading or busy may cost a client: neither its notifications nor its use of the queues.
 
 use redlock::core::config::Limits;
-use redlock::core::request::{Cause, Reply, Request, RequestKind};
+use redlock::core::request::{Cause, Remaining, Reply, Request, RequestKind};
 use redlock::core::time::NS_PER_MS;
 use redlock::redis::reply::is_loading;
 
@@ -55,6 +55,9 @@ impl World {
 
     /// A client reads a reply.
     pub fn note_temporary_refusal(&mut self, conn: ConnId, kind: RequestKind, reply: &Reply) {
+        if *reply == Reply::Remaining(Remaining::Absent) {
+            self.conns[conn].tracked_read = TrackedRead::Obsolete;
+        }
         let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return };
         let (on, is_temporary) = (&mut self.conns[conn], fault.cause == Cause::Busy);
         let history = &mut self.clients[on.client].history;

@@ -36,6 +36,8 @@ pub enum Workload {
     /// The same jobs as in `Cron`, on a single server that restarts without its data from time to time. A second
     /// thread of the holder's client is refused the lock.
     Restarts,
+    /// The same jobs, but with a wait, on a single server that is loading or busy from time to time.
+    Refusals,
     /// The first client takes one lock again and again, and many other locks inside.
     Nested,
 }
@@ -77,6 +79,10 @@ impl Knobs {
             self.clients.iter_mut().for_each(|client| client.workers = 2);
             return (self.faults, self.fault_count) = (vec![Fault::RestartEmpty], 10);
         }
+        if self.workload == Sleepy && self.node_count == 1 && !self.confirms && rng.one_in(2) {
+            (self.workload, self.is_harmless, self.fault_ns) = (Refusals, false, [SECOND_NS / 2, 2 * SECOND_NS]);
+            return (self.faults, self.fault_count) = (vec![Fault::Mood], 10);
+        }
         if self.workload == Sleepy {
             // The stalls last longer than a call waits, but end before any connection would be abandoned.
             (self.is_harmless, self.fault_ns) = (false, [1_100 * NS_PER_MS, 1_800 * NS_PER_MS]);
@@ -105,7 +111,9 @@ impl World {
     pub fn next_step_ns(&mut self, client: usize, worker: usize) -> Option<u64> {
         match self.knobs.workload {
             Workload::Mixed | Workload::Hurried => None,
-            Workload::Cron | Workload::Sleepy | Workload::Restarts => Some((self.now / SECOND_NS + 1) * SECOND_NS),
+            Workload::Cron | Workload::Sleepy | Workload::Restarts | Workload::Refusals => {
+                Some((self.now / SECOND_NS + 1) * SECOND_NS)
+            }
             Workload::Nested if client == 0 || self.clients[client].workers[worker].claim.is_some() => Some(self.now),
             Workload::Nested => Some(self.now + self.rng.below(500 * NS_PER_MS)),
         }
@@ -175,6 +183,8 @@ impl World {
                 self.clients[client].fate(token).is_chosen = true;
                 (params.token, asked) = (Some(token.bytes()), Asked::Lock { wanted: Wanted::PLAIN, own_token: true });
             }
+        } else if second == 0 && self.knobs.workload == Workload::Refusals {
+            params.wait_ms = Some(2_500);
         } else if second == 0 {
             params.retries = round.is_multiple_of(10).then_some(round / 10 % 2);
         } else if second != 2 || round as usize % self.clients.len() != client {
