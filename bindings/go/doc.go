@@ -4,8 +4,9 @@
 //	...
 //	err = client.Do(ctx, "orders/42", func(ctx context.Context) error { return ship(ctx, 42) })
 //
-// [Client.Do] waits for the lock, and extends it for as long as the function runs. If you already use go-redis, create the client
-// with [NewLike]. Use one [Client] for the whole process, and end it with [Client.Shutdown].
+// [Client.Do] waits for the lock, and extends it for as long as the function runs. [Client.TryDo] skips the function if the lock
+// is busy. If you already use go-redis, create the client with [NewLike]. Use one [Client] for the whole process, and end it with
+// [Client.Shutdown].
 //
 // # Leases
 //

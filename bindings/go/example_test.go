@@ -188,17 +188,14 @@ func ExampleWithMinHold() {
 	defer client.Close()
 
 	for range 2 {
-		hasStarted := false
-		err = client.Do(context.Background(), "example/minutely", func(context.Context) error {
-			hasStarted = true
+		ran, err := client.TryDo(context.Background(), "example/minutely", func(context.Context) error {
 			fmt.Println("running the job")
 			return nil
 		}, redlock.WithMinHold(50*time.Second), redlock.WithWait(5*time.Second))
-		// A job that has started can fail with ErrNotAcquired too, if a second lock inside it is busy.
-		if !hasStarted && errors.Is(err, redlock.ErrNotAcquired) {
-			fmt.Println("it has run already")
-		} else if err != nil {
+		if err != nil {
 			log.Print(err)
+		} else if !ran {
+			fmt.Println("it has run already")
 		}
 	}
 	// Output:
