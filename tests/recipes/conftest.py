@@ -6,6 +6,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -43,9 +44,9 @@ class Site:
         return done.stdout
 
     def start(self, *command: str) -> subprocess.Popen[bytes]:
-        """Starts a command that runs until the test ends. What it prints appears in `lines`."""
-        with (self.directory / "output").open("a") as output:
-            process = subprocess.Popen(command, cwd=self.directory, env=self.variables, stdout=output, start_new_session=True)
+        """Starts a command that runs until the test ends. What it prints appears in `lines` and `errors`."""
+        with (self.directory / "output").open("a") as output, (self.directory / "errors").open("a") as errors:
+            process = subprocess.Popen(command, cwd=self.directory, env=self.variables, stdout=output, stderr=errors, start_new_session=True)
         self._processes.append(process)
         return process
 
@@ -57,10 +58,9 @@ class Site:
     def lines(self) -> list[str]:
         return (self.directory / "output").read_text().splitlines()
 
-    def calls(self, *commands: str) -> int:
-        """Returns how often the server has executed these commands."""
-        counters = self.server.info("commandstats")
-        return sum(counters.get(f"cmdstat_{command}", {"calls": 0})["calls"] for command in commands)
+    def errors(self) -> str:
+        path = self.directory / "errors"
+        return path.read_text(errors="replace") if path.exists() else ""
 
     def wait_for(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + PATIENCE_S
@@ -75,6 +75,8 @@ class Site:
                 os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         self.server.close()
+        # pytest shows this if the test has failed.
+        sys.stderr.write(self.errors())
 
 
 @pytest.fixture

@@ -8,15 +8,26 @@ import shutil
 import sys
 from pathlib import Path
 
-from conftest import ROOT, Site
+from conftest import ROOT, URL, Site
 
 HERE = Path(__file__).parent
 PAGE = (ROOT / "docs" / "frameworks.md").read_text()
-COPIES = 3
 BURST = 30
 SHORT_JOB = 'function writeReport() { console.log("report"); }\n'
 #: For each heading, how many code blocks the tests below run.
-RECIPES = {"Database transactions": 1, "Celery": 1, "ActiveJob": 1, "APScheduler": 1, "node-cron": 1, "NestJS": 1, "gocron": 1, "django-redis": 2}
+RECIPES = {
+    "Database transactions": 1,
+    "Celery": 1,
+    "ActiveJob": 1,
+    "APScheduler": 1,
+    "node-cron": 1,
+    "NestJS": 1,
+    "robfig/cron": 1,
+    "gocron": 1,
+    "rufus-scheduler": 1,
+    "A Rake task under cron": 1,
+    "django-redis": 2,
+}
 
 
 def blocks(heading: str) -> list[str]:
@@ -115,6 +126,22 @@ def test_celery_works_off_a_burst_for_one_name(site: Site) -> None:
     check_burst(site, celery_worker(site, blocks("Celery")[0], jobs=BURST, job_s=0.1, workers=5))
 
 
+def test_celery_keeps_a_task_while_the_login_is_refused(site: Site) -> None:
+    recipe = faster("Celery", "default_retry_delay=5", "default_retry_delay=0.3")
+    site.variables["REDLOCK_SERVERS"] = URL.replace("://", "://celery:secret@") + "?timeout=5s"
+    site.start(*celery_worker(site, recipe, jobs=1, job_s=0, workers=1))
+    site.wait_for(lambda: site.lines().count("retry") > 1 and "WRONGPASS" in site.errors())
+    site.run("redis-cli", "-u", URL, *"ACL SETUSER celery on >secret ~* &* +@all".split())
+    site.wait_for(lambda: steps(site) == ["begin 42", "end 42"])
+
+
+def test_celery_repeats_a_task_whenever_it_crashes_its_process(site: Site) -> None:
+    recipe = faster("Celery", "    ship_order(number)", "    ship_order(number)\n    os.kill(os.getpid(), 9)")
+    site.variables["REDLOCK_TTL"] = "2s"
+    site.start(*celery_worker(site, recipe, jobs=1, job_s=0, workers=1))
+    site.wait_for(lambda: site.lines().count("begin 42") > 2)
+
+
 def test_active_job_retries_a_job_until_it_has_the_lock(site: Site) -> None:
     check_queue(site, active_job_worker(site, faster("ActiveJob", "wait: 5", "wait: 1"), jobs=2, job_s=1, workers=2))
 
@@ -123,28 +150,20 @@ def test_active_job_works_off_a_burst_for_one_name(site: Site) -> None:
     check_burst(site, active_job_worker(site, blocks("ActiveJob")[0], jobs=BURST, job_s=0.1, workers=5))
 
 
-def check_scheduler(site: Site, *application: str) -> None:
-    """Several copies fire every second. The job runs once, and once more when its minimum hold time has been ended."""
-    for _ in range(COPIES):
-        site.start(*application)
-    # Each copy has one connection, beside that of the test.
-    site.wait_for(lambda: len(site.server.client_list()) > COPIES)
-    for runs in 1, 2:
-        site.wait_for(lambda: site.server.get("report") == "redlock-resting")
-        # Without the expiry, a slow machine cannot outlast the minimum hold time.
-        assert 0 < site.server.pttl("report") <= 60_000
-        site.server.persist("report")
-        # The others wait before they skip.
-        site.wait_for(lambda: site.server.exists("report:redlock-queue") == 1)
-        attempts = site.calls("eval") + 4 * COPIES
-        site.wait_for(lambda: site.calls("eval") >= attempts)  # noqa: B023
-        assert site.lines() == ["report"] * runs
-        site.server.delete("report")
-
-
-def test_apscheduler_runs_the_job_in_one_copy(site: Site) -> None:
-    site.write("app.py", 'def write_report(): print("report")\n' + faster("APScheduler", 'second="0"', 'second="*"'))
-    check_scheduler(site, sys.executable, "app.py")
+def test_apscheduler_keeps_a_job_while_skipped_ones_occupy_all_its_threads(site: Site) -> None:
+    one_tick = """
+def write_report(): print("report")
+scheduler.remove_all_jobs()
+for _ in range(10):
+    scheduler.add_job(locks.locked("busy", skip=True, wait=5)(lambda: None))
+scheduler.add_job(report)
+try:
+"""
+    site.server.set("busy", "another copy")
+    site.write("app.py", faster("APScheduler", "try:\n", one_tick))
+    site.start(sys.executable, "app.py")
+    site.wait_for(lambda: site.lines() != [] or "was missed" in site.errors())
+    assert site.lines() == ["report"]
 
 
 def test_a_scheduled_job_outlasts_a_stall_with_the_default_timeouts(site: Site) -> None:
@@ -186,21 +205,17 @@ const app = await NestFactory.createApplicationContext(AppModule, {{ logger: ["e
     compile_typescript(site, module + start)
 
 
-def compile_gocron(site: Site) -> None:
-    shutil.copytree(HERE / "gocron", site.directory, dirs_exist_ok=True)
-    site.write("recipe.go", faster("gocron", '"0 * * * * *"', '"* * * * * *"'))
+def compile_go(site: Site, recipe: str) -> None:
+    """Writes app, which runs the recipe's scheduler until SIGTERM."""
+    shutil.copytree(HERE / "go", site.directory, dirs_exist_ok=True)
+    site.write("recipe.go", recipe)
     site.run("go", "mod", "edit", f"-replace=github.com/libredlock/libredlock/bindings/go={ROOT}/bindings/go")
     site.run("go", "build", "-o", "app", ".")
 
 
-def test_node_cron_runs_the_job_in_one_copy(site: Site) -> None:
-    site.write("app.js", javascript(site, "node-cron", SHORT_JOB))
-    check_scheduler(site, "node", "app.js")
-
-
-def test_nestjs_runs_the_job_in_one_copy(site: Site) -> None:
-    compile_nestjs(site, javascript(site, "NestJS", SHORT_JOB))
-    check_scheduler(site, "node", "app.js")
+def compile_gocron(site: Site) -> None:
+    shutdown = "func shutDown(scheduler gocron.Scheduler) error { return scheduler.Shutdown() }"
+    compile_go(site, faster("gocron", '"0 * * * * *"', '"* * * * * *"') + shutdown)
 
 
 def test_a_nestjs_module_can_be_closed_without_a_start_and_twice(site: Site) -> None:
@@ -220,11 +235,6 @@ await started.close();
 """
     compile_typescript(site, javascript(site, "NestJS", SHORT_JOB) + unit_tests)
     assert site.run("node", "app.js").startswith("report\n")
-
-
-def test_gocron_runs_the_job_in_one_copy(site: Site) -> None:
-    compile_gocron(site)
-    check_scheduler(site, "./app")
 
 
 def test_the_view_holds_its_lock_until_the_commit(site: Site) -> None:

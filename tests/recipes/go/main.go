@@ -1,9 +1,8 @@
-// The program around the recipe for gocron. The test adds that recipe, which defines newScheduler, as a second file.
+// The program around the recipes for Go's schedulers. The test adds a second file, which defines newScheduler and shutDown.
 package main
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -14,22 +13,21 @@ import (
 	redlock "github.com/libredlock/libredlock/bindings/go"
 )
 
-var isLong = flag.Bool("long", false, `let the job work until the file "finish" exists`)
-
-func writeReport() {
-	if !*isLong {
-		fmt.Println("report")
-		return
-	}
+// writeReport works until the file "finish" exists or its context ends.
+func writeReport(ctx context.Context) error {
 	fmt.Println("job begins in", os.Getpid())
 	for _, err := os.Stat("finish"); err != nil; _, err = os.Stat("finish") {
-		time.Sleep(100 * time.Millisecond)
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(100 * time.Millisecond):
+		}
 	}
 	fmt.Println("job ends")
+	return nil
 }
 
 func main() {
-	flag.Parse()
 	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
@@ -39,10 +37,10 @@ func main() {
 		log.Fatal(err)
 	}
 	stopping, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	defer stop()
 	scheduler.Start()
 	<-stopping.Done()
-	if err := scheduler.Shutdown(); err != nil {
+	stop()
+	if err := shutDown(scheduler); err != nil {
 		log.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
