@@ -1,4 +1,4 @@
-//! The tests of `tests/locks/behaviour`, unchanged, in virtual time, and those of `terms.rs`.
+//! The tests of `tests/locks/behaviour`, unchanged, in virtual time, and those of `sleeps.rs` and `terms.rs`.
 //!
 //! The names `redlock` and `support` and the attribute `#[test]` lead to the model here.
 
@@ -9,6 +9,7 @@ extern crate self as support;
 mod behaviour;
 #[path = "../locks/locking.rs"]
 mod locking;
+mod sleeps;
 mod terms;
 
 use attribute::in_virtual_time as test;

@@ -55,3 +55,9 @@ pub(super) fn errno() -> *mut libc::c_int {
 pub fn is_fragile_child() -> bool {
     false
 }
+
+/// Whether the caller is the thread to which the kernel prefers to give signals for the process.
+pub(super) fn is_main_thread() -> bool {
+    // SAFETY: neither call has arguments or can fail. glibc has gettid() only since 2.30.
+    unsafe { libc::syscall(libc::SYS_gettid) == libc::syscall(libc::SYS_getpid) }
+}

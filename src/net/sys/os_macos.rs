@@ -82,3 +82,9 @@ pub fn is_fragile_child() -> bool {
         unsafe { libc::proc_pidinfo(libc::getpid(), libc::PROC_PIDTBSDINFO, 0, (&raw mut info).cast(), SIZE) };
     if written == SIZE { info.pbi_flags & PROC_FLAG_EXEC == 0 } else { super::fork::fork_generation() > 0 }
 }
+
+/// Whether the caller is the thread to which the kernel prefers to give signals for the process.
+pub(super) fn is_main_thread() -> bool {
+    // SAFETY: no arguments.
+    unsafe { libc::pthread_main_np() == 1 }
+}

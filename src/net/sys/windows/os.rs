@@ -66,3 +66,8 @@ fn accept_first_refusal(fd: Fd) {
         )
     };
 }
+
+/// Without signals, no thread is special.
+pub(super) fn is_main_thread() -> bool {
+    false
+}

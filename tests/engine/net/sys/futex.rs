@@ -22,6 +22,11 @@ pub(super) fn begin() {
     drop(SLEEPERS.take());
 }
 
+/// Wakes all sleepers for no reason, as futex(2) allows.
+pub fn wake_spuriously() {
+    SLEEPERS.take().into_iter().for_each(|sleeper| sleeper.waker.wake());
+}
+
 /// The value with which the engine tells a follower that it is the next leader.
 const LEAD: u32 = 2;
 
