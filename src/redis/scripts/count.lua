@@ -33,11 +33,7 @@ else
   -- No client will believe a counter above the limit, so it keeps its remaining lifetime and expires.
   if old and old > limit then
     life = call('PTTL', counter)
-    if life < 0 then
-      life = ARGV[3]
-    elseif life < 1 then
-      life = 1
-    end
+    life = life < 0 and ARGV[3] or string.format('%.0f', math.max(life, 1))
   end
   -- The counter grows by one, but at least to the proposal and to the time: after a failover or a crash it may be out
   -- of date, and only the time is above the tokens that the server has forgotten. A time above the limit is used only

@@ -35,6 +35,6 @@ end
 
 count = string.format('%.0f', count)
 for i = names + 1, 2 * names do
-  call('SET', KEYS[i], count, 'PX', life)
+  call('SET', KEYS[i], count, 'PX', string.format('%.0f', life))
 end
 return count .. ' ' .. string.format('%.0f', now)

@@ -24,6 +24,6 @@ end
 -- Redis 7.2 would count replicas that have never seen the key.
 local left = call('PTTL', key)
 if left >= 0 then
-  call('PEXPIRE', key, left > tonumber(ARGV[2]) and left or ARGV[2])
+  call('PEXPIRE', key, left > tonumber(ARGV[2]) and string.format('%.0f', left) or ARGV[2])
 end
 return 1

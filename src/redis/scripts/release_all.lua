@@ -30,6 +30,7 @@ for _, key in ipairs(KEYS) do
     end
 
     if hold_left > 0 then
+      hold_left = string.format('%.0f', hold_left)
       -- The key stays with a value that is nobody's token, so neither a late extension nor a repeated release can
       -- prolong it. PEXPIRE comes first because a server whose memory is full refuses a script that begins with SET.
       call('PEXPIRE', key, hold_left)

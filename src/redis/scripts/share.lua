@@ -13,6 +13,7 @@
 local call, own, how, count, now = redis.call, ARGV[1], ARGV[3], #KEYS, redis.call('TIME')
 now = now[1] * 1000 + math.floor(now[2] / 1000)
 local expiry = now + ARGV[2]
+local expiry_text = string.format('%.0f', expiry)
 
 for i = 1, count, 3 do
   -- A reader's entry ends with the next name, as the values in grant.lua do.
@@ -37,21 +38,21 @@ for i = 1, count, 3 do
   -- A server whose memory is full refuses only the first write of a script. It refuses SET but not ZREMRANGEBYSCORE,
   -- so it grants no new lock, but extends those that exist.
   if call('EXISTS', key) == 1 then
-    call('ZREMRANGEBYSCORE', readers, 0, now - 1)
+    call('ZREMRANGEBYSCORE', readers, 0, string.format('%.0f', now - 1))
   else
     call('SET', key, shared_value(readers), 'PX', ARGV[2])
     call('DEL', readers)
   end
   local latest = tonumber(call('ZREVRANGE', readers, 0, 0, 'WITHSCORES')[2] or 0)
   if expiry > tonumber(call('ZSCORE', readers, reader) or 0) then
-    call('ZADD', readers, expiry, reader)
+    call('ZADD', readers, expiry_text, reader)
   end
   -- An expiry is always written and never shortened, for the reasons in extend.lua.
   if expiry > latest then
-    call('PEXPIREAT', readers, expiry)
-    call('PEXPIREAT', key, expiry)
+    call('PEXPIREAT', readers, expiry_text)
+    call('PEXPIREAT', key, expiry_text)
   else
-    call('PEXPIREAT', readers, latest)
+    call('PEXPIREAT', readers, string.format('%.0f', latest))
   end
 end
 return 1
