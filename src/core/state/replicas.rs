@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 
-use crate::core::request::{Fault, Push, Reply};
+use crate::core::invalidation::Invalidation;
+use crate::core::request::{Fault, Reply};
 
 /// A message from a node, in a form that can be stored until the node's replicas have confirmed a granted lock.
 #[derive(Debug, Clone, Hash)]
@@ -14,7 +15,7 @@ pub enum Heard {
     /// command.
     Retry(Fault),
     /// An invalidation message: a key that the node tracks for this client has changed.
-    Push(Push),
+    Push(Invalidation),
 }
 
 /// Whether a `WAIT` command, which asks for the replicas' confirmation, is in flight.

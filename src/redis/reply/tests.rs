@@ -235,14 +235,14 @@ fn the_servers_words_are_escaped_and_short() {
 
 #[test]
 fn invalidations_are_told_from_other_pushes_whatever_is_awaited() {
-    let key = |text: &str| Push::Key(text.as_bytes().to_vec());
+    let key = |text: &str| Invalidation { push: Push::Key(text.into()), slot: Some(0) };
     let table: [(&[u8], Incoming); 8] = [
         (b">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n", Incoming::Push(vec![key("k")])),
         (b">2\r\n$10\r\ninvalidate\r\n*2\r\n$1\r\nk\r\n$1\r\nl\r\n", Incoming::Push(vec![key("k"), key("l")])),
         (b">2\r\n+invalidate\r\n*1\r\n$1\r\nk\r\n", Incoming::Push(vec![key("k")])),
         (b">2\r\n+invalidate\r\n*1\r\n+k\r\n", Incoming::Push(vec![key("k")])),
-        (b">2\r\n$10\r\ninvalidate\r\n_\r\n", Incoming::Push(vec![Push::Flush])),
-        (b">2\r\n$10\r\ninvalidate\r\n*-1\r\n", Incoming::Push(vec![Push::Flush])),
+        (b">2\r\n$10\r\ninvalidate\r\n_\r\n", Incoming::Push(vec![Push::Flush.into()])),
+        (b">2\r\n$10\r\ninvalidate\r\n*-1\r\n", Incoming::Push(vec![Push::Flush.into()])),
         (b">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n", Incoming::Ignored),
         (b">0\r\n", Incoming::Ignored),
     ];
@@ -278,4 +278,13 @@ fn an_error_tells_what_is_wrong_with_the_node_or_the_key() {
         };
         assert_eq!(fault.cause, cause, "{text}");
     }
+}
+
+#[test]
+fn an_invalidation_names_the_slot_of_a_semaphore() {
+    let of = |lock: &str, slot| Invalidation { push: Push::Key(lock.into()), slot: Some(slot) };
+    assert_eq!(changed("k:redlock-queue:slot-00000000063".into()), [of("k", 63)]);
+    assert_eq!(changed("{k}:redlock-queue:slot-00000000007".into()), [of("{k}", 7), of("k", 7)]);
+    assert_eq!(changed("k:redlock-queue:a-writer-waiting".into()), [of("k", 0)]);
+    assert_eq!(changed("k:slot-00000000007".into()), [of("k:slot-00000000007", 0)], "an ordinary lock name");
 }

@@ -505,3 +505,51 @@ fn an_event_loop_locks_every_kind_and_reports_the_loss() {
     lost.sort_unstable();
     assert_eq!(lost, [1, 2, 3, 4]);
 }
+
+#[test]
+fn a_change_of_one_permit_checks_no_other() {
+    let cluster = Cluster::start(1);
+    let handle = connect(&cluster);
+    let permit = LockRequest { ttl_ms: 600_000, auto_extend: true, ..limited("api", 32, 0) };
+    let mut leases: Vec<Lease> = (0..32).map(|_| handle.lock(&permit).expect("there is room")).collect();
+    leases.iter().for_each(|lease| assert_eq!(lease.wait_lost(0, None), Ok(false), "held, and now watched"));
+    // A node answers in order, so the second reply follows all checks that an earlier change has caused.
+    let scripts = || {
+        (0..2).for_each(|_| lock(&handle, "other").unlock().expect("ours"));
+        calls(&cluster[0], "eval") + calls(&cluster[0], "evalsha")
+    };
+    for lease in &leases {
+        let before = scripts();
+        lease.extend(600_000).expect("ours");
+        let sent = scripts() - before;
+        assert!(sent <= 5, "{sent} scripts");
+    }
+    for key in ["api:redlock-queue:slot-00000000017", "api"] {
+        let (value, before) = (cluster[0].get(key).expect("it is held"), scripts());
+        let lost = leases.remove(leases.iter().position(|lease| value.starts_with(lease.token())).expect("ours"));
+        cluster[0].cli(&["DEL", key]);
+        assert!(scripts() - before <= 5);
+        assert_eq!(lost.state(), LeaseState::Lost);
+    }
+    assert!(leases.iter().all(|lease| lease.state() == LeaseState::Held));
+}
+
+/// Redis 7.2.4 would write these numbers with an exponent if a script passed them to a command as numbers.
+#[test]
+fn every_lock_type_takes_long_and_round_times() {
+    let cluster = Cluster::start(1);
+    let handle = connect(&cluster);
+    // With the second TTL, the lifetime of a fencing counter, which is 25 hours longer, is round.
+    for ttl_ms in [100_000_000, 10_000_000_000 - 25 * 3_600_000] {
+        let resting = LockRequest { min_hold_ms: 100_000_000, ..request("resting", 0) };
+        let fenced = LockRequest { fence: true, ..names("g", &["h"], 0) };
+        for kind in requests_of_each_kind().chain([request("plain", 0), resting, fenced]) {
+            let lease = handle.lock(&LockRequest { ttl_ms, ..kind }).expect("free");
+            lease.extend(1_000).expect("the longer lifetime stays");
+            assert!(lease.remaining_ms() > 90_000_000);
+            lease.unlock().expect("ours");
+        }
+        assert!(cluster[0].pttl_ms("resting") > 90_000_000);
+        cluster[0].cli(&["DEL", "resting", "f"]);
+    }
+}

@@ -1,0 +1,19 @@
+//! An invalidation push, with the detail for which the released type [`Push`] has no room.
+
+use super::request::Push;
+
+/// What a node has said about a change of its keys. Not a stable interface.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Invalidation {
+    /// The lock that is affected, and how.
+    pub push: Push,
+    /// For [`Push::Key`], the semaphore's slot whose key has changed. The keys of all other lock types count as slot 0.
+    /// `None` if it may be any slot.
+    pub slot: Option<u8>,
+}
+
+impl From<Push> for Invalidation {
+    fn from(push: Push) -> Invalidation {
+        Invalidation { push, slot: None }
+    }
+}
