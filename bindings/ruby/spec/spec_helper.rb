@@ -1,6 +1,11 @@
 # frozen_string_literal: true
 
 # Helpers for real servers: those of `tools/servers run 5`, and others that a spec starts in order to kill them.
+unless ENV.key?("REDLOCK_NODES") && ENV.key?("REDLOCK_TEST_PIDS")
+  warn "These specs need servers and the library, so run them with `bindings/ruby/tests/run [RSPEC ARGUMENTS]`."
+  exit!(1) # After an ordinary exit, RSpec would print a report of its own.
+end
+
 require "rbconfig"
 require "socket"
 require "stringio"
