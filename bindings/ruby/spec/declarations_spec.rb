@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "json"
+require "tmpdir"
 require_relative "spec_helper"
 
 # Compares the declarations with the machine-readable description of the ABI.
@@ -52,6 +53,17 @@ RSpec.describe "Declarations of the C functions" do
 
   it "are loaded under the name of the gem too, as Bundler.require does" do
     expect(ruby("-e", 'require "redlock-ffi"; puts Redlock::FFI.library_version', &:read)).to eq "#{abi['version']}\n"
+  end
+
+  it "accept a library of a later major version" do
+    Dir.mktmpdir do |folder|
+      real = ENV.fetch("REDLOCK_LIBRARY")
+      File.write("#{folder}/later.c", 'const char *redlock_version(void) { return "9.0.0"; }')
+      system("cc", "-shared", "-fPIC", "-o", "#{folder}/later.so", "#{folder}/later.c",
+             "-Wl,--no-as-needed", "-Wl,-rpath,#{File.dirname(real)}", real, exception: true)
+      script = 'require "redlock/ffi"; puts Redlock::FFI.library_version'
+      expect(ruby({ "REDLOCK_LIBRARY" => "#{folder}/later.so" }, "-e", script, &:read)).to eq "9.0.0\n"
+    end
   end
 
   it "are of the library's version, and refuse another" do

@@ -2,7 +2,7 @@
 
 module Redlock
   module FFI
-    # The version of this gem. It requires a library with the same major number and the same or a newer minor number.
+    # The version of this gem. It requires a library of the same minor version, or any later one.
     VERSION = "0.12.0"
   end
 end
