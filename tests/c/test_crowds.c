@@ -96,9 +96,9 @@ static void a_crowd_has_few_descriptors_and_each_thread_gets_its_turn(void **sta
 {
     const size_t each = descriptors_per_thread(), before = fixture_entries("/proc/self/fd");
     struct crowd *crowd = gather(*state, CROWD);
-    size_t used = await_descriptors(before + WITH_DESCRIPTOR * each) - before;
+    /* The background thread, which has a descriptor too, may have started or ended. */
+    size_t used = await_descriptors(before + (WITH_DESCRIPTOR - 1) * each) - before;
 
-    /* The background thread may have started, too. */
     assert_true(used <= (WITH_DESCRIPTOR + 1) * each);
     OK(redlock_unlock(crowd->held, NULL));
     disperse(crowd, REDLOCK_OK);
