@@ -355,7 +355,7 @@ impl World {
             if keeps_connections {
                 // It loads the data of its successor.
                 self.clients[self.conns[conn].client].doubt_keys(node);
-                self.answer(conn, Message::Push(Push::Flush));
+                self.answer(conn, Message::Push(Push::Flush.into()));
                 self.lead_to_replica(conn);
             } else {
                 self.conns[conn].forget_at_server();

@@ -1,5 +1,6 @@
 //! The host of one client. Like the engine, it connects, reads, sends and handles deadlines for the state machine.
 
+use redlock::core::invalidation::Invalidation;
 use redlock::core::machine::Context;
 use redlock::core::operation::{Completion, Input, OpId, Operation, Output};
 use redlock::core::report::Failure;
@@ -215,10 +216,10 @@ impl World {
                 }
                 Message::Push(push) => {
                     tell!(self, "c{client} <- n{node} {push:?}");
-                    self.conns[conn].was_flushed |= push == Push::Flush;
+                    self.conns[conn].was_flushed |= push.push == Push::Flush;
                     self.clients[client].history.refusal = None;
                     self.forget_reads(client);
-                    self.handle(client, Input::Push { node, push });
+                    self.invalidate(client, node, push);
                 }
                 Message::Moved => self.redirected(client, node),
                 Message::End => {
@@ -289,6 +290,21 @@ impl World {
     pub fn handle(&mut self, client: usize, input: Input) {
         self.step(client, input);
         self.settle(client);
+    }
+
+    /// Passes a push to the client, which must not check the permits whose keys have not changed.
+    fn invalidate(&mut self, client: usize, node: usize, push: Invalidation) {
+        let of = &mut self.clients[client];
+        let (changed, before) = (push.slot, of.unsent.len());
+        let mut context = Context { now: of.now(self.now), entropy: &mut of.chance };
+        of.machine.invalidate(&mut context, node, push);
+        self.settle(client);
+        // With replicas, a push can also set off the messages that were held back before it.
+        let Some(slot) = changed.filter(|_| !self.knobs.confirms) else { return };
+        let checks_another = |item: &Item| matches!(item, Item::Request(Request::Names { claim, .. }) if claim.limit() > 0 && claim.slot() != slot);
+        if self.clients[client].unsent.iter().skip(before).any(|(_, item)| checks_another(item)) {
+            self.fail("checks only the changed permit", format!("c{client} checks another slot than {slot}"));
+        }
     }
 
     fn step(&mut self, client: usize, input: Input) {

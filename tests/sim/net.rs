@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use redlock::core::request::{Bytes, Lineage, Push, Reply, Request, RequestKind, ServerInfo};
+use redlock::core::invalidation::Invalidation;
+use redlock::core::request::{Bytes, Lineage, Reply, Request, RequestKind, ServerInfo};
 
 use crate::busy::Proof;
 use crate::refusals::TrackedRead;
@@ -28,7 +29,7 @@ pub enum Message {
     Welcome(Box<ServerInfo>),
     /// With the kind of the request and, where it has one, its resource and token.
     Reply(RequestKind, Reply, Option<(u8, TokenId)>),
-    Push(Push),
+    Push(Invalidation),
     /// The server has forgotten the script of this kind of request.
     NoScript(RequestKind),
     /// MOVED: the request was not executed, and another server has the keys.

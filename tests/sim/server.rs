@@ -2,7 +2,8 @@
 
 use keyspace::{Answer, Keyspace};
 use redlock::core::claim::{Claim, Granted, Wish};
-use redlock::core::request::{Bytes, How, Push, Reply, Request, RequestKind};
+use redlock::core::invalidation::Invalidation;
+use redlock::core::request::{Bytes, How, Reply, Request, RequestKind};
 use redlock::redis::command::Encoder;
 use redlock::redis::dialect::Dialect;
 use redlock::redis::reply::{Incoming, Joiner, classify};
@@ -38,7 +39,7 @@ pub fn read(kind: RequestKind, answer: &[u8]) -> Reply {
 }
 
 /// How the library understands the news that a key has changed.
-pub fn news(key: &[u8]) -> Vec<Push> {
+pub fn news(key: &[u8]) -> Vec<Invalidation> {
     let key = Answer::List(vec![Answer::Text(key.to_vec())]).resp();
     match classify(None, &[b">2\r\n$10\r\ninvalidate\r\n", &key[..]].concat()) {
         Ok(Incoming::Push(pushes)) => pushes,

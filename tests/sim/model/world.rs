@@ -4,9 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
+use redlock::core::invalidation::Invalidation;
 use redlock::core::operation::{Completion, Input, LeaseState, OpId, Output};
 use redlock::core::report::Failure;
-use redlock::core::request::{Bytes, Fault, FaultKind, Granter, Push, Reply, Request, RequestKind, ServerInfo};
+use redlock::core::request::{Bytes, Fault, FaultKind, Granter, Reply, Request, RequestKind, ServerInfo};
 
 use super::checks::{ASKING, ENDING, EXTENSION, FINALITY, ORDER, RELEASE, Violation};
 use super::client::{Claim, Client, at};
@@ -32,7 +33,7 @@ pub enum Item {
 pub enum Message {
     Welcome(Box<ServerInfo>),
     Reply(RequestKind, Reply),
-    Push(Push),
+    Push(Invalidation),
     /// The node has closed the connection.
     End,
 }
@@ -389,7 +390,12 @@ impl World {
                     self.deliver(client, node);
                 }
             }
-            Message::Push(push) => self.handle(client, Input::Push { node, push }),
+            Message::Push(push) => {
+                let now_ns = self.now_ns;
+                let (machine, mut context) = self.client(client).context(now_ns);
+                machine.invalidate(&mut context, node, push);
+                self.settle(client);
+            }
             Message::End => self.lose(client, node, "connection closed by the server"),
         }
     }
