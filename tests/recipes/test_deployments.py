@@ -183,7 +183,7 @@ def test_nestjs_finishes_its_job(site: Site) -> None:
 
 def test_gocron_finishes_a_job_that_outlasts_its_default_stop_timeout(site: Site) -> None:
     compile_gocron(site)
-    check_scheduler(site, ["./app", "-long"], signal.SIGTERM, rest_of_job_s=13)
+    check_scheduler(site, ["./app"], signal.SIGTERM, rest_of_job_s=13)
 
 
 def test_celery_beat_ends_before_its_standby_starts(site: Site) -> None:
