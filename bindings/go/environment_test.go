@@ -3,6 +3,7 @@ package redlock_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -19,14 +20,16 @@ type environmentCase struct {
 	Variables map[string]string
 	Query     string `json:"url_query"`
 	Options   struct {
-		MinReplicas *int          `json:"min_replicas"`
-		DefaultTTL  time.Duration `json:"default_ttl_ms"`
+		MinReplicas  *int          `json:"min_replicas"`
+		DefaultTTL   time.Duration `json:"default_ttl_ms"`
+		RestartGuard string        `json:"restart_guard"`
 	}
 	Lock struct {
 		TTL time.Duration `json:"ttl_ms"`
 	}
 	Expect         *expectation
 	ExpectInMemory *expectation `json:"expect_in_memory"`
+	Outcome        string
 	url            string
 }
 
@@ -47,19 +50,55 @@ func TestTheVariablesOfAllLanguages(t *testing.T) {
 	}
 }
 
-func (c environmentCase) run(t *testing.T) {
-	for _, name := range []string{"REDLOCK_MIN_REPLICAS", "REDLOCK_TTL"} {
+func TestAVariableChoosesTheRestartGuard(t *testing.T) {
+	var table struct{ Restarts []environmentCase }
+	readTable(t, "environment.json", &table)
+	for _, c := range table.Restarts {
+		t.Run(c.ID, c.runRestart)
+	}
+}
+
+func (c environmentCase) runRestart(t *testing.T) {
+	server := &stage{t: t}
+	server.startServer()
+	c.url = server.url
+	client, err := c.connect(t, &lockedBuffer{})
+	is(t, err, nil)
+	awaitOutcome := func(expected string) {
+		eventually(t, "the outcome has "+expected, func() bool {
+			err := client.Do(t.Context(), "job", func(context.Context) error { return errors.New("acquired the lock") }, redlock.WithWait(0))
+			return strings.Contains(fmt.Sprint(err), expected)
+		})
+	}
+	server.order("take")
+	awaitOutcome("held")
+	for _, order := range []string{"free", "kill", "start"} {
+		server.order(order)
+	}
+	awaitOutcome(c.Outcome)
+}
+
+// connect sets the variables, and returns a client with the options of the case.
+func (c environmentCase) connect(t *testing.T, log *lockedBuffer) (*redlock.Client, error) {
+	for _, name := range []string{"REDLOCK_MIN_REPLICAS", "REDLOCK_TTL", "REDLOCK_RESTART_GUARD"} {
 		t.Setenv(name, c.Variables[name])
 	}
-	var log lockedBuffer
-	options := []redlock.Option{redlock.WithNodeTimeout(500 * time.Millisecond), warningsTo(&log)}
+	options := []redlock.Option{redlock.WithNodeTimeout(500 * time.Millisecond), redlock.WithConnectTimeout(5 * time.Second), warningsTo(log)}
 	if c.Options.MinReplicas != nil {
 		options = append(options, redlock.WithMinReplicas(*c.Options.MinReplicas))
 	}
 	if c.Options.DefaultTTL != 0 {
 		options = append(options, redlock.WithDefaultTTL(c.Options.DefaultTTL*time.Millisecond))
 	}
-	client, err := connect(t, []string{c.url + c.Query}, options...)
+	if c.Options.RestartGuard == "seen" {
+		options = append(options, redlock.WithRestartGuard(redlock.GuardSeen))
+	}
+	return connectWithOnly(t, []string{c.url + c.Query}, options...)
+}
+
+func (c environmentCase) run(t *testing.T) {
+	var log lockedBuffer
+	client, err := c.connect(t, &log)
 	if c.Expect.Error != "" {
 		if is(t, err, redlock.ErrConfig); client != nil || !strings.Contains(err.Error(), c.Expect.Error) {
 			t.Error(err)
@@ -114,6 +153,15 @@ func TestRedsyncFollowsMinReplicasAndDoesNotReadTheTTL(t *testing.T) {
 	mutexes := redsync.New(redsync.NewPool(nodes()[0] + "?timeout=2s&connect_timeout=5s"))
 	defer mutexes.Close()
 	if err := mutexes.NewMutex(t.Name()).TryLock(); !strings.Contains(fmt.Sprint(err), "0 of 1 replicas") {
+		t.Error(err)
+	}
+}
+
+func TestRedsyncReadsTheVariableForTheRestartGuard(t *testing.T) {
+	t.Setenv("REDLOCK_RESTART_GUARD", "no")
+	mutexes := redsync.New(redsync.NewPool(nodes()[0]))
+	defer mutexes.Close()
+	if err := mutexes.NewMutex(t.Name()).TryLock(); !strings.Contains(fmt.Sprint(err), "REDLOCK_RESTART_GUARD") {
 		t.Error(err)
 	}
 }

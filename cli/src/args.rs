@@ -69,8 +69,8 @@ pub struct Connection {
     /// The longest TTL or minimum hold time that any client of these nodes uses. The restart guard waits this long
     #[arg(long, value_name = "TIME", global = true)]
     pub max_ttl: Option<Milliseconds>,
-    /// When a restarted node counts toward the quorum again. It may have lost locks that are still held [default: seen.
-    /// With one node, only locks that were seen held before the restart are delayed]
+    /// When a restarted node counts toward the quorum again. It may have lost locks that are still held [default:
+    /// $REDLOCK_RESTART_GUARD, or seen. With one node, only locks that were seen held before the restart are delayed]
     #[arg(long, value_name = "MODE", global = true)]
     pub restart_guard: Option<GuardMode>,
     /// Count a lock or an extension on a node only after this many of its replicas have confirmed it, so that the lock

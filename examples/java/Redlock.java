@@ -27,7 +27,10 @@ public final class Redlock implements AutoCloseable {
     private final MemorySegment handle;
     private final long ttlMs;
 
-    /** Creates a client with one URL for each independent server. It follows REDLOCK_MIN_REPLICAS and REDLOCK_TTL. */
+    /**
+     * Creates a client with one URL for each independent server. It follows REDLOCK_MIN_REPLICAS, REDLOCK_TTL and
+     * REDLOCK_RESTART_GUARD.
+     */
     public Redlock(String... urls) {
         Object options = C.OPTIONS_NEW.call();
         try (Arena arena = Arena.ofConfined()) {
@@ -46,11 +49,13 @@ public final class Redlock implements AutoCloseable {
         }
     }
 
-    /** Sets the number of replicas in the options, and returns the TTL for locks. */
+    /** Sets the number of replicas and the restart guard in the options, and returns the TTL for locks. */
     private static long followEnvironment(Object options, Arena arena) {
         MemorySegment replicas = arena.allocateFrom(System.getenv().getOrDefault("REDLOCK_MIN_REPLICAS", ""));
         MemorySegment ttl = arena.allocateFrom(System.getenv().getOrDefault("REDLOCK_TTL", ""));
+        MemorySegment guard = arena.allocateFrom(System.getenv().getOrDefault("REDLOCK_RESTART_GUARD", ""));
         MemorySegment out = arena.allocate(ADDRESS), error = arena.allocate(ADDRESS);
+        check(C.DEFAULT_RESTART_GUARD.call(options, guard, error), error);
         check(C.DEFAULTS_PARSE.call(replicas, ttl, out, error), error);
         MemorySegment defaults = out.get(ADDRESS, 0);
         try {
@@ -173,6 +178,7 @@ public final class Redlock implements AutoCloseable {
         DEFAULTS_WARNING("redlock_defaults_warning", ADDRESS, ADDRESS),
         DEFAULTS_FREE("redlock_defaults_free", null, ADDRESS),
         OPTIONS_NEW("redlock_options_new", ADDRESS),
+        DEFAULT_RESTART_GUARD("redlock_options_default_restart_guard", JAVA_INT, ADDRESS, ADDRESS, ADDRESS),
         SET_MIN_REPLICAS("redlock_options_set_min_replicas", JAVA_INT, ADDRESS, JAVA_LONG),
         SET_INTERRUPTIBLE("redlock_options_set_interruptible", JAVA_INT, ADDRESS, JAVA_INT),
         OPTIONS_FREE("redlock_options_free", null, ADDRESS),

@@ -26,6 +26,7 @@ final class Redlock
         void redlock_defaults_free(redlock_defaults_t *);
         redlock_options_t *redlock_options_new(void);
         int32_t redlock_options_set_min_replicas(redlock_options_t *, uint64_t min_replicas);
+        int32_t redlock_options_default_restart_guard(redlock_options_t *, const char *value, redlock_error_t **error);
         void redlock_options_free(redlock_options_t *);
         int32_t redlock_new(char **urls, size_t count, redlock_options_t *, uintptr_t *out, redlock_error_t **error);
         int32_t redlock_close(uintptr_t handle, int32_t release_leases, int64_t timeout_ms, redlock_error_t **error);
@@ -52,7 +53,10 @@ final class Redlock
     /** @var list<int> the leases of the blocks that are running, the innermost last */
     private array $leases = [];
 
-    /** Creates a client with one URL for each independent server. It follows REDLOCK_MIN_REPLICAS and REDLOCK_TTL. */
+    /**
+     * Creates a client with one URL for each independent server. It follows REDLOCK_MIN_REPLICAS, REDLOCK_TTL and
+     * REDLOCK_RESTART_GUARD.
+     */
     public function __construct(string ...$urls)
     {
         $this->c = FFI::cdef(self::DECLARATIONS, getenv('REDLOCK_LIBRARY') ?: 'libredlock.so.0');
@@ -102,9 +106,10 @@ final class Redlock
         }
     }
 
-    /** Sets the number of replicas in the options, and returns the TTL for locks. */
+    /** Sets the number of replicas and the restart guard in the options, and returns the TTL for locks. */
     private function followEnvironment(FFI\CData $options): int
     {
+        $this->call('redlock_options_default_restart_guard', $options, (string) getenv('REDLOCK_RESTART_GUARD'));
         $defaults = $this->c->new('redlock_defaults_t *');
         $this->call('redlock_defaults_parse', (string) getenv('REDLOCK_MIN_REPLICAS'), (string) getenv('REDLOCK_TTL'), FFI::addr($defaults));
         try {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::core::report::{Quoted, Status};
 
 use super::error::Error;
-use super::options::{MIN_REPLICAS_RANGE, TTL_MS_RANGE};
+use super::options::{MIN_REPLICAS_RANGE, RestartGuard, TTL_MS_RANGE};
 use super::servers::unquoted;
 
 /// The maximum length of a value, which is checked before the value is copied.
@@ -31,9 +31,11 @@ impl Defaults {
     pub const MIN_REPLICAS: &str = "REDLOCK_MIN_REPLICAS";
     /// The name of the variable for the default TTL.
     pub const TTL: &str = "REDLOCK_TTL";
+    /// The name of the variable for the restart guard.
+    pub const RESTART_GUARD: &str = "REDLOCK_RESTART_GUARD";
 
-    /// Parses the values of the two variables. Pass `None` for a variable that is unset, or whose option the program
-    /// has set, because an explicit option wins. An empty value counts as unset.
+    /// Parses the values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. Pass `None` for a variable that is unset, or whose
+    /// option the program has set, because an explicit option wins. An empty value counts as unset.
     ///
     /// The TTL needs a unit, as in `30s` or `1h30m`. A bare number is ignored with a warning, because some applications
     /// have a `REDLOCK_TTL` of their own, in milliseconds.
@@ -41,11 +43,8 @@ impl Defaults {
     /// # Errors
     /// [`Status::Config`], with the name of the variable, for any other wrong value.
     pub fn parse(min_replicas: Option<&[u8]>, ttl: Option<&[u8]>) -> Result<Defaults, Error> {
-        for (name, value) in [(Defaults::MIN_REPLICAS, min_replicas), (Defaults::TTL, ttl)] {
-            if value.is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
-                return Err(Error::plain(Status::Config, format!("{name} is longer than {VALUE_BYTES_MAX} bytes")));
-            }
-        }
+        check_length(Defaults::MIN_REPLICAS, min_replicas)?;
+        check_length(Defaults::TTL, ttl)?;
         let mut defaults = Defaults::default();
         if let Some(text) = trimmed(min_replicas) {
             let replicas = text.parse().ok().filter(|replicas| MIN_REPLICAS_RANGE.contains(replicas));
@@ -69,6 +68,31 @@ impl Defaults {
         }
         Ok(defaults)
     }
+
+    /// Parses the value of `REDLOCK_RESTART_GUARD`, which is `off` or `seen`. Returns `None` if it is unset or empty.
+    ///
+    /// # Errors
+    /// [`Status::Config`], with the name of the variable, for any other value.
+    pub fn parse_restart_guard(value: Option<&[u8]>) -> Result<Option<RestartGuard>, Error> {
+        check_length(Defaults::RESTART_GUARD, value)?;
+        match trimmed(value).as_deref() {
+            None => Ok(None),
+            Some("off") => Ok(Some(RestartGuard::Off)),
+            Some("seen") => Ok(Some(RestartGuard::Seen)),
+            Some(text @ "strict") => {
+                let wanted = "off or seen. For the strict guard, use the option restart_guard, which needs max_ttl_ms";
+                Err(wrong(Defaults::RESTART_GUARD, text, wanted))
+            }
+            Some(text) => Err(wrong(Defaults::RESTART_GUARD, text, "off or seen")),
+        }
+    }
+}
+
+fn check_length(name: &str, value: Option<&[u8]>) -> Result<(), Error> {
+    if value.is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
+        return Err(Error::plain(Status::Config, format!("{name} is longer than {VALUE_BYTES_MAX} bytes")));
+    }
+    Ok(())
 }
 
 /// Removes white space and quotes from around a variable's value. Quotes occur because Docker's `--env-file` does not
@@ -129,6 +153,7 @@ mod tests {
     fn an_empty_variable_counts_as_unset() {
         for value in [None, Some(&b""[..]), Some(b" \r\n"), Some(b"\"\"")] {
             assert_eq!(Defaults::parse(value, value), Ok(Defaults::default()), "{value:?}");
+            assert_eq!(Defaults::parse_restart_guard(value), Ok(None), "{value:?}");
         }
     }
 
@@ -156,6 +181,18 @@ mod tests {
             let error = ttl(text).expect_err(text);
             assert_eq!(error.status, Status::Config);
             assert!(error.message.contains("REDLOCK_TTL is \"") && !error.message.contains('\n'), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_restart_guard_is_off_or_seen() {
+        let parsed = |value: &[u8]| Defaults::parse_restart_guard(Some(value));
+        assert_eq!(parsed(b"\"off\"\n"), Ok(Some(RestartGuard::Off)));
+        assert_eq!(parsed(b"seen"), Ok(Some(RestartGuard::Seen)));
+        for value in [&b"false"[..], b"0", b"auto", b"strict", b"\xff", &vec![b' '; VALUE_BYTES_MAX + 1]] {
+            let error = parsed(value).expect_err("a wrong value");
+            assert!(error.status == Status::Config && error.message.contains("REDLOCK_RESTART_GUARD"), "{error}");
+            assert_eq!(error.message.contains("max_ttl_ms"), value == b"strict", "{error}");
         }
     }
 

@@ -9,7 +9,7 @@ use crate::core::report::Status;
 
 use super::defaults::Defaults;
 use super::error::Error;
-use super::options::Secret;
+use super::options::{RestartGuard, Secret};
 use super::servers::split_servers;
 
 /// The variables that name the servers, in their order of precedence.
@@ -45,23 +45,37 @@ fn variable(name: &str) -> Result<Option<Secret>, Error> {
     }
 }
 
-/// The values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. Remove one whose option is set before parsing them, because
+/// The values of the variables that set defaults. Remove one whose option is set before parsing them, because
 /// it must have no effect, not even an error.
 #[derive(Debug, Clone, Default)]
 pub struct Variables {
     pub min_replicas: Option<OsString>,
     pub ttl: Option<OsString>,
+    pub restart_guard: Option<OsString>,
 }
 
 impl Variables {
     #[must_use]
     pub fn read() -> Variables {
-        Variables { min_replicas: env::var_os(Defaults::MIN_REPLICAS), ttl: env::var_os(Defaults::TTL) }
+        Variables {
+            min_replicas: env::var_os(Defaults::MIN_REPLICAS),
+            ttl: env::var_os(Defaults::TTL),
+            restart_guard: env::var_os(Defaults::RESTART_GUARD),
+        }
     }
 
+    /// Parses `min_replicas` and `ttl`.
     pub fn parse(&self) -> Result<Defaults, Error> {
         let [min_replicas, ttl] = [&self.min_replicas, &self.ttl].map(|value| Some(value.as_ref()?.as_encoded_bytes()));
         Defaults::parse(min_replicas, ttl)
+    }
+
+    /// Returns the restart guard that the program has set as `option`, or else the one that the variable names.
+    pub fn choose_restart_guard(&self, option: Option<RestartGuard>) -> Result<Option<RestartGuard>, Error> {
+        match option {
+            Some(_) => Ok(option),
+            None => Defaults::parse_restart_guard(self.restart_guard.as_ref().map(|value| value.as_encoded_bytes())),
+        }
     }
 }
 

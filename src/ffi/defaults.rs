@@ -16,13 +16,17 @@
 //!     redlock_defaults_free(defaults);
 //! }
 //! ```
+//!
+//! For a third variable, REDLOCK_RESTART_GUARD, such a program calls
+//! redlock_options_default_restart_guard().
 
 use std::ffi::c_char;
 use std::ptr;
 
 use super::error::{ErrorOut, redlock_error_t};
+use super::options::redlock_options_t;
 use super::panic_guard::guard;
-use super::pointer::{Object, Out, Terminated, give, optional, optional_string, take};
+use super::pointer::{Object, Out, Terminated, borrow_mut, give, optional, optional_string, take};
 use super::read::read;
 use super::status::redlock_status_t;
 use crate::engine::Defaults;
@@ -107,5 +111,30 @@ pub unsafe extern "C" fn redlock_defaults_warning(defaults: *const redlock_defau
         // SAFETY: a live object or NULL.
         let warning = unsafe { optional(defaults) }.and_then(|defaults| defaults.warning.as_ref());
         warning.map_or(ptr::null(), Terminated::as_ptr)
+    })
+}
+
+/// Applies the value of REDLOCK_RESTART_GUARD to options. redlock_options_set_restart_guard() wins
+/// over it, whichever is called first. If that option is already set, the value is not checked.
+///
+/// value: NULL or an empty string for the library's default, or else "off" or "seen".
+///
+/// Returns REDLOCK_E_CONFIG for any other value, with a message that names the variable. Since
+/// 0.12.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_options_default_restart_guard(
+    options: *mut redlock_options_t,
+    value: *const c_char,
+    error: *mut *mut redlock_error_t,
+) -> redlock_status_t {
+    // SAFETY: NULL or room for one pointer.
+    let error = unsafe { ErrorOut::new(error) };
+    guard(error, || {
+        // SAFETY: live options that no other thread uses, and a string; or NULL.
+        let (options, value) = unsafe { (borrow_mut(options, "options")?, optional_string(value)) };
+        if !options.has_restart_guard {
+            options.engine.restart_guard = Defaults::parse_restart_guard(value)?.unwrap_or_default();
+        }
+        Ok(())
     })
 }

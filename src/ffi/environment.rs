@@ -19,6 +19,13 @@ pub(super) fn add_password(options: &mut Options) -> Result<(), Error> {
     Ok(())
 }
 
+/// Sets the restart guard that the variable names. `has_restart_guard`: that option is set, and wins.
+pub(super) fn add_restart_guard(options: &mut Options, has_restart_guard: bool) -> Result<(), Error> {
+    let chosen = Variables::read().choose_restart_guard(has_restart_guard.then_some(options.restart_guard))?;
+    options.restart_guard = chosen.unwrap_or(options.restart_guard);
+    Ok(())
+}
+
 /// Parses the defaults. `has_min_replicas`: that option is set.
 pub(super) fn defaults(has_min_replicas: bool) -> Result<Defaults, Error> {
     let mut variables = Variables::read();

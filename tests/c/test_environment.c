@@ -7,7 +7,7 @@ static int unset_variables(void **state)
 {
     (void)state;
     return unsetenv("REDLOCK_SERVERS") | unsetenv("REDIS_URL") | unsetenv("REDLOCK_PASSWORD") | unsetenv("REDLOCK_MIN_REPLICAS") |
-           unsetenv("REDLOCK_TTL");
+           unsetenv("REDLOCK_TTL") | unsetenv("REDLOCK_RESTART_GUARD");
 }
 
 /* Consumes the options. */

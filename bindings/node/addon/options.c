@@ -29,14 +29,18 @@ redlock_options_t *read_options(napi_env env, napi_value array, napi_value *out)
     for (uint32_t i = 0; i + 1 < length; i += 2) {
         napi_value name_value, value;
         bytes_t name, text;
+        redlock_error_t *error = NULL;
         redlock_status_t status;
         napi_get_element(env, array, i, &name_value);
         napi_get_element(env, array, i + 1, &value);
         read_bytes(env, name_value, &name);
         read_bytes(env, value, &text);
-        status = set_option(options, name.data, read_number(env, value), &text);
+        if (strcmp(name.data, "default_restart_guard") == 0)
+            status = redlock_options_default_restart_guard(options, text.data, &error);
+        else
+            status = set_option(options, name.data, read_number(env, value), &text);
         if (status != REDLOCK_OK)
-            *out = refused(env, name.data, "out of range");
+            *out = error ? result(env, status, error) : refused(env, name.data, "out of range");
         free(name.copy);
         free(text.copy);
         if (status != REDLOCK_OK) {

@@ -20,3 +20,8 @@ export function readDefaults(own: ClientOptions): Pick<ClientOptions, "minReplic
   }
   return { minReplicas: parsed.minReplicas || undefined, defaultTtl: parsed.ttl || undefined };
 }
+
+/** Returns the entry for the end of the native options that passes REDLOCK_RESTART_GUARD. The library lets the option win. */
+export function defaultRestartGuard(): string[] {
+  return ["default_restart_guard", process.env["REDLOCK_RESTART_GUARD"] ?? ""];
+}

@@ -1,7 +1,5 @@
 // The scenarios that all packages share. tests/conformance/README.md describes the steps.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { createInterface } from "node:readline";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -9,7 +7,8 @@ import { Redis } from "ioredis";
 import { Client, LockError, testing } from "libredlock";
 
 import { newProxy } from "./network.mjs";
-import { newName, patient, ROOT, sharedTable, until, urls } from "./support.mjs";
+import { newServer } from "./own-server.mjs";
+import { newName, patient, sharedTable, until, urls } from "./support.mjs";
 
 /** @typedef {Record<string, any>} Step */
 /**
@@ -45,20 +44,6 @@ process.on("warning", ({ message }) => warnings.push(message));
 
 /** @param {() => unknown} condition */
 const eventually = (condition) => until(condition, table.patience_ms);
-
-/** Starts a server that a scenario may stop. */
-async function newServer() {
-  const script = spawn(`${ROOT}/tests/conformance/own-server`, { stdio: ["pipe", "pipe", "inherit"] });
-  const lines = createInterface(script.stdout)[Symbol.asyncIterator]();
-  return {
-    url: String((await lines.next()).value),
-    order: async (/** @type {string} */ line) => {
-      script.stdin.write(`${line}\n`);
-      assert.equal((await lines.next()).value, "ok");
-    },
-    end: () => script.stdin.end(),
-  };
-}
 
 /** @param {Record<string, unknown>} given */
 function optionsOf(given) {

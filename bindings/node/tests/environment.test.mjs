@@ -1,4 +1,4 @@
-// What REDLOCK_MIN_REPLICAS and REDLOCK_TTL do. tests/conformance/README.md describes the shared cases.
+// What REDLOCK_MIN_REPLICAS, REDLOCK_TTL and REDLOCK_RESTART_GUARD do. tests/conformance/README.md describes the shared cases.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
@@ -6,7 +6,8 @@ import { Redis } from "ioredis";
 import { Client } from "libredlock";
 import Redlock from "libredlock/compat/redlock";
 
-import { newName, patient, sharedTable, urls, warningsDuring } from "./support.mjs";
+import { newServer } from "./own-server.mjs";
+import { newName, patient, sharedTable, until, urls, warningsDuring } from "./support.mjs";
 
 /** @typedef {Record<string, any>} Fields */
 
@@ -18,12 +19,14 @@ after(() => admin.disconnect());
 function setVariables(variables) {
   delete process.env["REDLOCK_MIN_REPLICAS"];
   delete process.env["REDLOCK_TTL"];
+  delete process.env["REDLOCK_RESTART_GUARD"];
   Object.assign(process.env, variables);
 }
 
 /** Returns the time that the key has left under the lock. @param {Fields} given */
 async function lockAsIn({ options = {}, url_query = "", lock = {}, form, isInMemory }) {
-  const settings = { ...patient, nodeTimeout: 500, minReplicas: options.min_replicas, defaultTtl: options.default_ttl_ms };
+  const { min_replicas: minReplicas, default_ttl_ms: defaultTtl, restart_guard: restartGuard } = options;
+  const settings = { ...patient, nodeTimeout: 500, minReplicas, defaultTtl, restartGuard };
   const [client, name] = [new Client((isInMemory ? "memory://per-process" : url) + url_query, settings), newName()];
   try {
     await client.ready({ timeout: 20_000 });
@@ -55,6 +58,31 @@ for (const { id, variables, expect, ...given } of [...onServer, ...inMemory]) {
     }
   });
 }
+
+for (const { id, variables, options, outcome } of sharedTable("environment").restarts) {
+  test(id, async () => {
+    setVariables(variables);
+    const server = await newServer();
+    const client = new Client(server.url, { ...patient, restartGuard: options?.restart_guard });
+    const attempt = () => client.using("job", { wait: 0 }, () => "acquired the lock").catch(String);
+    try {
+      await server.order("take");
+      await until(async () => (await attempt()).includes("held"));
+      for (const order of ["free", "kill", "start"]) {
+        await server.order(order);
+      }
+      await until(async () => (await attempt()).includes(outcome));
+    } finally {
+      await client.close();
+      server.end();
+    }
+  });
+}
+
+test("the_compatibility_layer_reads_the_variable_for_the_restart_guard", async () => {
+  setVariables({ REDLOCK_RESTART_GUARD: "no" });
+  await assert.rejects(async () => new Redlock([url], { retryCount: 0 }).acquire([newName()], 60_000), /REDLOCK_RESTART_GUARD/);
+});
 
 test("the_variables_apply_to_an_existing_client_and_are_read_with_the_servers", async () => {
   setVariables({});

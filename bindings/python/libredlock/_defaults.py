@@ -1,4 +1,4 @@
-"""The defaults that an operator sets for all clients, in REDLOCK_MIN_REPLICAS and REDLOCK_TTL. The library parses them."""
+"""The defaults that an operator sets for all clients, in environment variables. The library parses them."""
 
 from __future__ import annotations
 
@@ -25,6 +25,11 @@ def read_defaults(options: Mapping[str, Any]) -> Defaults:
     ttl = None if "default_ttl_ms" in options else os.environ.get("REDLOCK_TTL")
     found = _parse(min_replicas, ttl)
     return Defaults(options.get("min_replicas", found.min_replicas), options.get("default_ttl_ms", found.ttl_ms))
+
+
+def default_restart_guard(options: Pointer) -> None:
+    """Passes REDLOCK_RESTART_GUARD to the options of the C API. The library lets an explicit option win."""
+    checked(lib.redlock_options_default_restart_guard, options, os.fsencode(os.environ.get("REDLOCK_RESTART_GUARD", "")))
 
 
 @functools.lru_cache(maxsize=8)

@@ -1,4 +1,4 @@
-"""REDLOCK_MIN_REPLICAS and REDLOCK_TTL: the table in tests/conformance/environment.json, and what only this package has."""
+"""The variables that set defaults: the table in tests/conformance/environment.json, and what only this package has."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from typing import Any
 
 import pytest
 import redis
-from conftest import ROOT, ask
+from conftest import ROOT, ask, own_server, until
 
-from libredlock import AsyncClient, Client, ConfigError, NoQuorumError, _defaults
+from libredlock import AsyncClient, Client, ConfigError, NoQuorumError, RedlockError, _defaults
 from libredlock.compat.redis_py import Lock, UnreachableError
 from libredlock.compat.redlock import RedLock, RedLockError
 from libredlock.compat.redlock_ng import Redlock
 
-CASES = json.loads((ROOT / "tests/conformance/environment.json").read_text())["cases"]
+TABLE = json.loads((ROOT / "tests/conformance/environment.json").read_text())
 LANGUAGE = json.loads((ROOT / "tests/conformance/scenarios.json").read_text())["languages"]["python"]
 
 
 @pytest.fixture(autouse=True)
 def without_variables(monkeypatch: pytest.MonkeyPatch) -> None:
-    for variable in ("REDLOCK_MIN_REPLICAS", "REDLOCK_TTL", "REDLOCK_SERVERS"):
+    for variable in ("REDLOCK_MIN_REPLICAS", "REDLOCK_TTL", "REDLOCK_RESTART_GUARD", "REDLOCK_SERVERS"):
         monkeypatch.delenv(variable, raising=False)
     _defaults._parse.cache_clear()
 
@@ -32,7 +32,7 @@ def in_seconds(options: dict[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("in_memory", [False, True], ids=["server", "memory"])
-@pytest.mark.parametrize("case", CASES, ids=lambda one: one["id"])
+@pytest.mark.parametrize("case", TABLE["cases"], ids=lambda one: one["id"])
 def test_a_case_has_the_shared_result(
     urls: list[str], name: str, case: Any, in_memory: bool, monkeypatch: Any, caplog: Any
 ) -> None:
@@ -64,6 +64,46 @@ def test_a_case_has_the_shared_result(
             hold()
     messages = [text for text in caplog.messages if not (in_memory and "no other process" in text)]
     assert [expect.get("warning") in text for text in messages] == [True] * ("warning" in expect)
+
+
+@pytest.mark.parametrize("case", TABLE["restarts"], ids=lambda one: one["id"])
+def test_a_restart_has_the_shared_outcome(case: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Until a client without URLs connects, the variable may still change.
+    monkeypatch.setenv("REDLOCK_RESTART_GUARD", "off")
+    client = Client(**case.get("options", {}))
+
+    def outcome() -> str:
+        try:
+            with client.lock("job", wait=0):
+                return "acquired the lock"
+        except RedlockError as error:
+            return str(error)
+
+    with own_server() as (orders, answers):
+
+        def order(*lines: str) -> None:
+            for line in lines:
+                print(line, file=orders, flush=True)
+                assert answers.readline() == "ok\n"
+
+        for variable, value in {**case["variables"], "REDLOCK_SERVERS": answers.readline()}.items():
+            monkeypatch.setenv(variable, value)
+        with client:
+            order("take")
+            until(lambda: "held" in outcome())
+            order("free", "kill", "start")
+            until(lambda: case["outcome"] in outcome())
+
+
+def test_the_layers_read_the_variable_for_the_restart_guard(urls: list[str], name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("REDLOCK_RESTART_GUARD", "no")
+    for call in (
+        lambda: Lock(redis.Redis.from_url(urls[0]), name).acquire(),
+        lambda: RedLock(name, [redis.Redis.from_url(urls[0])]).acquire(),
+        lambda: Redlock(urls[:1]).acquire(name, 30_000),
+    ):
+        with pytest.raises((ConfigError, RedLockError), match="REDLOCK_RESTART_GUARD"):
+            call()
 
 
 def test_the_default_ttl_does_not_decide_about_extensions(urls: list[str], name: str, monkeypatch: Any) -> None:

@@ -13,7 +13,7 @@ RSpec.describe "REDLOCK_MIN_REPLICAS and REDLOCK_TTL" do
 
   around do |example|
     before = ENV.to_h
-    %w[REDLOCK_MIN_REPLICAS REDLOCK_TTL].each { |variable| ENV.delete(variable) }
+    %w[REDLOCK_MIN_REPLICAS REDLOCK_TTL REDLOCK_RESTART_GUARD].each { |variable| ENV.delete(variable) }
     example.run
   ensure
     ENV.replace(before)
@@ -45,6 +45,39 @@ RSpec.describe "REDLOCK_MIN_REPLICAS and REDLOCK_TTL" do
       in { error: } then expect { hold(entry, in_memory) }.to raise_error(Redlock::FFI::ConfigError, include(error))
       end
       expect(log.string.lines.grep(/WARN/)).to match([*entry[:expect][:warning]].map { |text| include(text) }) unless in_memory
+    end
+  end
+
+  describe "and REDLOCK_RESTART_GUARD" do
+    def outcome(client)
+      client.synchronize("job", wait: 0) { "acquired the lock" }
+    rescue Redlock::FFI::Error => e
+      e.message
+    end
+
+    def order(server, line)
+      server.puts(line)
+      expect(server.gets).to eq "ok\n"
+    end
+
+    table.call("environment").fetch(:restarts).each do |entry|
+      it "#{entry[:id]}: #{entry[:about]}" do
+        ENV.update(entry[:variables].transform_keys(&:to_s))
+        IO.popen([File.expand_path("../../../tests/conformance/own-server", __dir__)], "r+") do |server|
+          client = connect(server.gets.chomp, **entry.fetch(:options, {}))
+          order(server, "take")
+          eventually { outcome(client).include?("held") }
+          %w[free kill start].each { |line| order(server, line) }
+          eventually { outcome(client).include?(entry[:outcome]) }
+        ensure
+          client&.close
+        end
+      end
+    end
+
+    it "is read by redlock/compat" do
+      ENV["REDLOCK_RESTART_GUARD"] = "no"
+      expect { Redlock::Client.new(URLS.first(1), redis_timeout: 0.502).lock(name, 30_000) }.to raise_error(/REDLOCK_RESTART_GUARD/)
     end
   end
 

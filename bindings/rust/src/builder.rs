@@ -47,6 +47,7 @@ pub struct ClientBuilder {
     password_from_env: Option<Secret>,
     variables: Variables,
     min_replicas: Option<u64>,
+    restart_guard: Option<engine::RestartGuard>,
     default_ttl: Option<Duration>,
     stall_timeout: Option<Duration>,
     close_timeout: Option<Duration>,
@@ -102,6 +103,8 @@ impl ClientBuilder {
         let (mut options, mut extra) = (Options { interruptible: false, ..self.options }, self.extra);
         extra.provide_credentials = self.provider.is_some();
         extra.min_replicas = self.min_replicas.or(defaults.min_replicas).unwrap_or(0);
+        options.restart_guard =
+            variables.choose_restart_guard(self.restart_guard).map_err(Error::of_engine)?.unwrap_or_default();
         options.set_node_timeout_ms(options.node_timeout_ms);
         options.stall_timeout_ms = self.stall_timeout.map_or(options.stall_timeout_ms, ms);
         if options.password_file.is_none() {
@@ -178,7 +181,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Takes [`min_replicas`](ClientBuilder::min_replicas) from `REDLOCK_MIN_REPLICAS`, and the
+    /// Takes [`min_replicas`](ClientBuilder::min_replicas) from `REDLOCK_MIN_REPLICAS`, the
+    /// [`restart_guard`](ClientBuilder::restart_guard) from `REDLOCK_RESTART_GUARD`, and the
     /// [`default_ttl`](ClientBuilder::default_ttl) from `REDLOCK_TTL`. Call it if you name the servers yourself, so that an
     /// operator can make this client safe in a failover like all others.
     ///
@@ -263,14 +267,15 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets which restarted nodes are kept out of the quorum for a while.
+    /// Sets which restarted nodes are kept out of the quorum for a while. Every value wins over `REDLOCK_RESTART_GUARD`,
+    /// including [`RestartGuard::Auto`].
     pub fn restart_guard(mut self, guard: RestartGuard) -> ClientBuilder {
-        self.options.restart_guard = match guard {
+        self.restart_guard = Some(match guard {
             RestartGuard::Auto => engine::RestartGuard::Auto,
             RestartGuard::Off => engine::RestartGuard::Off,
             RestartGuard::Seen => engine::RestartGuard::Seen,
             RestartGuard::Strict => engine::RestartGuard::Strict,
-        };
+        });
         self
     }
 

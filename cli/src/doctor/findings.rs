@@ -42,6 +42,7 @@ pub fn findings(
                 found.extend(failover_ttl(node, exam, ttl));
                 found.extend(memory(node, exam));
                 found.extend(data(node, exam, options));
+                found.extend(unguarded(node, exam, options));
                 found.extend(replay(node, exam));
                 found.extend(permissions(node, exam, options));
                 found.extend(refusals(node, exam));
@@ -188,6 +189,24 @@ fn data(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
         format!("--restart-guard strict --max-ttl TIME in every client; or {files}, CONFIG REWRITE")
     };
     Some(Finding::new(severity, "persistence", vec![node], format!("{loss}{consequence}")).cure(cure))
+}
+
+/// Turning the restart guard off is safe only if the node never loses a write.
+fn unguarded(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
+    if options.restart_guard != RestartGuard::Off {
+        return None;
+    }
+    let event = if connected(exam) > 0 {
+        "a failover"
+    } else if exam.persistence != Some(Persistence::All) || io_threads(node, exam).is_some() {
+        "a crash"
+    } else {
+        return None;
+    };
+    let message =
+        format!("may lose locks in {event}, and the restart guard is off: a waiter can then become a second holder");
+    let cure = "unset REDLOCK_RESTART_GUARD, and remove --restart-guard off or restart-guard in the configuration file";
+    Some(Finding::new(Severity::Warning, "restart-guard", vec![node], message).cure(cure))
 }
 
 /// A replica keeps its own settings when it is promoted.
@@ -508,7 +527,10 @@ mod tests {
             (RestartGuard::Strict, Persistence::None, None),
         ] {
             let found = judged(&guarded(guard), keeps(persistence));
-            let expected: Vec<_> = expected.map(|severity| (severity, "persistence")).into_iter().collect();
+            let mut expected: Vec<_> = expected.map(|severity| (severity, "persistence")).into_iter().collect();
+            if guard == RestartGuard::Off && persistence != Persistence::All {
+                expected.push((Severity::Warning, "restart-guard"));
+            }
             assert_eq!(found, expected, "{guard:?} {persistence:?}");
         }
     }

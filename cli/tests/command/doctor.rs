@@ -35,6 +35,16 @@ fn healthy_nodes_are_found_healthy() {
 }
 
 #[test]
+fn the_restart_guard_may_be_off_on_a_durable_server_until_it_has_a_replica() {
+    let cluster = Cluster::start_with(1, &DURABLE);
+    let doctor = || redlock(&cluster, &["--json", "doctor"]).env("REDLOCK_RESTART_GUARD", "off").output().unwrap();
+    assert_eq!(code(&doctor()), 0, "{:?}", doctor());
+    let _replica = Node::start(&["--replicaof", "127.0.0.1", &cluster[0].port().to_string()]);
+    assert!(wait_for(SOON, || cluster[0].cli(&["INFO", "replication"]).contains("connected_slaves:1")));
+    assert!(has(&checks(&doctor()), "warning", "restart-guard", &[1]), "{:?}", doctor());
+}
+
+#[test]
 fn each_misconfiguration_is_named_with_its_node_and_a_cure() {
     let no_master = Peer::refusing();
     let replica = ["--replicaof", "127.0.0.1", &no_master.port().to_string()];

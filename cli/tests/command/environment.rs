@@ -1,10 +1,10 @@
-//! REDLOCK_MIN_REPLICAS and REDLOCK_TTL.
+//! REDLOCK_MIN_REPLICAS, REDLOCK_TTL and REDLOCK_RESTART_GUARD.
 
 use std::fs;
 
 use serde_json::Value;
 
-use crate::{bare, code, redlock, stderr};
+use crate::{bare, code, redlock, stderr, stdout};
 use support::{Cluster, TempDir};
 
 const TABLE: &str = include_str!("../../../tests/conformance/environment.json");
@@ -31,6 +31,7 @@ fn the_variables_mean_the_same_as_in_the_packages() {
         for (option, value) in ["options", "lock"].iter().filter_map(|part| case[part].as_object()).flatten() {
             match option.as_str() {
                 "min_replicas" => command.arg(format!("--min-replicas={value}")),
+                "restart_guard" => command.args(["--restart-guard", value.as_str().unwrap()]),
                 "ttl_ms" => command.arg(format!("--ttl={value}ms")),
                 "default_ttl_ms" => {
                     let path = directory.path().join(name);
@@ -66,4 +67,25 @@ fn the_variables_override_the_defaults_of_the_file_but_not_its_limit() {
     assert!(code(&refused) == 64 && stderr(&refused).contains("REDLOCK_TTL"), "{refused:?}");
     assert_eq!(code(&lock("2m")), 0);
     assert_ttl(&cluster, "job", 120_000);
+}
+
+/// The doctor shows which guard applies, because this server keeps no data.
+#[test]
+fn the_variable_for_the_restart_guard_overrides_the_file_but_not_the_option() {
+    let (cluster, directory) = (Cluster::start(1), TempDir::new());
+    let path = directory.path().join("redlock.toml");
+    for (option, variable, file, is_off) in [
+        (None, "off", "seen", true),
+        (None, "seen", "off", false),
+        (None, "", "off", true),
+        (Some("--restart-guard=seen"), "off", "off", false),
+    ] {
+        fs::write(&path, format!("restart-guard = \"{file}\"")).unwrap();
+        let mut command = redlock(&cluster, &["doctor"]);
+        let output =
+            command.args(option).env("REDLOCK_CONFIG", &path).env("REDLOCK_RESTART_GUARD", variable).output().unwrap();
+        let said = stdout(&output);
+        assert!(said.contains("keeps no data"), "{output:?}");
+        assert_eq!(said.contains("unset REDLOCK_RESTART_GUARD"), is_off, "{option:?} {variable} {file}: {said}");
+    }
 }

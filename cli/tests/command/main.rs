@@ -61,6 +61,7 @@ fn isolated() -> Command {
     command
         .env_remove("REDLOCK_CONFIG")
         .env_remove("REDLOCK_MIN_REPLICAS")
+        .env_remove("REDLOCK_RESTART_GUARD")
         .env_remove("REDLOCK_TTL")
         .env_remove("REDLOCK_PASSWORD")
         .env_remove("REDLOCK_SERVERS")

@@ -107,6 +107,15 @@ func (o Options) ParseDefaults(minReplicas, ttl string) (Defaults, *Failure) {
 	return takeDefaults(o.object(o.Load(place))), failure
 }
 
+// DefaultRestartGuard applies the value of the variable for the restart guard, unless that option is set.
+func (o Options) DefaultRestartGuard(value string) *Failure {
+	o.Enter()
+	defer o.Leave()
+	text, _ := o.Pass(value)
+	_, failure := o.try("redlock_options_default_restart_guard", o.p, text)
+	return failure
+}
+
 // New creates a handle.
 func New(urls []string, o Options) (Handle, int32, *Failure) {
 	if failure := checkURLs(urls); failure != nil {

@@ -5,11 +5,9 @@ import { isInMemory, ROWS, type Bytes, type Defaults, type Failure, type Login, 
 import { Host, memoryNodes } from "./host";
 import { MemoryDescriptor } from "./memory";
 import { now, type Event, type Moment, type Orders, type Questions } from "./protocol";
-import { counters, defaults, failure, inspection, logReport } from "./reports";
+import { attempt, counters, defaults, failure, inspection, logReport, POINTER } from "./reports";
 import { setOptions, setRequest, wide } from "./settings";
 import { Turns } from "./turns";
-
-const POINTER = 4;
 
 /** For all clients. Each has its own instance of the library, and each of those warns once. */
 let hasWarnedOfMemory = false;
@@ -294,18 +292,4 @@ export class Engine implements Orders, Questions {
       this.#events.push(event);
     }
   }
-}
-
-/** Calls a function whose last parameter receives an error. */
-function attempt(host: Host, name: string, values: (number | bigint)[]): Failure | undefined {
-  return host.withRoom(POINTER, (out) => {
-    const status = host.call(name, ...values, out);
-    if (status === 0) {
-      return undefined;
-    }
-    const error = host.memory.readUInt32LE(out);
-    const copy = failure(host, status, error);
-    host.call("error_free", error);
-    return copy;
-  });
 }

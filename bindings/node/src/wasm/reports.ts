@@ -3,6 +3,23 @@ import { WAIT_HELD_BY_HANDLE } from "../constants";
 import type { Defaults, Failure, Found, LogReport, Stats } from "../native";
 import type { Host } from "./host";
 
+/** The size of a pointer, in bytes. */
+export const POINTER = 4;
+
+/** Calls a function whose last parameter receives an error. */
+export function attempt(host: Host, name: string, values: (number | bigint)[]): Failure | undefined {
+  return host.withRoom(POINTER, (out) => {
+    const status = host.call(name, ...values, out);
+    if (status === 0) {
+      return undefined;
+    }
+    const error = host.memory.readUInt32LE(out);
+    const copy = failure(host, status, error);
+    host.call("error_free", error);
+    return copy;
+  });
+}
+
 export function failure(host: Host, status: number, error: number): Failure {
   return {
     status,

@@ -2,6 +2,7 @@
 import { E_INVALID } from "../constants";
 import { AUTO_EXTEND, SHARED, WITH_FENCE, type Bytes, type Failure, type Ordered } from "../native";
 import type { Host } from "./host";
+import { attempt } from "./reports";
 
 /** Converts for a parameter of 64 bits. A number that is too large must not wrap around to a valid one. */
 export function wide(number: number): bigint {
@@ -12,7 +13,12 @@ export function wide(number: number): bigint {
 export function setOptions(host: Host, options: number, list: (string | number)[]): Failure | undefined {
   for (let at = 0; at < list.length; at += 2) {
     const name = String(list[at]);
-    if (setOption(host, options, name, list[at + 1]!) !== 0) {
+    if (name === "default_restart_guard") {
+      const failed = host.withBytes(String(list[at + 1]), (value) => attempt(host, "options_default_restart_guard", [options, value]));
+      if (failed !== undefined) {
+        return failed;
+      }
+    } else if (setOption(host, options, name, list[at + 1]!) !== 0) {
       return refused(name);
     }
   }

@@ -132,23 +132,23 @@ impl Observer for Recorder {
 }
 
 /// A server that the scenario may stop.
-struct OwnServer {
+pub struct OwnServer {
     script: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
 impl OwnServer {
-    fn start() -> OwnServer {
+    pub fn start() -> OwnServer {
         let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/conformance/own-server"));
         let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Python");
         OwnServer { lines: BufReader::new(script.stdout.take().expect("a pipe")).lines(), script }
     }
 
-    fn read_line(&mut self) -> String {
+    pub fn read_line(&mut self) -> String {
         self.lines.next().expect("the script runs").expect("text")
     }
 
-    fn order(&mut self, line: &str) {
+    pub fn order(&mut self, line: &str) {
         writeln!(self.script.stdin.as_ref().expect("a pipe"), "{line}").expect("the script runs");
         assert_eq!(self.read_line(), "ok");
     }

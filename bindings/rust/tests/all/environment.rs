@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use libredlock::{Client, ErrorKind, TestMode, block_on};
-use serde_json::Value;
-use support::Node;
+use libredlock::{Client, ClientBuilder, ErrorKind, RestartGuard, TestMode, block_on};
+use serde_json::{Value, json};
+use support::{Node, wait_for};
 
-use crate::conformance::{duration, fields, left_ms, list, number, text};
+use crate::conformance::{OwnServer, duration, fields, left_ms, list, number, text};
 use crate::{LONG, PATIENCE, in_child};
 
 const TABLE: &str = include_str!("../../../../tests/conformance/environment.json");
@@ -41,11 +41,7 @@ fn a_case_runs() {
     let case: Value = serde_json::from_str(&case).expect("JSON");
     let (name, expected) = (text(&case["id"]), &case["expect"]);
     println!("{case}");
-    let builder = fields(&case["options"]).fold(Client::builder(), |builder, (option, value)| match &**option {
-        "min_replicas" => builder.min_replicas(number(value)),
-        "default_ttl_ms" => builder.default_ttl(duration(value)),
-        other => panic!("unknown option {other}"),
-    });
+    let builder = with_options(Client::builder(), &case);
     let node_timeout = if expected["no_quorum"] == true { Duration::from_millis(500) } else { Duration::from_secs(2) };
     // After the options, which must win in either order.
     let built = builder.servers_from_env().node_timeout(node_timeout).build();
@@ -71,6 +67,52 @@ fn a_case_runs() {
     let ttl_ms = if expected["ttl_ms"] == "default" { 10_000 } else { number(&expected["ttl_ms"]).cast_signed() };
     let found = found.expect("a lock");
     assert!((ttl_ms * 3 / 4 + 1..=ttl_ms).contains(&found), "{found} ms are left");
+}
+
+fn with_options(builder: ClientBuilder, case: &Value) -> ClientBuilder {
+    fields(&case["options"]).fold(builder, |builder, (option, value)| match &**option {
+        "min_replicas" => builder.min_replicas(number(value)),
+        "default_ttl_ms" => builder.default_ttl(duration(value)),
+        "restart_guard" if value == "seen" => builder.restart_guard(RestartGuard::Seen),
+        "restart_guard" if value == "auto" => builder.restart_guard(RestartGuard::Auto),
+        other => panic!("unknown option {other}"),
+    })
+}
+
+#[test]
+fn a_variable_chooses_the_restart_guard() {
+    let table: Value = serde_json::from_str(TABLE).expect("JSON");
+    // Only this package has a name for the default.
+    let explicit_default = json!({
+        "variables": {"REDLOCK_TTL": "1h", "REDLOCK_RESTART_GUARD": "off"},
+        "options": {"restart_guard": "auto"},
+        "outcome": "previous holder",
+    });
+    for case in list(&table["restarts"]).iter().chain([&explicit_default]) {
+        let json = case.to_string();
+        let mut variables = vec![("CASE", &*json)];
+        variables.extend(fields(&case["variables"]).map(|(name, value)| (&**name, text(value))));
+        in_child("environment::a_restart_runs", &variables);
+    }
+}
+
+#[test]
+#[ignore = "needs variables"]
+fn a_restart_runs() {
+    let case: Value = serde_json::from_str(&std::env::var("CASE").expect("a value")).expect("JSON");
+    let mut server = OwnServer::start();
+    let builder = with_options(crate::patient(), &case).server(server.read_line());
+    let locks = builder.defaults_from_env().build().expect("a client");
+    let outcome = || {
+        let result = locks.lock("job").wait(Duration::ZERO).blocking_run(|_| "acquired the lock".to_owned());
+        result.unwrap_or_else(|error| error.to_string())
+    };
+    server.order("take");
+    assert!(wait_for(PATIENCE, || outcome().contains("held")), "{}", outcome());
+    for order in ["free", "kill", "start"] {
+        server.order(order);
+    }
+    assert!(wait_for(PATIENCE, || outcome().contains(text(&case["outcome"]))), "{case}: {}", outcome());
 }
 
 #[test]

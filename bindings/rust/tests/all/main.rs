@@ -54,7 +54,14 @@ async fn soon<F: IntoFuture>(future: F) -> F::Output {
 fn in_child(test: &str, variables: &[(&str, &str)]) -> String {
     let mut child = Command::new(std::env::current_exe().expect("the path of this program"));
     child.args(["--ignored", "--exact", test]);
-    for name in ["REDLOCK_SERVERS", "REDIS_URL", "REDLOCK_PASSWORD", "REDLOCK_MIN_REPLICAS", "REDLOCK_TTL"] {
+    for name in [
+        "REDLOCK_SERVERS",
+        "REDIS_URL",
+        "REDLOCK_PASSWORD",
+        "REDLOCK_MIN_REPLICAS",
+        "REDLOCK_TTL",
+        "REDLOCK_RESTART_GUARD",
+    ] {
         child.env_remove(name);
     }
     let output = child.envs(variables.iter().copied()).output().expect("a child process");

@@ -32,6 +32,11 @@ module Redlock
         C.defaults_free(out.read_pointer) if out
       end
 
+      # Passes the variable to the +options+ of the C library, which lets an explicit option win.
+      def self.default_restart_guard(options)
+        Handle.checked { |error| C.options_default_restart_guard(options, ENV.fetch("REDLOCK_RESTART_GUARD", nil), error) }
+      end
+
       def self.warn_once(warning)
         FFI.logger.warn(@warning = warning) unless warning.nil? || warning == @warning
       end
