@@ -1,0 +1,177 @@
+"""Runs the manual's leaders in Django, Gunicorn, Rails and Puma. tests/leaders runs them without a framework."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from conftest import ROOT, Site
+
+PYTHON_JOB = """
+import os, time
+
+def run_due_jobs():
+    print("begins")
+    while not os.path.exists("finish"):
+        time.sleep(0.05)
+    print("ends")
+"""
+RUBY_JOB = """
+def run_due_jobs
+  puts "begins"
+  sleep 0.05 until File.exist?("finish")
+  puts "ends"
+end
+"""
+RUBY_CLIENT = """
+require "redlock/ffi"
+$stdout.sync = true
+LOCKS = Redlock::FFI::Client.new
+"""
+
+
+def quotation(page: str, pattern: str) -> str:
+    found = re.search(pattern, (ROOT / "docs" / page).read_text(), re.DOTALL)
+    assert found, f"{page} lacks {pattern}"
+    return found[1]
+
+
+PYTHON_LEADER = quotation("leader-election.md", r"```python\n(.*?)```")
+RUBY_LEADER = "client = LOCKS\n" + quotation("ruby.md", r"## Leader election\n.*?```ruby\n(.*?)```")
+
+
+@pytest.fixture
+def restart_database(site: Site) -> Iterator[Callable[[], None]]:
+    """Starts PostgreSQL on a Unix socket, which the applications find through their variables."""
+    program = shutil.which("pg_ctl") or max(Path("/usr/lib/postgresql").glob("*/bin/pg_ctl"), default=None)
+    assert program, "PostgreSQL is missing: run `tools/setup recipes`"
+    # PostgreSQL refuses to run as root, and other users cannot enter pytest's directories.
+    user = "nobody" if os.getuid() == 0 else None
+    with tempfile.TemporaryDirectory() as home:
+
+        def control(*arguments: str) -> None:
+            subprocess.run([program, "--silent", "--pgdata=data", "--log=log", *arguments], cwd=home, user=user, check=True)
+
+        if user:
+            shutil.chown(home, user)
+        control("init", "-o", "--username=app --auth=trust --no-sync --no-locale --encoding=UTF8")
+        control("start", "-o", f"-F -h '' -k {home}")
+        site.variables.update(PGHOST=home, PGUSER="app")
+        yield lambda: control("restart")
+        control("stop")
+
+
+def check_jobs_resume(site: Site, restart_database: Callable[[], None]) -> None:
+    """Each job prints when the database has started, so a new line shows a job after the restart."""
+    site.wait_for(lambda: len(set(site.lines())) == 1)
+    restart_database()
+    site.wait_for(lambda: len(set(site.lines())) == 2)
+
+
+@pytest.mark.parametrize("max_age", [0, None])
+def test_a_leader_in_django_survives_a_restart_of_the_database(site: Site, restart_database: Callable[[], None], max_age: int | None) -> None:
+    application = f"""
+import django.conf, django.db
+database = dict(ENGINE="django.db.backends.postgresql", NAME="postgres", CONN_MAX_AGE={max_age})
+django.conf.settings.configure(DATABASES=dict(default=database))
+
+def run_due_jobs():
+    {quotation("leader-election.md", r"Django [|] Call `(.*?)`")}
+    with django.db.connection.cursor() as cursor:
+        cursor.execute("SELECT pg_postmaster_start_time()")
+        print(cursor.fetchone())
+
+{PYTHON_LEADER}
+threading.Event().wait()
+"""
+    site.start(sys.executable, "-c", application)
+    check_jobs_resume(site, restart_database)
+
+
+def test_a_leader_in_rails_survives_a_restart_of_the_database(site: Site, restart_database: Callable[[], None]) -> None:
+    job = quotation("leader-election.md", r"Rails [|] Write `(.*?)`")
+    application = f"""
+require "rails"
+require "active_record/railtie"
+class Shop < Rails::Application
+  config.eager_load = config.cache_classes = true
+  config.secret_key_base = "secret"
+end
+Shop.initialize!
+def run_due_jobs = puts(ActiveRecord::Base.connection.select_value("SELECT pg_postmaster_start_time()::text"))
+{RUBY_LEADER.replace("run_due_jobs", job)}
+sleep
+"""
+    site.write("shop.rb", RUBY_CLIENT + application)
+    site.variables.update(RAILS_ENV="production", DATABASE_URL="postgresql:///postgres")
+    site.start("ruby", "shop.rb")
+    check_jobs_resume(site, restart_database)
+
+
+def check_job_finishes(site: Site, server: subprocess.Popen[bytes], stop_worker: Callable[[], None]) -> None:
+    """Stops the worker during a job, which then goes on for five seconds."""
+    site.wait_for(lambda: "begins" in site.lines())
+    stop_worker()
+    time.sleep(5)
+    assert site.lines().count("begins") == 1 and site.server.exists("scheduler")
+    site.write("finish", "")
+    if stop_worker != server.terminate:
+        site.wait_for(lambda: site.lines().count("begins") > 1)
+        server.terminate()
+    server.wait(60)
+    assert site.lines().count("ends") == site.lines().count("begins")
+    assert not site.server.exists("scheduler")
+
+
+@pytest.mark.parametrize("preloads", [True, False])
+def test_a_worker_of_puma_leads_and_finishes_its_job(site: Site, preloads: bool) -> None:
+    hook = quotation("ruby.md", r"Puma with workers [|] In `(\w+)` if")
+    file = quotation("ruby.md", r"Puma with workers [|][^|]*otherwise at the end of `(.*?)`")
+    site.write("puma.rb", f"preload_app!\n{hook} do\n{RUBY_LEADER}end\n" if preloads else "preload_app! false\n")
+    site.write("shop.rb", RUBY_CLIENT + RUBY_JOB)
+    site.write(file, "require './shop'\nrun ->(_) { [200, {}, []] }\n" + ("" if preloads else RUBY_LEADER))
+    server = site.start("puma", "--config", "puma.rb", "--workers", "2", "--bind", "unix://socket")
+    site.wait_for(lambda: sum("booted" in line for line in site.lines()) == 2)
+    check_job_finishes(site, server, server.terminate)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_worker_of_gunicorn_leads_and_finishes_its_job(site: Site, is_replaced: bool) -> None:
+    raised = re.findall(r"`(\w+)`", quotation("shutdown.md", r"In\sGunicorn,\sraise(.*?)[,.]"))
+    settings = f"""
+import sys
+max_requests = 1
+# These stand for the defaults, which are shorter than the job.
+timeout = graceful_timeout = 2
+{" = ".join(raised)} = 60
+
+def post_worker_init(worker):
+    import leader
+
+def worker_exit(server, worker):
+    if "leader" in sys.modules:
+        sys.modules["leader"].stop_leading()
+"""
+    site.write("gunicorn.conf.py", settings)
+    site.write("leader.py", PYTHON_JOB + PYTHON_LEADER)
+    # Gunicorn puts its control socket there.
+    site.variables.update(HOME=str(site.directory), XDG_RUNTIME_DIR=str(site.directory))
+    server = site.start(sys.executable, "-m", "gunicorn", "wsgiref.simple_server:demo_app", "--bind", "unix:socket")
+
+    def send_last_request() -> None:
+        with socket.socket(socket.AF_UNIX) as browser:
+            browser.connect(str(site.directory / "socket"))
+            browser.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            assert b"200 OK" in browser.makefile("rb").read()
+
+    check_job_finishes(site, server, send_last_request if is_replaced else server.terminate)
