@@ -20,6 +20,25 @@ RSpec.describe "A new connection of Redlock::Client" do
     expect(client.lock!(fresh, 30_000) { :held }).to eq :held
   end
 
+  it "keeps the read timeout of a Redis client, which redis_timeout does not shorten" do
+    proxy = SlowProxy.new
+    [{ url: proxy.url, timeout: 3 }, Redis.new(url: proxy.url, timeout: 0.9)].each do |server|
+      client = Redlock::Client.new([server], retry_count: 0, redis_timeout: 0.1)
+      held = client.lock(fresh, 30_000, retry_count: 20)
+      proxy.pause(300)
+      expect(client.valid_lock?(held)).to be true
+    end
+  end
+
+  it "keeps a short node timeout if the program has chosen it for every server" do
+    found = []
+    allow(Redlock::FFI::Client).to receive(:new) { |_urls, given| found << given[:node_timeout] }
+    [URLS[0], { url: URLS[0], timeout: 0.05 }, { url: URLS[0], read_timeout: 0.4 }, { url: URLS[0] }].each do |server|
+      Redlock::Client.new([server], key_prefix: fresh, redis_timeout: 0.1)
+    end
+    expect(found).to eq [0.1, 0.1, 0.4, nil]
+  end
+
   it "gets twice redis_timeout, up to two seconds" do
     expect([nil, 0.1, 0.3, 1.5, 5].map { |time| connect_timeout(URLS[0], redis_timeout: time) }).to eq [nil, 0.5, 0.6, 2, 5]
     expect(connect_timeout(URLS[0].sub("redis", "rediss"), redis_timeout: 0.3)).to eq 0.6
