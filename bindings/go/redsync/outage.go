@@ -31,7 +31,11 @@ func causeOf(node redlock.NodeError, isBusy bool) error {
 	if isBusy || !isDown(node) {
 		return errors.New(node.Text)
 	}
+	return &networkError{node.Text, hasTimedOut(node)}
+}
+
+func hasTimedOut(node redlock.NodeError) bool {
 	// Only its text tells a connection that has timed out, in the library or in the kernel, from one that was refused.
 	isSlow := strings.Contains(node.Text, "(see connect_timeout)") || strings.Contains(node.Text, "timed out")
-	return &networkError{node.Text, node.Outcome == redlock.OutcomeTimeout || isSlow}
+	return node.Outcome == redlock.OutcomeTimeout || isSlow
 }

@@ -40,6 +40,21 @@ func TestRedsyncLocksOnTheServersOfItsClients(t *testing.T) {
 	}
 }
 
+func TestRedsyncRedialsOnlyIfItsClientDoes(t *testing.T) {
+	missing := t.TempDir() + "/s"
+	for retries, isRepeated := range map[int]bool{0: true, -1: false} {
+		client := closed(t, redis.NewClient(&redis.Options{Network: "unix", Addr: missing, MaxRetries: retries}))
+		mutexes := redsync.New(goredis.NewPool(client))
+		defer mutexes.Close()
+		mutex := mutexes.NewMutex(t.Name(), redsync.WithValue("ours"))
+		_ = mutex.TryLock() // The first call may have to compile WebAssembly.
+		begun := time.Now()
+		if ok, err := mutex.Extend(); ok || time.Since(begun) > time.Second != isRepeated {
+			t.Errorf("MaxRetries %d: %v after %v", retries, err, time.Since(begun))
+		}
+	}
+}
+
 func TestSeveralClientsMustAgreeOnWhatALockClientHasOnce(t *testing.T) {
 	open, secured := "127.0.0.1:"+value("open.tls_port"), "127.0.0.1:"+value("secured.tls_port")
 	insecure := &redis.Options{Addr: open, TLSConfig: &tls.Config{InsecureSkipVerify: true}}

@@ -1,0 +1,91 @@
+package redsync
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	redlock "github.com/libredlock/libredlock/bindings/go"
+	"github.com/libredlock/libredlock/bindings/go/internal/settings"
+)
+
+const (
+	// maxPatience is the longest time for which a call is repeated.
+	maxPatience = 5 * time.Second
+	// redialPatience is about how long go-redis keeps dialing a server that refuses connections.
+	redialPatience = 1500 * time.Millisecond
+	// oldReadTimeout is the default of older versions of go-redis, which cannot be told from a choice of the program.
+	oldReadTimeout = 3 * time.Second
+)
+
+var (
+	nodeTimeoutInURL    = regexp.MustCompile(`[?&](timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
+	connectTimeoutInURL = regexp.MustCompile(`[?&](dial_timeout|connect_timeout|socket_connect_timeout|connectTimeout)=`)
+)
+
+// patience says how long a call goes on while a server does not reply, does not complete a connection, or is down.
+type patience struct{ reply, connect, down time.Duration }
+
+// patienceOf returns the patience that the settings of all these servers allow.
+func patienceOf(pools []Pool) patience {
+	p := patience{maxPatience, maxPatience, redialPatience}
+	for _, pool := range pools {
+		if pool.server != nil {
+			p.limitBy(pool.server)
+		}
+	}
+	return p
+}
+
+func (p *patience) limitBy(s *server) {
+	url, isURL := s.given.(string)
+	if !isURL {
+		dial, read, _ := settings.Dialing(s.given)
+		if dial > 0 {
+			p.connect = min(p.connect, dial)
+		}
+		if read > 0 && read != oldReadTimeout {
+			p.reply = min(p.reply, read)
+		}
+		if !settings.Redials(s.given) {
+			p.down = 0
+		}
+	}
+	// The library applies these timeouts itself, so they have passed when an attempt fails.
+	hasNodeTimeout, hasConnectTimeout := settings.HasTimeouts(s.options)
+	if hasNodeTimeout || nodeTimeoutInURL.MatchString(url) {
+		p.reply = 0
+	}
+	if hasConnectTimeout || connectTimeoutInURL.MatchString(url) {
+		p.connect = 0
+	}
+}
+
+// after returns how long a call with this error may last. It is 0 unless missing answers could still make a quorum.
+func (p patience) after(err error) time.Duration {
+	var detail *redlock.Error
+	if !errors.Is(err, redlock.ErrNoQuorum) && !errors.Is(err, redlock.ErrUnknown) || !errors.As(err, &detail) {
+		return 0
+	}
+	var limits []time.Duration
+	for _, node := range detail.Nodes {
+		switch {
+		case node.Outcome == redlock.OutcomeTimeout:
+			limits = append(limits, p.reply)
+		case isDown(node) && hasTimedOut(node):
+			limits = append(limits, min(p.reply, p.connect))
+		case isDown(node) || strings.HasPrefix(node.Text, "LOADING"):
+			limits = append(limits, p.down)
+		case node.Outcome != redlock.OutcomeDone && node.Outcome != redlock.OutcomeNotAwaited:
+			limits = append(limits, 0)
+		}
+	}
+	// The call ends when it has given up on more servers than a quorum can spare, or on all that have failed.
+	if spare := (len(detail.Nodes) - 1) / 2; len(limits) > 0 {
+		slices.Sort(limits)
+		return limits[min(spare, len(limits)-1)]
+	}
+	return 0
+}
