@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Tuple
+from typing import Any, Optional, Tuple
 
 from .._events import LoopLease
 from .._lease import Lease
@@ -21,8 +21,14 @@ class Token:
     for a token that the program knows, because any process may have taken the lock with it again.
     """
 
-    def __init__(self, text: str, lock: Any = None) -> None:
+    def __init__(self, text: str, lock: Any = None, lease_end: Optional[float] = None) -> None:
         self._text, self._lock = text, lock
+        #: When its lock ends, on the clock of ``lease_time``, if that is known.
+        self.lease_end = lease_end
+
+    def peek(self) -> str:
+        """Returns the token for the layer's own use."""
+        return self._text
 
     def reveal(self) -> str:
         """Returns the token. From now on, its lock is extended and released by token."""
