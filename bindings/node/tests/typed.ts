@@ -24,3 +24,5 @@ export const lock: Promise<Lock> = redlock.using(["a"], 5_000, async (signal) =>
 export const lock4: Promise<Redlock4.Lock> = new Redlock4(["redis://a"]).lock("a", 5_000, (error, lock) => {
   if (!(error instanceof Redlock4.LockError)) void lock?.unlock();
 });
+
+export const withCast = (client: unknown): Redlock4 => new Redlock4([client as Redlock4.CompatibleRedisClient]);

@@ -5,4 +5,5 @@ export const { Lock, LockError } = Redlock;
 export type Lock = Redlock.Lock;
 export type LockError = Redlock.LockError;
 export type Options = Redlock.Options;
+export type CompatibleRedisClient = Redlock.CompatibleRedisClient;
 export default Redlock;

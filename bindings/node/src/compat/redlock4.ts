@@ -55,7 +55,8 @@ class Redlock extends EventEmitter {
     const held = this.#find(lock);
     lock.expiration = 0;
     return answer(callback, async () => {
-      await held.release();
+      // Version 4 does not apply its retries to a release.
+      await this.#redlock.release(held, { retryCount: 0 });
     });
   }
 
@@ -108,6 +109,7 @@ namespace Redlock {
   export type Lock = InstanceType<typeof Redlock.Lock>;
   export type LockError = InstanceType<typeof Redlock.LockError>;
   export type Options = Partial<Settings>;
+  export type CompatibleRedisClient = Exclude<Server, string>;
 }
 
 export = Redlock;
