@@ -29,6 +29,9 @@ const calls = {
   async release() {
     await (isOld ? held.unlock() : held.release());
   },
+  async defaults() {
+    client = new Redis(url).on("error", () => undefined);
+  },
   async wrap() {
     client = new Proxy(client, {});
   },

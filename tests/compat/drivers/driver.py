@@ -84,6 +84,8 @@ class Application:
     async def call(self, name: str, *numbers: int) -> Any:
         if name == "wrap":
             self.client = Wrapper(self.client)
+        elif name == "defaults":
+            self.client = redis.Redis(**redis.connection.parse_url(URL))
         elif name == "jobs":
             # With a large heap, full collections are far apart.
             gc.disable()

@@ -45,6 +45,8 @@ func (a *application) call(line string) (bool, error) {
 		return a.mutex.Extend()
 	case "release":
 		return a.mutex.Unlock()
+	case "defaults": // The client already has them.
+		return true, nil
 	case "wrap":
 		a.client = &wrapper{a.client}
 		return true, nil
