@@ -45,6 +45,19 @@ test("an_exit_still_frees_the_lock_of_using_and_finishes_a_release", async () =>
   assert.deepEqual([(await run(program, { module: true })).code, await exists(used), await exists(released)], [7, false, false]);
 });
 
+test("a_release_in_an_exit_listener_frees_only_its_lock", async () => {
+  for (const [layer, end] of [["redlock", ""], ["redlock4", "process.exit()"]]) {
+    const [released, kept] = [newName(), newName()];
+    const program = `import Redlock from "libredlock/compat/${layer}";
+      const redlock = new Redlock([process.env.REDIS_URL]);
+      const lock = await redlock.acquire(["${released}"], 60000);
+      await redlock.acquire(["${kept}"], 60000);
+      process.on("exit", () => redlock.release(lock).catch(() => {})); ${end}`;
+    await run(program, { module: true });
+    assert.deepEqual(await Promise.all([released, kept].map(exists)), [false, true], layer);
+  }
+});
+
 test("a_release_after_quit_is_no_success", async () => {
   const redlock = new Redlock([String(urls[0])]);
   const lock = await redlock.acquire([newName()], 60_000);
