@@ -8,7 +8,7 @@ use redlock::core::report::Status;
 use redlock::engine::{LockRequest, Options, Redlock};
 use support::{Node, SOON, Sentinel, resource, spawn, wait_for};
 
-/// A master and its replicas with a password, set up as docs/operating.md says, and a Sentinel with another password. The
+/// A master and its replicas with a password, set up as docs/failover.md says, and a Sentinel with another password. The
 /// first replica is the one that can take over.
 fn watched() -> (Node, [Node; 2], Sentinel) {
     let start = |more: &[&str]| {

@@ -112,7 +112,7 @@ fn nodes_that_refuse_to_write_are_named_with_their_own_words() {
     assert!(stdout(&output).contains("in redis-cli: CONFIG SET maxmemory"), "{output:?}");
 }
 
-/// A user as docs/operating.md recommends it may not read the configuration.
+/// A user as docs/permissions.md recommends it may not read the configuration.
 #[test]
 fn what_info_says_of_the_disk_counts_without_config() {
     let cluster = Cluster::from_nodes(vec![Node::start(&DURABLE), Node::start(&[]), Node::start(&DURABLE)]);
