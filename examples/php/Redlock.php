@@ -175,7 +175,11 @@ final class Redlock
         if ($status !== 0) {
             $message = $this->c->redlock_error_message($error);
             $this->c->redlock_error_free($error);
-            throw new RuntimeException($message, $status);
+            // The trace must not keep C data, because PHP crashes if it prints that data after its type has been freed.
+            $previous = ini_set('zend.exception_ignore_args', '1');
+            $failure = new RuntimeException($message, $status);
+            ini_set('zend.exception_ignore_args', $previous);
+            throw $failure;
         }
     }
 }
