@@ -58,6 +58,19 @@ test("a_release_in_an_exit_listener_frees_only_its_lock", async () => {
   }
 });
 
+test("an_exit_listener_does_not_connect_for_a_lock_that_was_released", withServers(1, async (servers) => {
+  const program = `import Redlock from "libredlock/compat/redlock";
+    const redlock = new Redlock(["${servers[0]}"]);
+    const locks = await Promise.all(Array.from({ length: 20 }, (_, i) => redlock.acquire(["job" + i], 60000)));
+    await Promise.all(locks.slice(0, -1).map((lock) => lock.release()));
+    process.on("exit", () => locks.forEach((lock) => lock.release().catch(() => {})));`;
+  assert.equal((await run(program, { module: true })).code, 0);
+  const redis = new Redis(String(servers[0]));
+  const [keys, stats] = await Promise.all([redis.keys("job*"), redis.info("stats")]).finally(() => redis.disconnect());
+  assert.deepEqual(keys, []);
+  assert.ok(Number(/total_connections_received:(\d+)/.exec(stats)?.[1]) < 15, stats);
+}));
+
 test("a_release_after_quit_is_no_success", async () => {
   const redlock = new Redlock([String(urls[0])]);
   const lock = await redlock.acquire([newName()], 60_000);
