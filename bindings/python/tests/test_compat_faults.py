@@ -39,6 +39,11 @@ def held(server: Any, name: str, timeout: float | None = 60) -> Lock:
     return lock
 
 
+@pytest.mark.parametrize("end", ["?socket_timeout=5#main", "?socket_connect_timeout=\n"])
+def test_a_timeout_in_a_url_is_read_as_redis_py_reads_it(end: str, name: str, urls: list[str]) -> None:
+    held(urls[0].partition("?")[0] + end, name).release()
+
+
 def test_a_repeated_extension_adds_its_time_once(name: str, proxy: Proxy) -> None:
     with own_server() as (_, output):
         url = output.readline().strip()

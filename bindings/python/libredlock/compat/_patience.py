@@ -6,7 +6,7 @@ import functools
 import inspect
 from importlib import import_module
 from typing import Any, Iterable, Mapping, NamedTuple
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, urlsplit
 
 from .._errors import NodeOutcome, NoQuorumError, Outcome, RedlockError, UnknownOutcomeError
 from .._redis_py import is_client
@@ -65,7 +65,9 @@ def _settings_of(server: Any) -> Mapping[str, Any]:
     given = {"url": server} if isinstance(server, str) else server
     if given.get("url") is None:
         return {"retry": _default_retry(), **given}
-    return {**given, **dict(parse_qsl(given["url"].partition("?")[2]))}
+    # A URL without parameters may have a form that only the library can split.
+    query = urlsplit(given["url"]).query if "?" in given["url"] else ""
+    return {**given, **dict(parse_qsl(query))}
 
 
 @functools.cache
