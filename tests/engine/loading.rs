@@ -1,4 +1,5 @@
-//! What clients cost a server that is loading its data or running a slow script, and how soon they are back afterwards.
+//! What clients cost a server that is loading its data, running a slow script or out of memory, and how soon they are
+//! back afterwards.
 
 use std::thread::{self, JoinHandle, sleep};
 use std::time::{Duration, Instant};
@@ -137,4 +138,26 @@ fn a_holder_whose_check_was_refused_still_notices_a_loss_at_once() {
             assert!(lease.wait_lost(100, None).expect("a wait"));
         });
     }
+}
+
+#[test]
+fn a_waiter_sends_no_more_commands_while_the_memory_is_full() {
+    explore(3, || {
+        let cluster = Cluster::start(1);
+        let handle = client_of(&cluster);
+        let total = || -> u64 {
+            let stats = cluster[0].cli(&["INFO", "stats"]);
+            stats.trim().trim_start_matches("total_commands_processed:").parse().expect("a number")
+        };
+        let commands_of_a_wait = || {
+            let before = total();
+            handle.lock(&LockRequest { wait_ms: 50_000, ..request("taken") }).expect_err("a busy lock");
+            total() - before
+        };
+        cluster[0].cli(&["SET", "taken", "another", "PX", "600000"]);
+        let usual = commands_of_a_wait();
+        cluster[0].cli(&["CONFIG", "SET", "maxmemory", "1"]);
+        let when_full = commands_of_a_wait();
+        assert!(when_full <= usual, "{when_full} commands instead of {usual}");
+    });
 }

@@ -54,7 +54,7 @@ pub struct History {
     freed_ns: [Option<u64>; RESOURCES_MAX],
     /// From when the client must join queues again, if a server has refused that and the client has not tried since.
     pub queue_due_ns: Option<u64>,
-    /// A server has answered with an error other than LOADING, BUSY and OOM.
+    /// A server has answered with an error whose cause is not `Cause::Busy`.
     pub had_other_error: bool,
 }
 
