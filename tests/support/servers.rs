@@ -109,6 +109,10 @@ fn run(nodes: &[Node], command: &[OsString], variables: &[(&str, &str)]) -> Exit
         return ExitCode::from(128 + signal as u8);
     }
     let status = status.expect("it has ended");
+    if status.signal().is_some() {
+        // No shell sees the signal, so a crash would otherwise fail a suite without any message.
+        eprintln!("servers: {} was ended by {status}", command[0].display());
+    }
     ExitCode::from(status.code().unwrap_or(128 + status.signal().unwrap_or(0)) as u8)
 }
 
