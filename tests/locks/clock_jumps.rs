@@ -6,7 +6,7 @@ use crate::behaviour::loss;
 use crate::locking::*;
 use redlock::core::report::Status;
 use redlock::engine::{LeaseState, LockRequest, Options};
-use support::{Cluster, Node, SOON, TempDir, wait_for};
+use support::{Cluster, Node, Proxy, SOON, TempDir, wait_for};
 
 const SHIM: &str = r#"
 #define _GNU_SOURCE
@@ -61,7 +61,9 @@ fn run_shimmed(test: &str, urls: &[String]) {
 #[test]
 fn after_a_jump_of_the_clock() {
     let Ok(urls) = std::env::var("REDLOCK_TEST_SHIMMED") else { return };
-    let urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
+    let port_of = |url: &str| url.rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
+    let proxies: Vec<Proxy> = urls.split(',').map(|url| Proxy::to(port_of(url))).collect();
+    let urls: Vec<String> = proxies.iter().map(Proxy::url).collect();
     let handle = connect_with(&urls, &options());
     // Suspending a machine advances both clocks; after a pause of a virtual machine, only the wall clock is ahead.
     for (boottime_s, realtime_s) in [(120, 120), (0, 120)] {
@@ -70,8 +72,11 @@ fn after_a_jump_of_the_clock() {
         assert!(!watched.wait_lost(100, None).expect("a wait"));
         let extensions = || handle.stats().expect("an open handle").extended;
         let before = extensions();
+        // If the nodes confirmed the lease before this thread has looked at it, it would rightly go on.
+        proxies.iter().for_each(Proxy::hold_to_client);
         jump(boottime_s, realtime_s);
         assert_eq!(quiet.state(), LeaseState::Lost, "nobody has to wait for a thread to wake up");
+        proxies.iter().for_each(Proxy::release);
         assert!(wait_for(SOON, || {
             assert!(!watched.wait_lost(100, None).expect("a wait"), "its keys are still there");
             extensions() > before
