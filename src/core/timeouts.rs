@@ -36,6 +36,8 @@ pub struct Timeouts {
     pub connection_ms: u64,
     /// The same for a needed node. Only the last hop gets more time, but it gets it on top of the usual time.
     pub needed_connection_ms: u64,
+    /// A TLS connection outlives an attempt that times out, because the program has not chosen the connect timeout.
+    pub(crate) keeps_handshakes: bool,
 }
 
 impl Timeouts {
@@ -60,6 +62,7 @@ impl Timeouts {
             hops: 1,
             connection_ms: dial_ms,
             needed_connection_ms: dial_ms.saturating_add(patient_dial_ms),
+            keeps_handshakes: false,
         }
     }
 

@@ -30,6 +30,9 @@ pub struct ExtraOptions {
     pub exact_node_timeout: bool,
     /// Connecting never takes longer than [`Options::connect_timeout_ms`], even if that has its default value.
     pub exact_connect_timeout: bool,
+    /// [`Options::connect_timeout_ms`] is not the application's own choice, but that of a layer around this library. As
+    /// with the default, the next attempt continues a TLS handshake that has timed out, unless a URL sets the timeout.
+    pub keep_handshakes: bool,
     /// Generated owner tokens are 16 random bytes in Base64, like those of redsync. They carry no [`Options::label`].
     pub base64_tokens: bool,
 }

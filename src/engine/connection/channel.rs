@@ -155,9 +155,8 @@ impl Channel {
         Some((fd, if self.is_blocked { Interest::BOTH } else { Interest::READ }))
     }
 
-    /// Whether certificates or keys have been renewed since the TLS handshake began. See [`Stream::has_outdated_tls`].
-    pub(super) fn has_outdated_tls(&self) -> bool {
-        self.stream.has_outdated_tls()
+    pub(super) fn stream(&self) -> &Stream {
+        &self.stream
     }
 
     /// Aborts the connection and discards unsent data. The server sees the close even if a forked child has a duplicate

@@ -1,5 +1,6 @@
 //! Makes the connections to one node: connects, logs in, and backs off between connection attempts. `failure.rs` finds
-//! out why a connection attempt has failed, and `port_check.rs` notices early that a server is back.
+//! out why a connection attempt has failed, and `port_check.rs` notices early that a server is back. `kept.rs` lets a
+//! TLS connection outlive its attempt.
 
 use std::sync::Arc;
 
@@ -12,62 +13,23 @@ use crate::net::stream::{Endpoint, Progress, Stream};
 use crate::net::sys::Interest;
 use crate::redis::cluster::ServerAddress;
 use crate::redis::dialect::Dialect;
-use crate::redis::handshake::{Greeting, Handshake, Identity, Login, Steps};
+use crate::redis::handshake::{Greeting, Handshake, Identity, Login};
 
 use super::capabilities::Capabilities;
 use super::channel::Channel;
 use super::contacts::{Answered, Contacts};
 use super::credentials::Credentials;
-use super::probe::Probe;
 use super::registration::Registration;
 use super::renewal::Renewal;
 use super::route::Route;
+use kept::Kept;
+use phase::{Failure, Phase};
 use port_check::PortCheck;
 
 mod failure;
+mod kept;
+mod phase;
 mod port_check;
-
-/// The state of the current connection attempt.
-enum Phase {
-    /// The dialer is idle, and starts its next connection attempt at `until_mono_ns`. That time is `u64::MAX` if a
-    /// connection is already established, or if the dialer is closed.
-    Resting {
-        until_mono_ns: u64,
-    },
-    /// The connection attempt waits for the application's credential provider. If no new credentials arrive by
-    /// `until_mono_ns`, the connection attempt fails with `fault`.
-    Unprovided {
-        fault: Fault,
-        until_mono_ns: u64,
-    },
-    Connecting {
-        stream: Stream,
-        since_mono_ns: u64,
-        /// When to give up the current IP address and try the host's next one; `u64::MAX` if there is no other.
-        next_address_mono_ns: u64,
-    },
-    Greeting {
-        channel: Channel,
-        handshake: Box<Handshake>,
-        since_mono_ns: u64,
-    },
-    /// The connection attempt has failed. Before the failure is reported, an extra connection (the probe) tests whether
-    /// the port speaks a different protocol than the URL says, such as TLS instead of plain RESP.
-    Probing {
-        probe: Box<Probe>,
-        failure: Failure,
-        until_mono_ns: u64,
-    },
-}
-
-/// Why a connection attempt failed, and which handshake command was unanswered at that moment, if any.
-struct Failure {
-    fault: Fault,
-    command: Option<&'static str>,
-    family: Option<Steps>,
-    /// The peer had sent something on the connection before the failure.
-    has_heard: bool,
-}
 
 /// An event that the dialer reports: a connection attempt has begun or has failed.
 pub(super) enum Dialled {
@@ -110,6 +72,7 @@ pub(super) struct Dialer {
     /// Since when the connection attempt whose failure was just reported may have been over, on the wait clock.
     pub(super) failed_mono_ns: Option<u64>,
     phase: Phase,
+    kept: Kept,
     /// The time between two port checks; `None` if this client makes none at the moment.
     pub(super) port_check_interval_ms: Option<u64>,
     /// `Some` only during the back-off.
@@ -142,6 +105,7 @@ impl Dialer {
             is_needed: false,
             failed_mono_ns: None,
             phase: Phase::Resting { until_mono_ns: 0 },
+            kept: Kept::default(),
             port_check_interval_ms: None,
             port_check: None,
             interrupted_back_off: None,
@@ -210,7 +174,8 @@ impl Dialer {
             }
             Phase::Resting { .. } => {
                 self.endpoint = self.route.depart();
-                Some(self.begin_attempt(now, registration, Stream::dial(&self.endpoint)))
+                let stream = self.dial(now);
+                Some(self.begin_attempt(now, registration, stream))
             }
             Phase::Connecting { .. } => self.connect(now, registration),
             Phase::Greeting { .. } => None,
@@ -233,9 +198,7 @@ impl Dialer {
     fn begin_attempt(&mut self, now: Now, registration: &mut Registration, stream: Stream) -> Dialled {
         self.connect_timeout_ns = self.timeouts.dial_ns();
         self.redial.dialled(now);
-        let (since_mono_ns, timeout_ns) = (now.mono_ns, self.connect_timeout_ns);
-        let next_address_mono_ns = next_address_mono_ns(now, &stream, since_mono_ns, timeout_ns);
-        self.phase = Phase::Connecting { stream, since_mono_ns, next_address_mono_ns };
+        self.phase = Phase::connecting(now, stream, now.mono_ns, self.connect_timeout_ns);
         registration.interest_changed();
         Dialled::Begun
     }
@@ -248,6 +211,9 @@ impl Dialer {
         let mut driven = stream.drive();
         if driven == Ok(Progress::Pending) && stream.interest() == interest && now.mono_ns >= *next_address_mono_ns {
             driven = stream.try_next_address();
+        }
+        if let Some(address) = stream.stopped_at() {
+            return self.resume(now, registration, address);
         }
         let has_changed = stream.interest() != interest;
         let has_moved = has_changed || stream.heard_bytes() != heard;
@@ -271,7 +237,7 @@ impl Dialer {
             return self.greet(now, registration);
         }
         if has_changed {
-            *next_address_mono_ns = self::next_address_mono_ns(now, stream, *since_mono_ns, connect_timeout_ns);
+            *next_address_mono_ns = phase::next_address_mono_ns(now, stream, *since_mono_ns, connect_timeout_ns);
             registration.withdraw();
         }
         None
@@ -285,6 +251,8 @@ impl Dialer {
         let prolongs = may_help && self.redial.prolongs();
         if prolongs {
             self.connect_timeout_ns = patient_ns;
+        } else {
+            self.timed_out();
         }
         prolongs
     }
@@ -298,7 +266,10 @@ impl Dialer {
         let handshake = match self.route.sentinel_login() {
             Some(login) => Handshake::new(login, None, &mut channel.outgoing),
             None => {
-                self.renewal.is_unsent = false;
+                if std::mem::take(&mut self.renewal.is_unsent) {
+                    // A connection that has logged in with the old credentials would never get the new ones.
+                    self.kept.abandon();
+                }
                 self.login.leave_out = self.capabilities.leave_out(now.mono_ns);
                 Handshake::new(
                     &self.login,
@@ -363,6 +334,13 @@ impl Dialer {
             self.answered.note(&self.endpoint, self.route.sentinel_login().is_some());
             let greeting = channel.answer(length, |frame, outgoing| handshake.on_frame(frame, outgoing));
             if let Some(mut greeting) = greeting? {
+                if let Some(login) = self.route.sentinel_login()
+                    && std::mem::take(&mut self.kept.has_old_replies)
+                {
+                    // The Sentinel may name another master by now.
+                    **handshake = Handshake::new(login, None, &mut channel.outgoing);
+                    continue;
+                }
                 if let Some(place) = greeting.elsewhere {
                     self.answered.server = None;
                     self.route.send_on(place, greeting.info.master_for_s)?;
@@ -389,6 +367,7 @@ impl Dialer {
                     regular_mono_ns.filter(|_| self.capabilities.has_lost_permissions(&greeting));
                 self.renewal.accepted();
                 self.abandoned = None;
+                self.end_spare_connections();
                 let Phase::Greeting { mut channel, .. } = self.take_phase() else { return Ok(None) };
                 channel.is_secret = false;
                 registration.interest_changed();
@@ -473,7 +452,9 @@ impl Dialer {
     /// redirection points. The new dialer logs in with the same credentials as this one.
     pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
         let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
-        let dialer = Dialer::new(self.route.for_importer(place.clone()), login, self.timeouts);
+        // Nobody would tell this dialer that a lease is running short.
+        let timeouts = Timeouts { keeps_handshakes: false, ..self.timeouts };
+        let dialer = Dialer::new(self.route.for_importer(place.clone()), login, timeouts);
         Dialer { renewal: self.renewal.for_importer(), abandoned_importer: self.abandoned_importer.clone(), ..dialer }
     }
 
@@ -490,7 +471,16 @@ impl Dialer {
     pub(super) fn close(&mut self, registration: &mut Registration) {
         self.end_port_checks(registration);
         registration.withdraw();
+        if self.kept.is_resumed() {
+            self.phase.abandon();
+        }
         self.take_phase();
+        self.end_spare_connections();
+    }
+
+    /// Aborts the connections that failed attempts have left open.
+    fn end_spare_connections(&mut self) {
+        std::mem::take(&mut self.kept).abandon();
     }
 
     /// Aborts the current connection attempt, if there is one, and schedules another one after the back-off.
@@ -514,28 +504,15 @@ impl Dialer {
         self.phase = Phase::Resting { until_mono_ns };
     }
 
-    /// Aborts the connection that is being made, and stops polling its descriptor.
+    /// Aborts the connection that is being made, unless it is kept, and stops polling its descriptor.
     fn hang_up(&mut self, registration: &mut Registration) {
         registration.withdraw();
-        match &mut self.phase {
-            Phase::Resting { .. } | Phase::Unprovided { .. } => {}
-            Phase::Connecting { stream, .. } => stream.abandon(),
-            Phase::Greeting { channel, .. } => channel.abandon(),
-            Phase::Probing { probe, .. } => probe.abandon(),
-        }
+        self.keep_or_abandon();
     }
 
     fn take_phase(&mut self) -> Phase {
         std::mem::replace(&mut self.phase, Phase::Resting { until_mono_ns: u64::MAX })
     }
-}
-
-/// Returns the time at which to give up the current IP address and try the host's next one; `u64::MAX` if there is no
-/// other. An address gets half of the remaining connect timeout. If connecting took longer than that, too little time
-/// would be left for the login, which takes at least as long as connecting.
-fn next_address_mono_ns(now: Now, stream: &Stream, since_mono_ns: u64, connect_timeout_ns: u64) -> u64 {
-    let left_ns = since_mono_ns.saturating_add(connect_timeout_ns).saturating_sub(now.mono_ns);
-    if stream.has_more_addresses() { now.mono_ns + left_ns / 2 } else { u64::MAX }
 }
 
 fn too_slow(connect_timeout_ns: u64, stage: &str) -> Fault {
