@@ -31,6 +31,12 @@ mod kept;
 mod phase;
 mod port_check;
 
+/// A client without leases stays with a loading server for this many times as long as its TLS connection took to make.
+/// The handshakes of a fleet delay each other, so they then take a small share of the server's time, whatever its size.
+const STAY_FACTOR: u64 = 20;
+/// The longest such stay. The client must leave eventually, because the address may lead to another server by then.
+const STAY_MAX_NS: u64 = 10_000 * NS_PER_MS;
+
 /// An event that the dialer reports: a connection attempt has begun or has failed.
 pub(super) enum Dialled {
     /// A connection attempt has begun.
@@ -54,6 +60,8 @@ pub(super) struct Made {
     pub(super) may_be_moving: bool,
     /// When to repeat the handshake, if a port check has logged in while the user had fewer permissions than before.
     pub(super) second_handshake_mono_ns: Option<u64>,
+    /// Until when a client without leases keeps this connection although the server is loading.
+    pub(super) stays_until_mono_ns: u64,
 }
 
 /// Connects to one node. Holds the settings for that, and what earlier connection attempts have learned about the node.
@@ -367,6 +375,7 @@ impl Dialer {
                     regular_mono_ns.filter(|_| self.capabilities.has_lost_permissions(&greeting));
                 self.renewal.accepted();
                 self.abandoned = None;
+                let stays_until_mono_ns = self.stays_until_mono_ns(now);
                 self.end_spare_connections();
                 let Phase::Greeting { mut channel, .. } = self.take_phase() else { return Ok(None) };
                 channel.is_secret = false;
@@ -381,10 +390,17 @@ impl Dialer {
                     identity: greeting.identity,
                     may_be_moving: greeting.may_be_moving,
                     second_handshake_mono_ns,
+                    stays_until_mono_ns,
                 }));
             }
         }
         self.flush(registration).map(|()| None)
+    }
+
+    /// Computes [`Made::stays_until_mono_ns`]. Sentinels or a cluster may name another master at any time.
+    fn stays_until_mono_ns(&self, now: Now) -> u64 {
+        let stay_ns = now.mono_ns.saturating_sub(self.opened_mono_ns()).saturating_mul(STAY_FACTOR).min(STAY_MAX_NS);
+        if self.endpoint.has_tls() && self.route.is_direct() { now.mono_ns.saturating_add(stay_ns) } else { 0 }
     }
 
     /// Records the result of a handshake that began at `since_mono_ns`. Fails if the server cannot be this node.

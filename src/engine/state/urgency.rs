@@ -3,7 +3,7 @@
 //! A client spares a server TLS handshakes by continuing a connection that has timed out, and by staying with a server
 //! that is loading. But such a connection may lead nowhere while a new one would work, and that must not cost a lock.
 
-use super::State;
+use crate::core::machine::Machine;
 use crate::core::operation::Operation;
 use crate::core::request::NodeId;
 use crate::core::time::Now;
@@ -13,23 +13,30 @@ use crate::core::time::Now;
 /// try for this long.
 const EXTENSION_URGENT_MS: u64 = 5_000;
 
-impl State {
+/// What the program's calls say about its locks, beyond the leases that the state machine knows.
+#[derive(Default)]
+pub(super) struct Urgency {
+    /// Until when the program may be trying to extend a lock, on the wait clock.
+    extends_until_mono_ns: u64,
+}
+
+impl Urgency {
     /// Records an operation that the program has started.
     #[inline]
-    pub(super) fn note_urgency(&mut self, now: Now, operation: &Operation) {
+    pub(super) fn note(&mut self, now: Now, operation: &Operation) {
         if matches!(operation, Operation::Extend { .. } | Operation::ExtendToken { .. }) {
             self.extends_until_mono_ns = now.mono_after_ms(EXTENSION_URGENT_MS);
         }
     }
 
-    /// Gives up the node's kept connections if an attempt is due, and a lock cannot wait for them. The leases are
-    /// examined at most once for each attempt.
+    /// Whether a lock cannot wait for a connection to `node` that has already timed out.
+    pub(super) fn needs_new_connection(&self, now: Now, machine: &Machine, node: NodeId) -> bool {
+        now.mono_ns < self.extends_until_mono_ns || machine.has_lease_running_short(now, node)
+    }
+
+    /// Whether the client holds a lease, or is extending a lock by token.
     #[cold]
-    pub(super) fn dial_afresh_if_urgent(&mut self, now: Now, node: NodeId) {
-        if self.links[node].may_resume(now)
-            && (now.mono_ns < self.extends_until_mono_ns || self.machine.has_lease_running_short(now, node))
-        {
-            self.links[node].abandon_kept();
-        }
+    pub(super) fn is_holder(&self, now: Now, machine: &Machine) -> bool {
+        now.mono_ns < self.extends_until_mono_ns || machine.held_leases(now).next().is_some()
     }
 }
