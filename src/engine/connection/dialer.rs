@@ -19,6 +19,7 @@ use super::capabilities::Capabilities;
 use super::channel::Channel;
 use super::contacts::{Answered, Contacts};
 use super::credentials::Credentials;
+use super::probe::Probe;
 use super::registration::Registration;
 use super::renewal::Renewal;
 use super::route::Route;
@@ -81,6 +82,8 @@ pub(super) struct Dialer {
     pub(super) failed_mono_ns: Option<u64>,
     phase: Phase,
     kept: Kept,
+    /// A probe that has timed out. The next failure looks whether it has been answered since.
+    late_probe: Option<Box<Probe>>,
     /// The time between two port checks; `None` if this client makes none at the moment.
     pub(super) port_check_interval_ms: Option<u64>,
     /// `Some` only during the back-off.
@@ -114,6 +117,7 @@ impl Dialer {
             failed_mono_ns: None,
             phase: Phase::Resting { until_mono_ns: 0 },
             kept: Kept::default(),
+            late_probe: None,
             port_check_interval_ms: None,
             port_check: None,
             interrupted_back_off: None,
@@ -194,11 +198,7 @@ impl Dialer {
                 if probe.interest() != interest {
                     registration.withdraw();
                 }
-                match found {
-                    Some(found) => self.has_probed(now, registration, found),
-                    None if is_over => self.has_probed(now, registration, None),
-                    None => None,
-                }
+                if found.is_some() || is_over { self.has_probed(now, registration, found) } else { None }
             }
         }
     }
@@ -497,6 +497,7 @@ impl Dialer {
     /// Aborts the connections that failed attempts have left open.
     fn end_spare_connections(&mut self) {
         std::mem::take(&mut self.kept).abandon();
+        self.end_late_probe();
     }
 
     /// Aborts the current connection attempt, if there is one, and schedules another one after the back-off.
