@@ -38,3 +38,13 @@ func connectTimeoutOf(given any) time.Duration {
 	}
 	return max(timeout, minConnectTimeout)
 }
+
+// hasShortDialTimeout reports whether the program has limited connecting to no more than the layer would allow. The default of go-redis is
+// longer.
+func hasShortDialTimeout(given any) bool {
+	if _, isURL := given.(string); isURL {
+		return false
+	}
+	dial, _, _ := settings.Dialing(given)
+	return dial > 0 && dial <= maxConnectTimeout
+}

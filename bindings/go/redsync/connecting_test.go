@@ -2,6 +2,7 @@ package redsync
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strings"
@@ -86,5 +87,27 @@ func TestAServersSettingsLimitTheTimeForConnecting(t *testing.T) {
 				t.Errorf("%+v: %v", server, found)
 			}
 		}
+	}
+}
+
+func TestATLSHandshakeOutlivesTheLayersOwnConnectTimeout(t *testing.T) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	rs := New(NewPool("rediss://" + silent.Addr().String() + "?ssl_cert_reqs=none&timeout=1s"))
+	defer rs.Close()
+	if rs.NewMutex(name(t), WithExpiry(time.Minute)).TryLock() == nil {
+		t.Fatal("locked without a server")
+	}
+	first, err := silent.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	_ = first.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
+	if _, err := io.ReadAll(first); !os.IsTimeout(err) {
+		t.Error("the connection has ended:", err)
 	}
 }

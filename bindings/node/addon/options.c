@@ -15,6 +15,8 @@ static redlock_status_t set_option(redlock_options_t *options, const char *name,
         return strlen(text->data) == text->length ? redlock_options_set_##option(options, text->data) : REDLOCK_E_INVALID;
     if (strcmp(name, "key_prefix") == 0)
         return redlock_options_set_key_prefix_bytes(options, text->data, text->length);
+    if (strcmp(name, "keep_handshakes") == 0)
+        return redlock_options_keep_handshakes(options);
 #include "setters.h" // build-package generates it, with NUMBER or TEXT for each setter
     return REDLOCK_E_INVALID;
 }

@@ -8,6 +8,7 @@ import pytest
 import redis
 from network import Proxy
 
+from libredlock._native import lib
 from libredlock.compat.redis_py import Lock
 from libredlock.compat.redlock import RedLock
 from libredlock.compat.redlock.nodes import Nodes
@@ -47,3 +48,22 @@ def test_the_time_for_connecting_follows_the_settings(
     assert RedlockConfig(masters=[url], **timeouts).arguments(0, 0)[1].get("connect_timeout_ms") == ng_ms
     monkeypatch.setattr("libredlock.compat.redlock.nodes.Client", lambda _, **options: options.get("connect_timeout_ms"))
     assert Nodes([{"url": url, **timeouts}]).client == redlock_ms
+
+
+@pytest.mark.parametrize(
+    ("call", "is_kept"),
+    [
+        (lambda url: Lock(redis.Redis.from_url(url), "job"), True),
+        (lambda url: Lock(redis.Redis.from_url(url, socket_connect_timeout=5), "job"), True),
+        (lambda url: Lock(redis.Redis.from_url(url, socket_connect_timeout=2), "job"), False),
+        (lambda url: Nodes([{"url": url, "socket_timeout": 1}]).client, True),
+        (lambda url: Nodes([{"url": url, "socket_connect_timeout": 5}]).client, False),
+        (lambda url: Redlock(RedlockConfig(masters=[url], socket_timeout=1)), True),
+        (lambda url: Redlock(RedlockConfig(masters=[url], socket_timeout=1, socket_connect_timeout=1)), False),
+    ],
+)
+def test_handshakes_are_kept_unless_the_program_has_chosen_the_connect_timeout(call, is_kept, monkeypatch) -> None:
+    statuses, keep = [], lib.redlock_options_keep_handshakes
+    monkeypatch.setattr(lib, "redlock_options_keep_handshakes", lambda options: statuses.append(keep(options)))
+    call(Proxy(monkeypatch).url)
+    assert statuses == ([0] if is_kept else [])

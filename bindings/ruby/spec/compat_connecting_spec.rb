@@ -44,6 +44,15 @@ RSpec.describe "A new connection of Redlock::Client" do
     expect(connect_timeout(URLS[0].sub("redis", "rediss"), redis_timeout: 0.3)).to eq 0.6
   end
 
+  it "outlives its attempt with TLS, unless the program has chosen a short connect timeout" do
+    library = Redlock::FFI.module_eval("C", __FILE__, __LINE__)
+    allow(library).to receive(:options_keep_handshakes).and_call_original
+    Redlock::Client.new([{ url: URLS[0], connect_timeout: 0.7 }], key_prefix: fresh, redis_timeout: 0.2)
+    expect(library).not_to have_received(:options_keep_handshakes)
+    [URLS[0], Redis.new(url: URLS[0])].each { |server| Redlock::Client.new([server], key_prefix: fresh, redis_timeout: 0.2) }
+    expect(library).to have_received(:options_keep_handshakes).twice
+  end
+
   it "gets no extra time if another Sentinel or cluster member can be tried" do
     expect(%w[redis+sentinel://a/master redis://a,b].map { |url| connect_timeout(url, redis_timeout: 0.4) }).to all(eq(0.5))
   end

@@ -79,6 +79,13 @@ func (o Options) SetNumber(name string, value int64) int32 {
 	return o.status("redlock_options_set_"+name, o.p, uint64(value))
 }
 
+// KeepHandshakes says that the connect timeout is not the program's own choice.
+func (o Options) KeepHandshakes() {
+	o.Enter()
+	defer o.Leave()
+	o.Call("redlock_options_keep_handshakes", o.p)
+}
+
 // UseBase64Tokens makes generated tokens look like those of redsync.
 func (o Options) UseBase64Tokens() {
 	o.Enter()

@@ -26,6 +26,9 @@ export function setOptions(host: Host, options: number, list: (string | number)[
 }
 
 function setOption(host: Host, options: number, name: string, value: string | number): number {
+  if (name === "keep_handshakes") {
+    return host.call("options_keep_handshakes", options);
+  }
   const setter = `options_set_${name}`;
   if (typeof value === "number") {
     try {

@@ -22,7 +22,9 @@ module Redlock
         # A forked child uses the result of its parent, so that the library can put the child's process ID into the label.
         def build(given)
           pointer = ::FFI::AutoPointer.new(C.options_new, C.method(:options_free))
-          given.each do |name, value|
+          # Only the layer for redlock-rb passes this, because its connect timeout is not the program's own choice.
+          C.options_keep_handshakes(pointer) if given[:keep_handshakes]
+          given.except(:keep_handshakes).each do |name, value|
             function, kind = SETTERS.fetch(name) { raise ArgumentError, "unknown option: #{name}#{' (did you mean default_ttl?)' if name == :ttl}" }
             next if value.nil? && kind != :count
 
