@@ -12,6 +12,8 @@ mod epoll;
 mod errors;
 mod foreign_data;
 mod forks;
+#[cfg(feature = "tls")]
+mod handshakes;
 mod hostile_peers;
 mod in_memory;
 mod leaks;

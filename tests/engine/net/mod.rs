@@ -1,4 +1,4 @@
-//! The sources of the library, except for the system calls.
+//! The sources of the library, except for the system calls and TLS.
 
 #[path = "../../../src/net/addresses.rs"]
 mod addresses;
@@ -17,11 +17,10 @@ mod resolve;
 #[path = "../../../src/net/stream.rs"]
 pub mod stream;
 pub mod sys;
-#[path = "../../../src/net/no_tls.rs"]
 pub mod tls;
 #[path = "../../../src/net/tls_options.rs"]
 pub mod tls_options;
 
-use faults::{fault, reason, unreachable_fault};
+use faults::{reason, unreachable_fault};
 
 pub type Fd = i32;

@@ -45,6 +45,11 @@ impl Socket {
         Ok(accepted)
     }
 
+    pub fn send_client_hello(&self) {
+        may_switch();
+        servers::send_client_hello(self.connection);
+    }
+
     pub fn disconnect(&self) {
         may_switch();
         servers::reset(self.connection);

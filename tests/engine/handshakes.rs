@@ -1,0 +1,292 @@
+//! When a client continues a TLS connection that has timed out, and what that costs if the connection leads nowhere.
+
+use std::thread::{self, JoinHandle, sleep};
+use std::time::{Duration, Instant};
+
+use modelled::core::report::Status;
+use modelled::engine::{ExtraOptions, LockRequest, Options, Redlock};
+use modelled::explore::explore;
+use modelled::fixture::{Cluster, Node, Proxy};
+use modelled::servers;
+
+use crate::request;
+
+fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+/// Puts a forwarder in front of the server, which needs `handshake_ms` for each handshake from now on.
+fn with_tls(node: &Node, handshake_ms: u64) -> Proxy {
+    servers::require_tls(node.port().into(), handshake_ms * 1_000_000);
+    Proxy::to(node.port())
+}
+
+fn tls_url(proxy: &Proxy) -> String {
+    proxy.url().replace("redis:", "rediss:")
+}
+
+fn client_of(proxy: &Proxy, query: &str) -> Redlock {
+    Redlock::new(&[tls_url(proxy) + query], &Options::default()).expect("a valid URL")
+}
+
+/// Cuts the connections. Those that the forwarder accepts until its `release` lead nowhere for ever.
+fn lead_nowhere(proxy: &Proxy) {
+    proxy.drop_to_server();
+    proxy.reset_all();
+}
+
+/// The thread returns how long it has waited for the lock.
+fn start_waiter(handle: Redlock, name: &str) -> JoinHandle<Duration> {
+    let (begun, request) = (Instant::now(), LockRequest { wait_ms: 90_000, ..request(name) });
+    thread::spawn(move || handle.lock(&request).map(|_| begun.elapsed()).expect("a lock"))
+}
+
+/// Returns how long a single attempt takes to fail.
+fn fail_once(handle: &Redlock) -> Duration {
+    let begun = Instant::now();
+    let error = handle.lock(&LockRequest { wait_ms: 0, ..request("job") }).expect_err("no connection");
+    assert!(error.status == Status::NoQuorum && error.message.contains("no connection within"), "{error}");
+    begun.elapsed()
+}
+
+#[test]
+fn a_fleet_needs_one_handshake_for_each_client() {
+    for query in ["", "?socket_timeout=1"] {
+        explore(3, move || {
+            let proxy = with_tls(&Cluster::start(1)[0], 400);
+            let fleet: Vec<_> = (0..15).map(|job| start_waiter(client_of(&proxy, query), &job.to_string())).collect();
+            let longest = fleet.into_iter().map(|waiter| waiter.join().expect("no panic")).max();
+            assert!(longest < Some(ms(15 * 400 + 1_500)), "{longest:?}");
+            assert_eq!(servers::handshakes(), 15);
+            assert!(servers::connects() <= 2 * 15, "at most one probe each");
+        });
+    }
+}
+
+#[test]
+fn attempts_fail_as_soon_as_without_tls() {
+    explore(3, || {
+        let cluster = Cluster::start(2);
+        let (secure, plain) = (with_tls(&cluster[0], 1), Proxy::to(cluster[1].port()));
+        let [with, without] = [(&secure, tls_url(&secure)), (&plain, plain.url())].map(|(proxy, url)| {
+            lead_nowhere(proxy);
+            let handle = Redlock::new(&[url], &Options::default()).expect("a valid URL");
+            // Only the first failure waits for a probe.
+            fail_once(&handle);
+            [(); 8].map(|()| {
+                sleep(ms(1_100));
+                fail_once(&handle)
+            })
+        });
+        assert!(with.iter().zip(without).all(|(with, without)| *with < without + ms(5)), "{with:?} {without:?}");
+    });
+}
+
+#[test]
+fn a_connection_that_leads_nowhere_is_given_up_within_ten_seconds_and_then_within_twenty() {
+    explore(3, || {
+        let proxy = with_tls(&Cluster::start(1)[0], 1);
+        lead_nowhere(&proxy);
+        let waiter = start_waiter(client_of(&proxy, ""), "job");
+        for (count, seconds) in [(1, 5..10), (2, 10..20), (3, 10..20)] {
+            let opened = Instant::now();
+            while servers::handshakes() <= count {
+                sleep(ms(100));
+            }
+            assert!(seconds.contains(&opened.elapsed().as_secs()), "{count}: {:?}", opened.elapsed());
+            assert_eq!(servers::open_connections(), 2, "the new connection and the probe");
+        }
+        proxy.release();
+        waiter.join().expect("no panic");
+    });
+}
+
+#[test]
+fn only_a_connect_timeout_that_the_program_has_chosen_ends_the_handshake() {
+    let in_url = "?connect_timeout=300ms";
+    let settings = [("", 300, false, 3), (in_url, 500, false, 3), ("", 300, true, 1), (in_url, 300, true, 3)];
+    for (query, connect_timeout_ms, keep_handshakes, handshakes) in settings {
+        explore(3, move || {
+            let proxy = with_tls(&Cluster::start(1)[0], 1);
+            lead_nowhere(&proxy);
+            let (options, mut extra) = (Options { connect_timeout_ms, ..Options::default() }, ExtraOptions::default());
+            extra.keep_handshakes = keep_handshakes;
+            let handle = Redlock::with_extra(&[tls_url(&proxy) + query], &options, &extra).expect("a valid URL");
+            handle.wait_ready(900, None).expect_err("no connection");
+            assert_eq!(servers::handshakes(), handshakes);
+        });
+    }
+}
+
+/// Whether a leader stays out of the last third of its TTL if new connections lead nowhere for a while.
+fn keeps_leading(query: &str, ttl_ms: u64, held_ms: u64, outage_ms: u64) -> bool {
+    let proxy = with_tls(&Cluster::start(1)[0], 1);
+    let request = LockRequest { ttl_ms, auto_extend: true, ..request("job") };
+    let lease = client_of(&proxy, query).lock(&request).expect("a lock");
+    let leader = thread::spawn(move || {
+        (0..200).inspect(|_| sleep(ms(ttl_ms / 200))).all(|_| lease.remaining_ms().unsigned_abs() > ttl_ms / 3)
+    });
+    sleep(ms(held_ms));
+    lead_nowhere(&proxy);
+    sleep(ms(outage_ms));
+    proxy.release();
+    leader.join().expect("no panic")
+}
+
+#[test]
+fn a_connection_that_leads_nowhere_ends_no_term() {
+    for ttl_ms in [3_000, 8_000, 10_000, 15_000, 30_000] {
+        for (held_ms, outage_ms) in [(0, 100), (0, ttl_ms / 2), (ttl_ms * 3 / 10, 100), (ttl_ms * 3 / 10, ttl_ms / 4)] {
+            explore(2, move || {
+                let leads = |query| keeps_leading(query, ttl_ms, held_ms, outage_ms);
+                let case = format!("a TTL of {ttl_ms} ms, and an outage of {outage_ms} ms after {held_ms} ms");
+                // The last attempt of an outage and its back-off can take three seconds in any case.
+                let has_time = outage_ms == 100 || held_ms + outage_ms + 3_000 < ttl_ms * 2 / 3;
+                assert!(!has_time || leads(""), "{case}");
+                // These two make their attempts at the same times, but the second opens a new connection for each.
+                assert_eq!(leads("?timeout=100ms"), leads("?timeout=100ms&connect_timeout=500ms"), "{case}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_holder_with_time_to_spare_continues_its_handshake() {
+    explore(3, || {
+        let cluster = Cluster::start(1);
+        let proxy = with_tls(&cluster[0], 1);
+        let request = LockRequest { ttl_ms: 30_000, auto_extend: true, ..request("job") };
+        let lease = client_of(&proxy, "").lock(&request).expect("a lock");
+        with_tls(&cluster[0], 4_000);
+        proxy.reset_all();
+        assert!(!lease.wait_lost(40_000, None).expect("a wait"));
+        assert_eq!(servers::handshakes(), 2);
+    });
+}
+
+#[test]
+fn a_holder_keeps_its_key_on_a_node_that_the_quorum_does_not_need_yet() {
+    explore(3, || {
+        let cluster = Cluster::start(3);
+        let proxies: Vec<_> = cluster.iter().map(|node| with_tls(node, 1)).collect();
+        let urls: Vec<_> = proxies.iter().map(tls_url).collect();
+        let handle = Redlock::new(&urls, &Options::default()).expect("valid URLs");
+        let lease = handle.lock(&LockRequest { ttl_ms: 30_000, auto_extend: true, ..request("job") }).expect("a lock");
+        sleep(ms(9_000));
+        lead_nowhere(&proxies[0]);
+        sleep(ms(12_000));
+        proxies[0].release();
+        sleep(ms(10_000));
+        cluster[1].kill();
+        assert!(!lease.wait_lost(40_000, None).expect("a wait"));
+    });
+}
+
+#[test]
+fn a_program_that_repeats_an_extension_gets_a_new_connection() {
+    for is_by_token in [false, true] {
+        explore(3, move || {
+            let proxy = with_tls(&Cluster::start(1)[0], 1);
+            let lease = client_of(&proxy, "").lock(&request("job")).expect("a lock");
+            lead_nowhere(&proxy);
+            let other = client_of(&proxy, "");
+            let extends = || {
+                sleep(ms(500));
+                if is_by_token {
+                    other.extend_token(b"job", lease.token(), 60_000).is_ok()
+                } else {
+                    lease.extend(60_000).is_ok()
+                }
+            };
+            assert!(!extends());
+            proxy.release();
+            // The first try may join an attempt that began during the outage.
+            let repaired = Instant::now();
+            assert!(extends() || extends());
+            assert!(repaired.elapsed() < ms(3_000), "{:?}", repaired.elapsed());
+        });
+    }
+}
+
+#[test]
+fn a_kept_connection_that_has_ended_fails_no_call() {
+    explore(5, || {
+        let proxy = with_tls(&Cluster::start(1)[0], 1);
+        lead_nowhere(&proxy);
+        let handle = client_of(&proxy, "");
+        fail_once(&handle);
+        proxy.reset_all();
+        proxy.release();
+        sleep(ms(500));
+        handle.lock(&LockRequest { wait_ms: 0, ..request("job") }).expect("a lock");
+        assert_eq!(servers::open_connections(), 1);
+    });
+}
+
+#[test]
+fn an_old_refusal_of_the_login_is_not_believed() {
+    explore(5, || {
+        let cluster = Cluster::start(1);
+        let proxy = with_tls(&cluster[0], 1);
+        cluster[0].cli(&["CONFIG", "SET", "requirepass", "unknown"]);
+        proxy.delay_to_client(1_200);
+        let handle = client_of(&proxy, "");
+        fail_once(&handle);
+        cluster[0].cli(&["CONFIG", "SET", "requirepass", ""]);
+        proxy.delay_to_client(0);
+        handle.lock(&request("job")).expect("a lock");
+    });
+}
+
+#[test]
+fn a_close_ends_a_kept_connection() {
+    explore(5, || {
+        let proxy = with_tls(&Cluster::start(1)[0], 1);
+        lead_nowhere(&proxy);
+        let handle = client_of(&proxy, "");
+        fail_once(&handle);
+        assert_eq!(servers::open_connections(), 2, "the connection and the probe");
+        handle.close(true, 0).expect("nothing to release");
+        assert_eq!(servers::open_connections(), 0);
+    });
+}
+
+#[test]
+fn only_a_client_without_leases_stays_with_a_loading_server_after_a_slow_handshake() {
+    for (handshake_ms, is_holder, expected) in
+        [(1, false, 10..=12), (200, false, 2..=3), (1_500, false, 1..=1), (200, true, 10..=12)]
+    {
+        explore(2, move || {
+            let cluster = Cluster::start(1);
+            let handle = client_of(&with_tls(&cluster[0], handshake_ms), "");
+            let _held = is_holder.then(|| handle.lock(&request("job")).expect("a lock"));
+            cluster[0].cli(&["SET", "taken", "another", "PX", "30000"]);
+            let waiter = start_waiter(handle, "taken");
+            sleep(ms(3_000));
+            cluster[0].kill();
+            servers::start(cluster[0].port().into());
+            cluster[0].cli(&["CONFIG", "SET", "key-load-delay", "1"]);
+            sleep(ms(2_000));
+            let before = servers::handshakes();
+            sleep(ms(12_000));
+            let count = servers::handshakes() - before;
+            assert!(expected.contains(&count), "{count} handshakes of {handshake_ms} ms");
+            cluster[0].cli(&["CONFIG", "SET", "key-load-delay", "0"]);
+            waiter.join().expect("no panic");
+        });
+    }
+}
+
+#[test]
+fn a_probe_that_is_answered_late_still_finds_a_wrong_scheme() {
+    explore(5, || {
+        let cluster = Cluster::start(2);
+        let (secure, plain) = (with_tls(&cluster[0], 300), Proxy::to(cluster[1].port()));
+        plain.delay_to_client(300);
+        for (url, advice) in [(secure.url(), "use rediss://"), (tls_url(&plain), "use redis://")] {
+            let handle = Redlock::new(&[url], &Options::default()).expect("a valid URL");
+            let error = handle.lock(&LockRequest { wait_ms: 6_000, ..request("job") }).expect_err("a wrong scheme");
+            assert!(error.status == Status::Config && error.message.contains(advice), "{error}");
+        }
+    });
+}
