@@ -1,11 +1,13 @@
 //! TLS connections that outlive their attempts, with real servers. `tests/engine/handshakes.rs` tests their timing.
 
+use std::io::{ErrorKind, Read};
+use std::net::TcpListener;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::locking::*;
 use redlock::core::report::Status;
-use redlock::engine::{Credentials, LockRequest, Options, Redlock};
+use redlock::engine::{Credentials, Options, Redlock};
 use support::tls::{Certificates, server_has_tls};
 use support::{Node, Proxy, SOON, Sentinel, ran_in_own_process, spawn, wait_for};
 
@@ -69,15 +71,15 @@ fn a_sentinel_is_asked_again_if_its_answer_has_waited() {
 
 #[test]
 fn a_close_ends_a_kept_connection_that_a_forked_child_has_inherited() {
-    if !server_has_tls() || ran_in_own_process() {
+    if ran_in_own_process() {
         return;
     }
-    let certificates = Certificates::make();
-    let (_node, port) = server(&certificates, "server");
-    let proxy = Proxy::to(port);
-    proxy.drop_to_server();
-    let handle = after_a_timeout(format!("rediss://127.0.0.1:{}", proxy.port()), "still in the TLS handshake");
-    assert!(wait_for(SOON, || proxy.open() > 0));
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a loopback port");
+    let url = format!("rediss://{}", silent.local_addr().expect("a bound socket"));
+    let handle = after_a_timeout(url, "still in the TLS handshake");
+    let (mut first, _) = silent.accept().expect("a connection");
+    first.set_nonblocking(true).expect("an open socket");
+    let mut is_open = || first.read_to_end(&mut Vec::new()).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
     // SAFETY: the child only waits to be killed.
     let child = unsafe { libc::fork() };
     assert!(child >= 0, "no fork");
@@ -88,36 +90,49 @@ fn a_close_ends_a_kept_connection_that_a_forked_child_has_inherited() {
         }
     }
     let closed = handle.close(true, 0);
-    let has_ended = wait_for(SOON, || proxy.open() == 0);
+    let has_ended = wait_for(SOON, || !is_open());
     // SAFETY: ends our own child, and collects it.
     unsafe { (libc::kill(child, libc::SIGKILL), libc::waitpid(child, std::ptr::null_mut(), 0)) };
     assert!(closed.is_ok() && has_ended);
 }
 
+/// The processor time that the server has used, in clock ticks.
+fn cpu_ticks(node: &Node) -> f64 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", node.pid())).expect("procfs");
+    stat.split(' ').skip(13).take(2).map(|ticks| ticks.parse::<f64>().expect("a number")).sum()
+}
+
+/// The server is throttled, as by a container's limit, so that serving each client once takes it six seconds.
 #[test]
 #[ignore = "slow"]
-fn a_fleet_gets_through_to_a_server_with_a_tenth_of_a_core() {
+fn a_fleet_gets_through_to_a_throttled_server() {
+    const CLIENTS: usize = 80;
     if !server_has_tls() {
         return;
     }
     let certificates = Certificates::make();
-    certificates.issue_with_key("costly", "-newkey rsa:4096");
-    let (node, port) = server(&certificates, "costly");
-    let start_client = |job: usize| {
-        thread::spawn(move || -> Result<(), Status> {
-            let options = Options { tls_insecure: true, ..Options::default() };
-            let handle = Redlock::new(&[format!("rediss://127.0.0.1:{port}")], &options).expect("a URL");
-            let request = LockRequest { ttl_ms: 10_000, ..request(&job.to_string(), 180_000) };
-            handle.lock(&request).map(drop).map_err(|error| error.status)
-        })
+    certificates.issue_with_key("rsa", "-newkey rsa:2048");
+    let (node, port) = server(&certificates, "rsa");
+    let run_client = move |job: usize| -> Result<(), Status> {
+        let options = Options { tls_insecure: true, ..Options::default() };
+        let handle = Redlock::new(&[format!("rediss://127.0.0.1:{port}")], &options).expect("a URL");
+        handle.lock(&request(&job.to_string(), 120_000)).map(drop).map_err(|error| error.status)
     };
+    let idle_ticks = cpu_ticks(&node);
+    assert_eq!((0..CLIENTS).try_for_each(run_client), Ok(()));
+    let (begun, begun_ticks) = (Instant::now(), cpu_ticks(&node));
+    let ticks_per_second = (begun_ticks - idle_ticks) / 6.0;
+
     node.stop();
-    let fleet: Vec<_> = (0..60).map(start_client).collect();
+    let fleet: Vec<_> = (CLIENTS..2 * CLIENTS).map(|job| thread::spawn(move || run_client(job))).collect();
     while !fleet.iter().all(thread::JoinHandle::is_finished) {
-        node.cont();
+        let is_over_limit = cpu_ticks(&node) - begun_ticks > begun.elapsed().as_secs_f64() * ticks_per_second;
+        if is_over_limit {
+            node.stop()
+        } else {
+            node.cont()
+        }
         thread::sleep(Duration::from_millis(10));
-        node.stop();
-        thread::sleep(Duration::from_millis(90));
     }
     node.cont();
     fleet.into_iter().for_each(|client| assert_eq!(client.join().expect("no panic"), Ok(())));
