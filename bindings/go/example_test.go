@@ -180,6 +180,7 @@ func ExampleWithLimit() {
 
 // Several machines start the same job each minute. The first one runs it, and the others skip it, even if it has ended already.
 // The wait lets the job outlast a stall of the server, and must be well below the minimum hold time.
+// Without the maximum hold time, a job that hangs would stop the schedule on every machine.
 func ExampleWithMinHold() {
 	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
 	if err != nil {
@@ -191,7 +192,7 @@ func ExampleWithMinHold() {
 		ran, err := client.TryDo(context.Background(), "example/minutely", func(context.Context) error {
 			fmt.Println("running the job")
 			return nil
-		}, redlock.WithMinHold(50*time.Second), redlock.WithWait(5*time.Second))
+		}, redlock.WithMinHold(50*time.Second), redlock.WithMaxHold(time.Hour), redlock.WithWait(5*time.Second))
 		if err != nil {
 			log.Print(err)
 		} else if !ran {
