@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"os"
 	"time"
 
 	"github.com/libredlock/libredlock/bindings/go"
@@ -13,7 +12,7 @@ import (
 
 // Only one process at a time writes the report.
 func ExampleClient_Do() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -32,7 +31,7 @@ func ExampleClient_Do() {
 
 // One of all the programs that run this schedules jobs. When it ends or crashes, another one takes over.
 func ExampleClient_Lead() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -58,7 +57,7 @@ func ExampleClient_Lead() {
 
 // A customer does not wait longer than a second for an order that is being changed.
 func ExampleClient_Lock() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -84,7 +83,7 @@ func ExampleClient_Lock() {
 // Long work extends its lock, stops when the lock is lost, and sends a fencing token with every write. Work that
 // reads must store the token first: see [redlock.Lease.Fence].
 func ExampleLease_Context() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -116,7 +115,7 @@ func ExampleLease_Context() {
 
 // A transfer needs both accounts. Whoever wants them in the other order cannot block it.
 func ExampleClient_LockAll() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -134,7 +133,7 @@ func ExampleClient_LockAll() {
 // Any number of readers search the index, but not while it is rebuilt. Do not take a read lock inside another one
 // on the same name, because that deadlocks once a writer waits.
 func ExampleWithShared() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -162,7 +161,7 @@ func ExampleWithShared() {
 
 // At most three programs at once call an API.
 func ExampleWithLimit() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -182,7 +181,7 @@ func ExampleWithLimit() {
 // The wait lets the job outlast a stall of the server, and must be well below the minimum hold time.
 // Without the maximum hold time, a job that hangs would stop the schedule on every machine.
 func ExampleWithMinHold() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -229,7 +228,7 @@ func ExampleError() {
 
 // The lock is handed to another process, which releases it by its token.
 func ExampleLease_Detach() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -249,7 +248,7 @@ func ExampleLease_Detach() {
 }
 
 func ExampleClient_Inspect() {
-	client, err := redlock.New([]string{os.Getenv("REDIS_URL")})
+	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
 	}
