@@ -1,10 +1,13 @@
 //! Defaults from the environment
 //!
-//! The packages and the CLI take defaults from two environment variables, so that an operator can
-//! make all clients of a lock safe in a failover without changing their code. REDLOCK_MIN_REPLICAS
-//! is the default of redlock_options_set_min_replicas(), and REDLOCK_TTL is the TTL of locks that
-//! have none of their own. redlock_new_from_environment() follows them. A program that names its
-//! servers with redlock_new() can pass their values:
+//! The packages and the CLI take defaults from three environment variables, so that an operator can
+//! adapt all clients of a lock to failovers and restarts without changing their code.
+//! REDLOCK_MIN_REPLICAS is the default of redlock_options_set_min_replicas(), REDLOCK_TTL is the TTL
+//! of locks that have none of their own, and REDLOCK_RESTART_GUARD is the default of
+//! redlock_options_set_restart_guard(). redlock_new_from_environment() follows them.
+//!
+//! A program that names its servers with redlock_new() can pass the value of the last one to
+//! redlock_options_default_restart_guard(), and those of the others like this:
 //!
 //! ```c
 //! redlock_defaults_t *defaults = NULL;
@@ -16,9 +19,6 @@
 //!     redlock_defaults_free(defaults);
 //! }
 //! ```
-//!
-//! For a third variable, REDLOCK_RESTART_GUARD, such a program calls
-//! redlock_options_default_restart_guard().
 
 use std::ffi::c_char;
 use std::ptr;
@@ -46,8 +46,8 @@ impl Object for redlock_defaults_t {
     type Owner = Box<Self>;
 }
 
-/// Parses the values of the two variables. An empty value counts as unset. An explicit option wins
-/// over a variable, so treat a variable as unset if the program has set its option.
+/// Parses the values of REDLOCK_MIN_REPLICAS and REDLOCK_TTL. An empty value counts as unset. An
+/// explicit option wins over a variable, so treat a variable as unset if the program has set its option.
 ///
 /// min_replicas: NULL if it is unset, or a number from 0 to 100.
 /// ttl: NULL if it is unset, or a time from 1 ms to ten years, such as "30s" or "1h30m". The units
