@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 import pytest
 
+import test_frameworks
 from conftest import PATIENCE_S, ROOT, URL, Site
 from test_deployments import NODE_JOB, PYTHON_JOB, RUBY_JOB, events, node_handler, working
 from test_frameworks import PAGE, blocks, compile_go, compile_gocron, compile_nestjs, faster, javascript
@@ -216,6 +217,24 @@ def test_a_lock_that_is_lost_during_the_job_is_reported(site: Site, recipe: Reci
     time.sleep(2)
     site.write("finish", "")
     recipe.check_error(site, copy, r"\blost\b")
+
+
+@pytest.mark.parametrize("recipe", [recipe for recipe in RECIPES if recipe.build not in (crontab, cpp)], ids=lambda recipe: recipe.build.__name__)
+def test_another_copy_takes_over_from_a_job_that_hangs(site: Site, recipe: Recipe, monkeypatch: pytest.MonkeyPatch) -> None:
+    seconds = {"50": "1", "50_000": "1_000", "3600": "8", "3_600_000": "8_000", "time.Hour": "8*time.Second"}
+    page = re.sub(r"(?i)(m(?:in|ax)_?hold\W+)([\w.]+)", lambda found: found[1] + seconds[found[2]], PAGE)
+    monkeypatch.setattr(test_frameworks, "PAGE", page)
+    command = recipe.build(site)
+    working(site, [site.start(*command)])
+    token = site.server.get("report")
+    site.wait_for(lambda: site.server.get("report") != token and "maximum hold time" in site.errors())
+    site.start(*command)
+    site.wait_for(lambda: events(site).count("begins") > 1)
+
+
+@pytest.mark.parametrize("language", ["c", "cpp", "go", "nodejs", "python", "ruby", "rust"])
+def test_the_scheduled_job_of_each_guide_has_a_maximum_hold_time(language: str) -> None:
+    assert re.search(r"(?i)max_?hold", first_block(f"{language}.md", "Waiting and skipping"))
 
 
 def test_the_crontab_stops_a_job_that_hangs(site: Site) -> None:

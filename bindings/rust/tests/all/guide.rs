@@ -88,7 +88,11 @@ async fn provider() -> Outcome {
 }
 
 async fn wait(locks: Client) -> Outcome {
-    let report = locks.lock("report").wait(Duration::from_secs(5)).min_hold(Duration::from_secs(50));
+    let report = locks
+        .lock("report")
+        .wait(Duration::from_secs(5))
+        .min_hold(Duration::from_secs(50))
+        .max_hold(Duration::from_secs(3600));
     match report.run(write_report()).await {
         Err(error) if error.kind() == ErrorKind::NotAcquired => println!("busy: {error}"),
         other => other?,
