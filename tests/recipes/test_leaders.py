@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -15,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from conftest import ROOT, Site
+from conftest import PATIENCE_S, ROOT, Site
 
 PYTHON_JOB = """
 import os, time
@@ -26,11 +27,19 @@ def run_due_jobs():
         time.sleep(0.05)
     print("ends")
 """
-RUBY_JOB = """
-def run_due_jobs
-  puts "begins"
-  sleep 0.05 until File.exist?("finish")
-  puts "ends"
+RAILS_SHOP = """
+require "rails"
+require "action_controller/railtie"
+class Shop < Rails::Application
+  config.eager_load = false
+  config.secret_key_base = "secret"
+end
+
+def outlast(term)
+  puts "job begins"
+  term.wait
+  sleep 2
+  puts "job ends"
 end
 """
 RUBY_CLIENT = """
@@ -133,16 +142,53 @@ def check_job_finishes(site: Site, server: subprocess.Popen[bytes], stop_worker:
     assert not site.server.exists("scheduler")
 
 
-@pytest.mark.parametrize("preloads", [True, False])
-def test_a_worker_of_puma_leads_and_finishes_its_job(site: Site, preloads: bool) -> None:
-    hook = quotation("ruby.md", r"Puma with workers [|] In `(\w+)` if")
-    file = quotation("ruby.md", r"Puma with workers [|][^|]*otherwise at the end of `(.*?)`")
-    site.write("puma.rb", f"preload_app!\n{hook} do\n{RUBY_LEADER}end\n" if preloads else "preload_app! false\n")
-    site.write("shop.rb", RUBY_CLIENT + RUBY_JOB)
-    site.write(file, "require './shop'\nrun ->(_) { [200, {}, []] }\n" + ("" if preloads else RUBY_LEADER))
-    server = site.start("puma", "--config", "puma.rb", "--workers", "2", "--bind", "unix://socket")
-    site.wait_for(lambda: sum("booted" in line for line in site.lines()) == 2)
-    check_job_finishes(site, server, server.terminate)
+def write_shop(site: Site, program: str, workers: int, preloads: bool) -> None:
+    """Writes a Rails application that has its leader where the guide puts it."""
+    settings = f"bind 'unix://socket'\nworkers {workers}\npreload_app! {str(preloads).lower()}\n"
+    rackup = "require_relative 'config/application'\nrun Shop.initialize!\n"
+    recipe = RUBY_LEADER.replace("run_due_jobs", "outlast(term)")
+    row = f"`{program}` with workers" if workers else "Puma without workers"
+    advice = re.findall(r"`(.*?)`", quotation("ruby.md", rf"{row} [|](.*?)[|]"))
+    if not workers:
+        place, _, variable, call, hook = advice
+        recipe = re.sub(r"\bleader\b", variable, recipe)
+        settings += f"{hook} {{ {call} }}\n"
+    else:
+        place = advice[1 if program == "puma" and not preloads else 0]
+    if place == "config.ru":
+        rackup += recipe
+    else:
+        settings += f"{place} do\n{recipe}end\n"
+    site.write("config.ru", rackup)
+    site.write("config/puma.rb", settings)
+    site.write("config/application.rb", RUBY_CLIENT + RAILS_SHOP)
+    site.write("bin/rails", "#!/usr/bin/env ruby\nAPP_PATH = File.expand_path('config/application')\nrequire 'rails/commands'\n")
+    (site.directory / "bin/rails").chmod(0o755)
+    # These variables would make Rails open a port instead of the socket.
+    site.variables = {name: value for name, value in site.variables.items() if name not in ("PORT", "BINDING", "HOST")}
+    site.variables.update(RAILS_ENV="production", PATH=f"{site.directory}/bin:{site.variables['PATH']}")
+
+
+@pytest.mark.parametrize("program", ["puma", "rails server"])
+@pytest.mark.parametrize(("workers", "preloads"), [(0, False), (2, False), (2, True)])
+def test_a_leader_under_puma_finishes_its_job_at_each_restart_and_at_the_end(site: Site, program: str, workers: int, preloads: bool) -> None:
+    write_shop(site, program, workers, preloads)
+    server = site.start(*program.split())
+
+    def jobs() -> list[str]:
+        return re.findall(r"job (begins|ends)", "\n".join(site.lines()))
+
+    def wait_for_leader(starts: int) -> None:
+        ready = "booted in" if workers else "Use Ctrl-C"
+        site.wait_for(lambda: sum(ready in line for line in site.lines()) == starts * max(workers, 1) and jobs()[-1:] == ["begins"])
+
+    # SIGUSR1 is a phased restart where Puma can make one, and otherwise a hot restart like SIGUSR2.
+    for starts, number in enumerate([signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM], 1):
+        wait_for_leader(starts)
+        server.send_signal(number)
+    server.wait(PATIENCE_S)
+    assert jobs() == ["begins", "ends"] * jobs().count("begins")
+    assert not site.server.exists("scheduler")
 
 
 @pytest.mark.parametrize("is_replaced", [False, True])
