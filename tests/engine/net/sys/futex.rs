@@ -6,7 +6,7 @@ use std::task::Waker;
 use std::thread::may_switch;
 use std::virtual_time;
 
-use super::{Defect, FutexWait, has};
+use super::{Defect, FutexWait, has, signals};
 
 /// A thread that sleeps on the word with this address.
 struct Sleeper {
@@ -52,16 +52,24 @@ impl Futex {
         let word: *const AtomicU32 = word;
         let until_ns = virtual_time::now_ns().saturating_add(timeout_ns);
         let mut is_asleep = false;
-        let woken = virtual_time::wait(until_ns, |waker| {
+        let takes_signals = signals::sleeping_mask().is_none();
+        let ended = virtual_time::wait(until_ns, |waker| {
+            if takes_signals {
+                if signals::take() {
+                    return Some(FutexWait::Interrupted);
+                }
+                signals::sleeps(waker);
+            }
             SLEEPERS.with_borrow_mut(|sleepers| {
                 if !std::mem::replace(&mut is_asleep, true) {
                     sleepers.push(Sleeper { word, waker: waker.clone() });
                 }
-                sleepers.iter().all(|sleeper| sleeper.word != word).then_some(())
+                sleepers.iter().all(|sleeper| sleeper.word != word).then_some(FutexWait::Woken)
             })
         });
         SLEEPERS.with_borrow_mut(|sleepers| sleepers.retain(|sleeper| sleeper.word != word));
-        if woken.is_some() { FutexWait::Woken } else { FutexWait::TimedOut }
+        signals::is_awake();
+        ended.unwrap_or(FutexWait::TimedOut)
     }
 
     pub fn wake(&self) {

@@ -10,7 +10,7 @@ struct Signals {
     /// Threads in an interruptible wait.
     masked: BTreeSet<usize>,
     pending: BTreeSet<usize>,
-    /// Threads in `poll`.
+    /// Threads in a sleep that a signal ends.
     asleep: BTreeMap<usize, Waker>,
 }
 
