@@ -1,4 +1,4 @@
-//! The tests of `tests/locks/behaviour`, unchanged, in virtual time, and those of `sleeps.rs` and `terms.rs`.
+//! The tests of `tests/locks/behaviour`, unchanged, in virtual time, and those that run only there.
 //!
 //! The names `redlock` and `support` and the attribute `#[test]` lead to the model here.
 
@@ -7,8 +7,10 @@ extern crate self as support;
 
 #[path = "../locks/behaviour/mod.rs"]
 mod behaviour;
+mod digests;
 #[path = "../locks/locking.rs"]
 mod locking;
+mod signals;
 mod sleeps;
 mod terms;
 

@@ -117,30 +117,3 @@ fn one_signal_is_enough_while_others_keep_the_handle_busy() {
     });
     held.unlock().expect("ours");
 }
-
-/// One thread polls and the other follows it. The replies come before a patient call would give up.
-#[test]
-fn a_signal_removes_only_the_added_time_of_a_release() {
-    install_handlers();
-    let cluster = Cluster::start(1);
-    let deaf = Options { interruptible: false, ..Options::default() };
-    for (options, pause_ms, expected) in
-        [(Options::default(), 900, Err(Status::NoQuorum)), (deaf, 300, Ok(())), (options(), 300, Ok(()))]
-    {
-        let proxy = Proxy::to(cluster[0].port());
-        let handle = connect_with(&[proxy.url()], &options);
-        let leases = ["a", "b"].map(|key| lock(&handle, key));
-        proxy.pause(pause_ms);
-        let threads = leases.map(|lease| thread::spawn(move || lease.unlock()));
-        assert!(wait_for(SOON, || {
-            // SAFETY: the thread has not been joined, so its id is valid.
-            let signal = |thread: &Waiting| unsafe { libc::pthread_kill(thread.as_pthread_t(), libc::SIGUSR1) };
-            threads.iter().for_each(|thread| _ = signal(thread));
-            threads.iter().all(Waiting::is_finished)
-        }));
-        for (thread, key) in threads.into_iter().zip(["a", "b"]) {
-            assert_eq!(thread.join().expect("no panic").map_err(|error| error.status), expected);
-            assert_gone(&cluster, key);
-        }
-    }
-}
