@@ -40,7 +40,10 @@ fn copies_in_memory(masked: &[u8]) -> usize {
             let wanted = chunk.len().min((end - at) as usize);
             let Ok(count @ 1..) = memory.read_at(&mut chunk[..wanted], at) else { break };
             let is_copy = |window: &&[u8]| window.iter().zip(masked).all(|(byte, masked)| byte ^ MASK == *masked);
-            copies += chunk[..count].windows(masked.len()).filter(is_copy).count();
+            // Most chunks hold only zeros, and `contains` is fast even in a debug build.
+            if chunk[..count].contains(&(masked[0] ^ MASK)) {
+                copies += chunk[..count].windows(masked.len()).filter(is_copy).count();
+            }
             // The last match may start in this chunk.
             at += if at + count as u64 == end { count } else { count - masked.len().min(count - 1) } as u64;
         }
