@@ -30,7 +30,7 @@ const STALL_TIMEOUT_MS: u64 = 300;
 const CONNECT_TIMEOUT_MS: u64 = 400;
 /// Delays on a busy machine: threads of this process, the proxy and five servers that have to wait for a processor.
 const SLACK_MS: u64 = 2_000;
-const SUCCESS_LIMIT_MS: u64 = locking::NODE_TIMEOUT_MS + SLACK_MS;
+const SUCCESS_LIMIT_MS: u64 = 3_000 + SLACK_MS;
 /// An attempt whose connections ended is repeated once, and may wait for one connection that is being made. It waits a
 /// little longer than the connection, to learn why it was not made.
 const FAILURE_LIMIT_MS: u64 = 2 * NODE_TIMEOUT_MS + CONNECT_TIMEOUT_MS * 5 / 4 + SLACK_MS;

@@ -66,7 +66,7 @@ fn connections_killed_at_the_moment_of_a_lock_are_not_noticed() {
         }
         // The same may happen to the release, which then stays pending.
         let _ = lease.unlock();
-        assert!(wait_for(node_faults::MOMENT, || up_count(&handle) == 3 && cluster.holding("moment") == 0));
+        assert!(wait_for(SOON, || up_count(&handle) == 3 && cluster.holding("moment") == 0));
     }
 }
 

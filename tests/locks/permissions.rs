@@ -75,7 +75,7 @@ fn the_recipe_for_everything_allows_everything() {
     lease.unlock().expect("still ours");
     other.unlock_token(key.as_bytes(), b"nobody's").expect_err("not held");
     // Abandoned, and closed on the server.
-    close_connections(&cluster);
+    await_disconnect(&handle, || await_disconnect(&patient, || close_connections(&cluster)));
     lock(&handle, &key).unlock().expect("after a reconnect");
     let _lease = lock(&patient, &key);
     patient.close(true, 0).expect("the releases are sent");

@@ -323,23 +323,28 @@ fn killed_connections_and_flushed_scripts_between_calls_are_not_noticed() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
     let key = resource("kill");
+    // The next call itself must find the connections closed, so only the handle's last read may grow stale here.
+    let close_unnoticed = || {
+        close_connections(&cluster);
+        std::thread::sleep(Duration::from_millis(2));
+    };
     for _ in 0..5 {
         let lease = lock(&handle, &key);
         lease.extend(TTL_MS).expect("extended");
         for node in cluster.iter() {
             node.cli(&["SCRIPT", "FLUSH"]);
         }
-        close_connections(&cluster);
+        close_unnoticed();
         lease.extend(TTL_MS).expect("extended on new connections");
         for node in cluster.iter() {
             node.cli(&["SCRIPT", "FLUSH"]);
         }
-        close_connections(&cluster);
+        close_unnoticed();
         lease.unlock().expect("released on new connections");
         // The third node's release may still wait for its connection, which makes progress only during a call.
         assert!(wait_for(MOMENT, || up_count(&handle) == 3));
         assert_gone(&cluster, &key);
-        close_connections(&cluster);
+        close_unnoticed();
     }
 }
 
