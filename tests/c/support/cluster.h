@@ -63,7 +63,7 @@ const char *cluster_resource(const char *name);
 uint64_t cluster_now_ms(void);
 void cluster_sleep_ms(uint64_t ms);
 
-/* How much slower than usual the program runs: 1, or what REDLOCK_TEST_SLOWNESS says (under valgrind). Upper bounds
+/* How much slower than usual the program runs: 1, or what REDLOCK_TEST_SLOWNESS says (tools/suite). Upper bounds
  * on time are to be multiplied by it. */
 uint64_t cluster_slowness(void);
 
