@@ -83,7 +83,12 @@ func (c environmentCase) connect(t *testing.T, log *lockedBuffer) (*redlock.Clie
 	for _, name := range []string{"REDLOCK_MIN_REPLICAS", "REDLOCK_TTL", "REDLOCK_RESTART_GUARD"} {
 		t.Setenv(name, c.Variables[name])
 	}
-	options := []redlock.Option{redlock.WithNodeTimeout(500 * time.Millisecond), redlock.WithConnectTimeout(5 * time.Second), warningsTo(log)}
+	timeout := 5 * time.Second
+	if c.Expect != nil && c.Expect.NoQuorum {
+		// The call waits for a missing replica until its timeout.
+		timeout = 500 * time.Millisecond
+	}
+	options := []redlock.Option{redlock.WithNodeTimeout(timeout), redlock.WithConnectTimeout(5 * time.Second), warningsTo(log)}
 	if c.Options.MinReplicas != nil {
 		options = append(options, redlock.WithMinReplicas(*c.Options.MinReplicas))
 	}

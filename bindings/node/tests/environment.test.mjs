@@ -24,9 +24,11 @@ function setVariables(variables) {
 }
 
 /** Returns the time that the key has left under the lock. @param {Fields} given */
-async function lockAsIn({ options = {}, url_query = "", lock = {}, form, isInMemory }) {
+async function lockAsIn({ options = {}, url_query = "", lock = {}, form, isInMemory, expect }) {
   const { min_replicas: minReplicas, default_ttl_ms: defaultTtl, restart_guard: restartGuard } = options;
-  const settings = { ...patient, nodeTimeout: 500, minReplicas, defaultTtl, restartGuard };
+  // A call waits for a missing replica until its timeout.
+  const nodeTimeout = expect?.no_quorum ? 500 : patient.nodeTimeout;
+  const settings = { ...patient, nodeTimeout, minReplicas, defaultTtl, restartGuard };
   const [client, name] = [new Client((isInMemory ? "memory://per-process" : url) + url_query, settings), newName()];
   try {
     await client.ready({ timeout: 20_000 });
@@ -46,7 +48,7 @@ for (const { id, variables, expect, ...given } of [...onServer, ...inMemory]) {
   test(id, async () => {
     setVariables(variables);
     if (expect.error || expect.no_quorum) {
-      return assert.rejects(lockAsIn(given), expect.error ? { code: "CONFIG", message: new RegExp(expect.error) } : { code: "NO_QUORUM" });
+      return assert.rejects(lockAsIn({ ...given, expect }), expect.error ? { code: "CONFIG", message: new RegExp(expect.error) } : { code: "NO_QUORUM" });
     }
     const ttl = expect.ttl_ms === "default" ? sharedTable("scenarios").languages.node.ttl_ms : expect.ttl_ms;
     const warnings = await warningsDuring(async () => {
