@@ -473,7 +473,8 @@ fn locks_of_every_kind_extend_themselves_and_end_with_the_handle() {
     let handle = connect(&cluster);
     let extending = |kind| handle.lock(&LockRequest { ttl_ms: 900, auto_extend: true, ..kind }).expect("free");
     let leases: Vec<Lease> = requests_of_each_kind().map(extending).collect();
-    thread::sleep(Duration::from_secs(5));
+    // This also outlasts the minimum hold time, to which the node timeout is added.
+    thread::sleep(Duration::from_millis(5_000 + NODE_TIMEOUT_MS));
     for lease in &leases {
         assert_eq!(lease.state(), LeaseState::Held);
         assert!(handle.inspect(lease.resource()).expect("a quorum").holder.is_some_and(|holder| holder.is_quorum));
