@@ -236,7 +236,8 @@ fn a_grant_that_came_too_late_is_reported_with_the_time_that_it_took() {
 #[test]
 fn a_grant_that_is_too_late_for_its_minimum_says_so() {
     let mut script = Scripted::connected(Config::new(1));
-    let op = script.submit(Operation::Lock(LockParams { claim: super::claims::job(1_000), ..one_attempt(30_000) }));
+    let params = LockParams { claim: super::claims::job(1_000), retries: Some(0), ..one_attempt(30_000) };
+    let op = script.submit(Operation::Lock(params));
     (script.now.mono_ns, script.now.lease_ns) = (script.now.mono_ns + 900_000_000, script.now.lease_ns + 900_000_000);
     script.reply(0, Reply::Done);
     let detail = "granted after 900 ms, too late for its minimum hold time: raise the node timeout";

@@ -1,0 +1,63 @@
+//! Repeats an attempt that a quorum has granted too late for its TTL or its minimum hold time. The lock was free, but
+//! the caller would otherwise skip its work as if another client had it. The delay may be that of a node, a connection
+//! or the caller's own event loop.
+//!
+//! Nobody has used the late grant, and its release precedes the next attempt on each connection. So the repetition is
+//! equivalent to a lock call made a moment later.
+
+use super::Machine;
+use crate::core::config::{NODE_TIMEOUT_MS, PATIENT_REPLY_MS};
+use crate::core::operation::OpId;
+use crate::core::state::ops::{LockOp, Op};
+use crate::core::time::{NS_PER_MS, Now};
+use crate::core::validity::lower_bound;
+
+impl Machine {
+    /// Handles a failed attempt that had a quorum of votes. Returns whether to try again at once.
+    #[cold]
+    pub(super) fn repeats_late_grant(&mut self, now: Now, op: OpId) -> bool {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
+        let are_nodes_blamed = self.late_grant_ms(&lock.last_votes).is_some();
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return false };
+        let has_retries = lock.attempts_left != Some(0);
+        if lock.params.claim.min_hold_ms() == 0 {
+            // One repetition is enough, because each late attempt takes a whole TTL. A call with a wait tries again
+            // anyway, and one that blames the nodes does not look busy.
+            let would_skip = lock.params.wait_ms == Some(0) && !are_nodes_blamed;
+            let may_succeed = !lock.is_ttl_too_short(self.config.drift_ppm);
+            return would_skip && has_retries && may_succeed && lock.lateness_ms.replace(0).is_none();
+        }
+        let repeats = (has_retries || are_nodes_blamed) && lock.allows_for_lateness(now, self.timeouts.reply_ms);
+        if repeats && are_nodes_blamed {
+            // The library has chosen to wait beyond the node timeout, which must not cost the caller a retry.
+            lock.permit_guess();
+        }
+        repeats
+    }
+}
+
+impl LockOp {
+    /// Whether the TTL is so short that the drift allowance uses it up, even if the nodes answer at once.
+    pub(super) fn is_ttl_too_short(&self, drift_ppm: u64) -> bool {
+        lower_bound(0, self.params.ttl_ms, drift_ppm) == 0
+    }
+
+    /// Prepares the next attempt after one whose keys would not have lasted for the minimum hold time. Returns false if
+    /// there is to be none.
+    ///
+    /// The first repetition is unchanged, because most delays pass, and longer keys could block the next run of a
+    /// scheduled job. Each further one allows for the last delay. That allowance grows up to a limit, so they end.
+    fn allows_for_lateness(&mut self, now: Now, node_timeout_ms: u64) -> bool {
+        if self.limit_mono_ns().is_some_and(|limit| limit <= now.mono_ns) {
+            return false;
+        }
+        let took_ms = now.mono_ns.saturating_sub(self.last_votes.asked.mono_ns) / NS_PER_MS;
+        let step_ms = node_timeout_ms.max(NODE_TIMEOUT_MS);
+        self.lateness_ms = match self.lateness_ms {
+            None => Some(0),
+            Some(PATIENT_REPLY_MS..) => return false,
+            Some(last_ms) => Some(took_ms.max(last_ms.saturating_add(step_ms)).min(PATIENT_REPLY_MS)),
+        };
+        true
+    }
+}
