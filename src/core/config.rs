@@ -80,7 +80,8 @@ pub enum RestartGuard {
     /// A restarted node counts toward the quorum without any waiting time.
     Off,
     /// A node that restarts during the lifetime of this handle does not count toward the quorum until it has run for
-    /// `max_ttl_ms` or, if that is not set, for the longest TTL that this handle uses.
+    /// `max_ttl_ms` or, if that is not set, for the longest TTL that this handle uses. With only one node, the handle
+    /// also avoids the locks that it saw held, as with [`RestartGuard::Auto`].
     Seen,
     /// A node votes only once it has certainly been running for `max_ttl_ms`, which must be set.
     Strict,
