@@ -6,10 +6,10 @@
 //! read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
 
 use super::{Context, Machine};
-use crate::core::request::{NodeId, Reply, RequestKind};
+use crate::core::request::{Cause, Fault, NodeId, Reply, RequestKind};
 use crate::core::state::node::{LinkState, Node};
 use crate::core::state::node_timers::NodeTimer;
-use crate::core::state::pending::ReplyTo;
+use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::time::{NS_PER_MS, Now};
 
 /// The pause before the reads are repeated on a server that is loading its data.
@@ -27,8 +27,17 @@ impl Machine {
     pub fn note_loading(&mut self, now: Now, node: NodeId) {
         let Node { connection, timers, .. } = &mut self.nodes[node];
         let Some(refused) = connection.in_flight.get(connection.confirmations.answers()) else { return };
-        if refused.kind == RequestKind::Remaining || matches!(refused.reply_to, ReplyTo::Check(_)) {
+        if may_be_tracked(refused) {
             timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);
+        }
+    }
+
+    /// Handles an error reply. While a script runs, Valkey 9.1 accepts the request for tracking and refuses only the read.
+    #[cold]
+    pub(super) fn note_refused_read(&mut self, now: Now, from: NodeId, refused: &Pending, fault: &Fault) {
+        let Node { connection, timers, .. } = &mut self.nodes[from];
+        if fault.cause == Cause::Busy && connection.tracks && may_be_tracked(refused) {
+            timers[NodeTimer::ReadRetry].within(now, BUSY_PAUSE_NS);
         }
     }
 
@@ -62,4 +71,8 @@ impl Machine {
         self.watch_again(cx, at);
         self.watch_sighted(cx.now, at);
     }
+}
+
+fn may_be_tracked(refused: &Pending) -> bool {
+    refused.kind == RequestKind::Remaining || matches!(refused.reply_to, ReplyTo::Check(_))
 }

@@ -85,7 +85,7 @@ fn a_waiter_gives_up_over_a_key_of_another_type_and_not_over_a_server_that_is_lo
     let (mut script, op) = waiting();
     answer(&mut script, &refused(Cause::Busy, FaultKind::Refused));
     assert!(script.result(op).is_none(), "it waits");
-    script.pass_ms(1_000);
+    script.attend_for_ms(1_000, |_| {});
     assert!(
         script.asked.iter().flatten().any(|request| matches!(request, Request::Grant { how: How::Lock, .. })),
         "it tries again"
