@@ -1,9 +1,10 @@
 //! "Busy" means that somebody has the lock. A program that hears it skips its job without an error.
 
 use redlock::core::operation::Completion;
-use redlock::core::report::{Failure, Status};
+use redlock::core::report::{Failure, Outcome, Status};
 use redlock::core::request::{How, Reply, Request};
 use redlock::core::time::NS_PER_MS;
+use redlock::core::validity::lower_bound;
 
 use crate::client::{Asked, Claim, Pending};
 use crate::kinds::Kinds;
@@ -17,6 +18,7 @@ use crate::world::World;
 const HONESTY: &str = "a lock that nobody wants is not busy";
 const WINNER: &str = "one of those who try a free lock gets it";
 const REPETITIONS: &str = "an attempt is repeated only for split votes";
+const LATENESS: &str = "a late grant is repeated, within limits";
 const ALERTNESS: &str = "a master that refuses a lock is checked";
 const TIDINESS: &str = "an idle connection is left without a key";
 
@@ -83,12 +85,33 @@ impl World {
                 self.fail(HONESTY, format!("c{client} is told that {wanted} is busy"));
             }
         }
+        if let Err(failure) = result {
+            self.check_late_attempts(client, pending, failure);
+        }
         match (self.knobs.workload, result) {
             (Workload::Cron, _) => self.check_round(client, pending, is_busy),
             (Workload::Sleepy, Err(failure)) if is_busy || pending.terms.wait_ms >= Some(5_000) => {
                 self.fail(TIDINESS, format!("a call for a free lock failed with {failure}"));
             }
             _ => {}
+        }
+    }
+
+    /// One late grant must not make a call without a wait look busy. If all are late, the call must still end.
+    fn check_late_attempts(&mut self, client: usize, pending: &Pending, failure: &Failure) {
+        let (of, terms) = (&self.clients[client], pending.terms);
+        // This includes the attempts of the client's other threads, if it has any.
+        let attempts = of.machine.stats().attempts - pending.attempts_before;
+        let is_granted = failure.nodes.iter().filter(|report| report.outcome == Outcome::Done).count() >= self.quorum();
+        let has_retries = terms.retries.or(of.knobs.config.retry_count) != Some(0);
+        let may_repeat =
+            terms.wait_ms == Some(0) && has_retries && lower_bound(0, terms.ttl_ms, of.knobs.config.drift_ppm) > 0;
+        let is_right = match self.knobs.workload {
+            Workload::Late => is_granted && attempts == 1 + u64::from(may_repeat),
+            _ => attempts > 1 || !(is_granted && may_repeat && failure.status == Status::NotAcquired),
+        };
+        if !is_right {
+            self.fail(LATENESS, format!("after {attempts} attempts, c{client} is told: {failure}"));
         }
     }
 

@@ -411,10 +411,10 @@ impl World {
         self.leave(client);
     }
 
-    fn upset(&mut self, node: usize) {
+    pub fn upset(&mut self, node: usize) {
         use Mood::*;
         let mood = match self.knobs.workload {
-            Workload::Refusals => self.rng.pick(&[Loading, Busy]),
+            Workload::Refusals => self.rng.pick(&[Loading, Busy, BusyButTracking]),
             _ => self.rng.pick(&[Loading, Busy, Full, Demoted, CutOff, Forbidding, Unclear]),
         };
         self.set_mood(node, mood);

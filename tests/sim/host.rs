@@ -2,7 +2,7 @@
 
 use redlock::core::invalidation::Invalidation;
 use redlock::core::machine::Context;
-use redlock::core::operation::{Completion, Input, OpId, Operation, Output};
+use redlock::core::operation::{Completion, Input, LeaseState, OpId, Operation, Output};
 use redlock::core::report::Failure;
 use redlock::core::request::{Fault, FaultKind, Push, Reply, Request, RequestKind, ServerInfo};
 use redlock::core::time::NS_PER_MS;
@@ -12,6 +12,7 @@ use crate::client::{Asked, Phase};
 use crate::net::{Conn, ConnId, Item, Message};
 use crate::rng::TokenId;
 use crate::trace::{describe, short};
+use crate::workloads::Workload;
 use crate::world::{Event, World, tell};
 
 impl World {
@@ -332,7 +333,9 @@ impl World {
                 Output::Completed { op, result } => self.completed(client, op, result),
                 Output::Extended { result, .. } => self.summary.extended += u64::from(result.is_ok()),
                 Output::Lease { lease, view } => {
-                    self.forget_reads(client);
+                    if view.state != LeaseState::Held || self.knobs.workload != Workload::Refusals {
+                        self.forget_reads(client);
+                    }
                     if !self.lease_changed(client, lease, view) {
                         self.step(client, Input::Expired { lease });
                     }

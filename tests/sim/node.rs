@@ -17,6 +17,8 @@ pub enum Mood {
     Loading,
     /// BUSY: nothing is applied.
     Busy,
+    /// The same, but like Valkey 9.1 it accepts the request for tracking.
+    BusyButTracking,
     /// Its memory is full: it applies only what needs no more.
     Full,
     /// The server has become a replica of another server, and keeps its connections.
@@ -299,9 +301,11 @@ impl Node {
                 self.data.fill(false);
                 applied
             }
-            Mood::Loading if matches!(request, Request::Track) => self.apply(now_ns, request, rng),
+            Mood::Loading | Mood::BusyButTracking if matches!(request, Request::Track) => {
+                self.apply(now_ns, request, rng)
+            }
             Mood::Loading => (refuse("LOADING Redis is loading the dataset in memory"), None),
-            Mood::Busy => (refuse("BUSY Redis is busy running a script."), None),
+            Mood::Busy | Mood::BusyButTracking => (refuse("BUSY Redis is busy running a script."), None),
             Mood::CutOff => (refuse("CLUSTERDOWN The cluster is down"), None),
             Mood::Forbidding => {
                 // It may have been a renewal.

@@ -11,6 +11,7 @@ use crate::knobs::{Fault, Guarding, Knobs, minority};
 use crate::net::ConnId;
 use crate::rng::{Rng, TokenId};
 use crate::trace::named;
+use crate::workloads::Workload;
 use crate::world::{Event, World};
 
 /// After a successful unlock, no extension of its lease is in progress, and a close does not warn of the lock.
@@ -43,6 +44,9 @@ impl Knobs {
 impl World {
     /// A client has just acquired a lock.
     pub fn strike_holder(&mut self, client: usize) {
+        if self.knobs.workload == Workload::Refusals && client == 0 && !self.is_calm && self.rng.one_in(4) {
+            self.upset(0);
+        }
         if !self.knobs.strikes_holders || self.is_calm || self.rng.one_in(2) {
             return;
         }

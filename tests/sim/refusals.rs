@@ -67,7 +67,9 @@ impl World {
                 history.queue_due_ns = Some(self.now + BUSY_NS);
             }
             RequestKind::Remaining | RequestKind::Holder if is_loading(reply) => on.refuse_read(self.now + LOADING_NS),
-            RequestKind::Track if is_temporary => on.refuse_read(self.now + BUSY_NS),
+            RequestKind::Track | RequestKind::Remaining | RequestKind::Holder if is_temporary => {
+                on.refuse_read(self.now + BUSY_NS)
+            }
             _ => {}
         }
     }

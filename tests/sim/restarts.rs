@@ -131,15 +131,21 @@ impl World {
         knobs.config.max_ttl_ms.unwrap_or(self.knobs.ttls_ms[1].min(most_ms))
     }
 
-    /// Whether the client has no guard for its only node, and stays away only from the holders that it has seen.
+    /// Whether the client stays away from the holders that it has seen, after a restart of its only node.
     pub fn goes_by_sightings(&self, client: usize) -> bool {
+        let guard = self.clients[client].knobs.config.restart_guard;
+        matches!(guard, RestartGuard::Auto | RestartGuard::Seen) && self.nodes.len() == 1
+    }
+
+    /// Whether that is all, and the client has no guard for the node itself.
+    fn goes_only_by_sightings(&self, client: usize) -> bool {
         self.clients[client].knobs.config.restart_guard == RestartGuard::Auto && self.nodes.len() == 1
     }
 
     /// Whether the client has only seen failovers with `min_replicas`, after which a missing key is a free lock.
     pub fn trusts_successors(&self, client: usize) -> bool {
         let is_confirmed = self.knobs.confirms && self.knobs.hides_one_in == 0;
-        is_confirmed && self.goes_by_sightings(client) && !self.clients[client].history.has_seen_restart
+        is_confirmed && self.goes_only_by_sightings(client) && !self.clients[client].history.has_seen_restart
     }
 
     /// A call has failed.
@@ -159,7 +165,7 @@ impl World {
 
     /// A client reads a reply. If it confirms a release on the connection of the grant, no restart lies between them.
     pub fn note_freed_lock(&mut self, client: usize, kind: RequestKind, reply: &Reply, about: Option<(u8, TokenId)>) {
-        let is_simple = self.knobs.kinds == Kinds::Plain && !self.knobs.confirms && self.goes_by_sightings(client);
+        let is_simple = self.knobs.kinds == Kinds::Plain && !self.knobs.confirms && self.goes_only_by_sightings(client);
         let Client { history, claims, .. } = &mut self.clients[client];
         match (kind, reply, about) {
             (RequestKind::Release, Reply::Done, Some((resource, token))) if is_simple => {

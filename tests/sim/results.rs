@@ -33,6 +33,7 @@ impl World {
             Err(failure) => {
                 self.check_failure(pending, failure);
                 self.check_late_grant(client, failure);
+                self.check_unreached_nodes(client, failure);
                 self.check_harmless_failure(client, pending, failure);
                 self.check_guards(client, pending, failure);
                 self.check_failover_cause(client, pending, failure);
@@ -147,6 +148,14 @@ impl World {
         let is_late = grants.count() >= self.quorum() && timely.count() < self.quorum();
         if is_late && failure.status == Status::NotAcquired && of.patient_reply_ms() > 0 {
             self.fail(REPORTS, format!("a free lock is reported as taken: {failure}"));
+        }
+    }
+
+    /// A node that the client has never reached cannot have said that a key is missing or has another owner.
+    fn check_unreached_nodes(&mut self, client: usize, failure: &Failure) {
+        let connected_ns = self.clients[client].history.connected_ns;
+        if failure.nodes.iter().any(|report| report.outcome == Outcome::NotMine && connected_ns[report.node] == 0) {
+            self.fail(REPORTS, format!("c{client} blames another owner for a node that is down: {failure}"));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Programs with particular habits, on the network of an ordinary day (`harmless.rs`). `busy.rs` checks what they are told.
 
+use redlock::core::config::{Patience, RestartGuard};
 use redlock::core::operation::{Completion, LeaseId, LockParams, Notice, OpId, Operation};
 use redlock::core::report::Failure;
 use redlock::core::time::NS_PER_MS;
@@ -17,6 +18,8 @@ const ROUND_S: u64 = 5;
 const ROUNDS: u64 = 40;
 /// Only one of this many rounds has a job if the program sleeps in between, which is for more than a minute.
 const SLEEPY_ROUNDS: u64 = 14;
+/// The TTL of the jobs that are granted too late.
+const LATE_TTL_MS: u64 = 10;
 /// More than a client remembers.
 const INNER_LOCKS: u32 = 10;
 /// The beginning of the names that only one thread ever wants. They are no resources, so the checks ignore them.
@@ -36,8 +39,11 @@ pub enum Workload {
     /// The same jobs as in `Cron`, on a single server that restarts without its data from time to time. A second
     /// thread of the holder's client is refused the lock.
     Restarts,
-    /// The same jobs, but with a wait, on a single server that is loading or busy from time to time.
+    /// The same jobs, but with a wait, on a single server that is loading or busy from time to time. The first
+    /// client watches its leases.
     Refusals,
+    /// One client runs the jobs of `Cron`, from so far away that every grant arrives after its TTL.
+    Late,
     /// The first client takes one lock again and again, and many other locks inside.
     Nested,
 }
@@ -77,11 +83,19 @@ impl Knobs {
         if self.node_count == 1 && !self.confirms && rng.one_in(2) {
             (self.workload, self.is_harmless) = (Restarts, false);
             self.clients.iter_mut().for_each(|client| client.workers = 2);
+            self.clients[0].config.restart_guard = rng.pick(&[RestartGuard::Auto, RestartGuard::Seen]);
             return (self.faults, self.fault_count) = (vec![Fault::RestartEmpty], 10);
         }
         if self.workload == Sleepy && self.node_count == 1 && !self.confirms && rng.one_in(2) {
             (self.workload, self.is_harmless, self.fault_ns) = (Refusals, false, [SECOND_NS / 2, 2 * SECOND_NS]);
+            self.clients[0].is_blocking = false;
             return (self.faults, self.fault_count) = (vec![Fault::Mood], 10);
+        }
+        if self.workload == Sleepy && !self.confirms && rng.one_in(4) {
+            (self.workload, self.is_harmless) = (Late, false);
+            self.clients[0].distance_ns = LATE_TTL_MS * NS_PER_MS;
+            self.clients[0].patience = rng.pick(&[Patience::None, Patience::Full]);
+            return self.clients.truncate(1);
         }
         if self.workload == Sleepy {
             // The stalls last longer than a call waits, but end before any connection would be abandoned.
@@ -111,7 +125,7 @@ impl World {
     pub fn next_step_ns(&mut self, client: usize, worker: usize) -> Option<u64> {
         match self.knobs.workload {
             Workload::Mixed | Workload::Hurried => None,
-            Workload::Cron | Workload::Sleepy | Workload::Restarts | Workload::Refusals => {
+            Workload::Cron | Workload::Sleepy | Workload::Restarts | Workload::Refusals | Workload::Late => {
                 Some((self.now / SECOND_NS + 1) * SECOND_NS)
             }
             Workload::Nested if client == 0 || self.clients[client].workers[worker].claim.is_some() => Some(self.now),
@@ -123,6 +137,10 @@ impl World {
     pub fn act_by_timetable(&mut self, client: usize, worker: usize) {
         let Worker { claim, rounds_left, .. } = self.clients[client].workers[worker];
         let (is_nested, (round, second)) = (self.knobs.workload == Workload::Nested, round_of(self.now));
+        if self.knobs.workload == Workload::Refusals && client == 0 {
+            // A holder that has forgotten to repeat its read has no deadline at which that would show.
+            self.check_repeated_reads(client);
+        }
         match claim {
             // A client that is still connecting cannot queue.
             _ if is_nested && round == 0 => {
@@ -153,7 +171,7 @@ impl World {
     fn job(&self) -> LockParams {
         LockParams {
             claim: Wanted::PLAIN.claim(false),
-            ttl_ms: self.knobs.ttls_ms[1],
+            ttl_ms: if self.knobs.workload == Workload::Late { LATE_TTL_MS } else { self.knobs.ttls_ms[1] },
             wait_ms: Some(0),
             retries: None,
             token: None,
@@ -185,6 +203,7 @@ impl World {
             }
         } else if second == 0 && self.knobs.workload == Workload::Refusals {
             params.wait_ms = Some(2_500);
+            params.notice = if client == 0 { Notice::AtOnce } else { Notice::Never };
         } else if second == 0 {
             params.retries = round.is_multiple_of(10).then_some(round / 10 % 2);
         } else if second != 2 || round as usize % self.clients.len() != client {
