@@ -72,3 +72,26 @@ func TestADeadlineDuringAnOutageIsANetError(t *testing.T) {
 		cancel()
 	}
 }
+
+func TestAContextThatEndsASingleTryIsAFault(t *testing.T) {
+	url, pause := pausableServer(t)
+	rs, expiry := New(NewPool(url)), WithExpiry(time.Minute)
+	defer rs.Close()
+	if err := rs.NewMutex(name(t)+"/other", expiry).Lock(); err != nil {
+		t.Fatal(err)
+	}
+	pause(time.Minute)
+	defer pause(0)
+	try, once := rs.NewMutex(name(t), expiry).TryLockContext, rs.NewMutex(name(t), expiry, WithTries(1)).LockContext
+	for _, lock := range []func(context.Context) error{try, once} {
+		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+		expectOutage(t, lock(ctx), true)
+		cancel()
+
+		ctx, cancel = context.WithCancel(context.Background())
+		cancel()
+		if err := lock(ctx); errors.Is(err, ErrFailed) || !errors.Is(err, context.Canceled) || !errors.As(err, new(*RedisError)) {
+			t.Error(err)
+		}
+	}
+}

@@ -339,3 +339,11 @@ func TestDeadServersAreNamed(t *testing.T) {
 		t.Error("locked nothing")
 	}
 }
+
+func TestExtendingAMutexThatNeverLockedGivesErrTaken(t *testing.T) {
+	ok, err := newRedsync(t).NewMutex(name(t)).Extend()
+	taken, isTaken := err.(*ErrTaken)
+	if ok || !isTaken || len(taken.Nodes) != len(pools(t)) || !errors.Is(err, ErrExtendFailed) || errors.Is(err, ErrFailed) {
+		t.Errorf("%v, %T: %v", ok, err, err)
+	}
+}
