@@ -39,9 +39,12 @@ def held(server: Any, name: str, timeout: float | None = 60) -> Lock:
     return lock
 
 
-@pytest.mark.parametrize("end", ["?socket_timeout=5#main", "?socket_connect_timeout=\n"])
-def test_a_timeout_in_a_url_is_read_as_redis_py_reads_it(end: str, name: str, urls: list[str]) -> None:
-    held(urls[0].partition("?")[0] + end, name).release()
+@pytest.mark.parametrize(("end", "least", "most"), [("?socket_timeout=0.5#main", 0.4, 4), ("?socket_connect_timeout=\n", 4.8, 8)])
+def test_a_timeout_in_a_url_is_read_as_redis_py_reads_it(end: str, least: float, most: float, name: str, proxy: Proxy) -> None:
+    lock = held(proxy.url + end, name)
+    proxy.pause(60_000)
+    with fails_after(least, most):
+        lock.reacquire()
 
 
 def test_a_repeated_extension_adds_its_time_once(name: str, proxy: Proxy) -> None:
