@@ -29,8 +29,9 @@ fn assert_misconfigured(url: String, words: &str) {
 #[test]
 fn plain_to_a_tls_port_and_tls_to_a_plain_port_are_told_apart() {
     let plain = Node::start(&[]);
+    // The timeout may be short, because a later attempt reads the probe's answer if that is late.
     assert_misconfigured(
-        format!("rediss://127.0.0.1:{}", plain.port()),
+        format!("rediss://127.0.0.1:{}?connect_timeout=200ms", plain.port()),
         "the port does not speak TLS: use redis:// instead of rediss://",
     );
     // Also in the first call of a handle that waits only for the connection.
