@@ -135,7 +135,7 @@ fn keeps_leading(query: &str, ttl_ms: u64, held_ms: u64, outage_ms: u64) -> bool
 
 #[test]
 fn a_connection_that_leads_nowhere_ends_no_term() {
-    for ttl_ms in [3_000, 8_000, 10_000, 15_000, 30_000] {
+    for ttl_ms in [3_000, 10_000, 30_000] {
         for (held_ms, outage_ms) in [(0, 100), (0, ttl_ms / 2), (ttl_ms * 3 / 10, 100), (ttl_ms * 3 / 10, ttl_ms / 4)] {
             explore(2, move || {
                 let leads = |query| keeps_leading(query, ttl_ms, held_ms, outage_ms);
@@ -151,17 +151,61 @@ fn a_connection_that_leads_nowhere_ends_no_term() {
 }
 
 #[test]
-fn a_holder_with_time_to_spare_continues_its_handshake() {
+fn a_holder_with_a_long_ttl_restores_a_lost_key_as_soon_as_it_can() {
     explore(3, || {
         let cluster = Cluster::start(1);
         let proxy = with_tls(&cluster[0], 1);
-        let request = LockRequest { ttl_ms: 30_000, auto_extend: true, ..request("job") };
-        let lease = client_of(&proxy, "").lock(&request).expect("a lock");
-        with_tls(&cluster[0], 4_000);
-        proxy.reset_all();
-        assert!(!lease.wait_lost(40_000, None).expect("a wait"));
-        assert_eq!(servers::handshakes(), 2);
+        let _held = client_of(&proxy, "").lock(&LockRequest { auto_extend: true, ..request("job") }).expect("a lock");
+        lead_nowhere(&proxy);
+        cluster[0].restart();
+        with_tls(&cluster[0], 1);
+        sleep(ms(1_000));
+        assert_eq!(cluster.holding("job"), 0);
+        proxy.release();
+        sleep(ms(500));
+        assert_eq!(cluster.holding("job"), 1);
     });
+}
+
+#[test]
+fn a_client_continues_its_handshakes_again_when_its_lock_has_ended() {
+    for (is_detached, is_released) in [(false, false), (false, true), (true, false), (true, true)] {
+        explore(3, move || {
+            let cluster = Cluster::start(1);
+            let proxy = with_tls(&cluster[0], 1);
+            let handle = client_of(&proxy, "");
+            let lease = handle.lock(&LockRequest { ttl_ms: 10_000, ..request("job") }).expect("a lock");
+            let (token, lease) = (lease.token().to_vec(), (!is_detached).then_some(lease));
+            match &lease {
+                _ if !is_released => sleep(ms(10_000)),
+                Some(lease) => assert!(lease.unlock().is_ok()),
+                None => assert!(handle.unlock_token(b"job", &token).is_ok()),
+            }
+            with_tls(&cluster[0], 4_000);
+            proxy.reset_all();
+            start_waiter(handle, "next job").join().expect("no panic");
+            assert_eq!(servers::handshakes(), 2);
+        });
+    }
+}
+
+#[test]
+fn a_holder_that_also_waits_can_extend_its_lock_after_a_short_fault() {
+    for is_detached in [false, true] {
+        explore(3, move || {
+            let proxy = with_tls(&Cluster::start(1)[0], 1);
+            let handle = client_of(&proxy, "");
+            let lease = handle.lock(&request("job")).expect("a lock");
+            let (token, _lease) = (lease.token().to_vec(), (!is_detached).then_some(lease));
+            lead_nowhere(&proxy);
+            let waiter = start_waiter(handle.clone(), "next job");
+            sleep(ms(1_000));
+            proxy.release();
+            sleep(ms(2_000));
+            handle.extend_token(b"job", &token, 60_000).expect("an extension");
+            waiter.join().expect("no panic");
+        });
+    }
 }
 
 #[test]

@@ -17,11 +17,8 @@ use crate::core::state::node::LinkState;
 use crate::core::state::ops::Op;
 use crate::core::state::pending::ReplyTo;
 use crate::core::state::round::Round;
-use crate::core::time::{NS_PER_MS, Now};
+use crate::core::time::Now;
 use crate::core::timeouts::Timeouts;
-
-/// After a failed connection attempt, a holder needs this long for the back-off, a new connection and an extension.
-const RECOVERY_MS: u64 = 2_000;
 
 impl Machine {
     /// Sets which timeouts may be exceeded when a quorum depends on it. In a new machine, all are exact.
@@ -116,16 +113,6 @@ impl Machine {
     #[must_use]
     pub fn needs_connection(&self, at: NodeId) -> bool {
         self.timeouts.patience == Patience::Full && !self.nodes[at].has_connection() && self.depends_on(at)
-    }
-
-    /// Whether a lease cannot afford to waste another connection attempt on this node. That is so if the lease, or its
-    /// key on the node, would enter the last third of its TTL, in which a leader stops. Examines all leases.
-    pub(crate) fn has_lease_running_short(&self, now: Now, at: NodeId) -> bool {
-        self.leases.values().filter(|lease| lease.goes_on(now)).any(|lease| {
-            let reserve_ms = lease.ttl_ms / 3 + self.timeouts.needed_connection_ms + RECOVERY_MS;
-            let limit_ns = now.lease_ns.saturating_add(reserve_ms.saturating_mul(NS_PER_MS));
-            lease.valid_until_ns() < limit_ns || (now.lease_ns..limit_ns).contains(&lease.bounds.of(at))
-        })
     }
 
     /// How long requests wait for the node's connection, unless the connection attempt fails earlier.

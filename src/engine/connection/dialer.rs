@@ -468,7 +468,7 @@ impl Dialer {
     /// redirection points. The new dialer logs in with the same credentials as this one.
     pub(super) fn for_importer(&self, place: &ServerAddress) -> Dialer {
         let login = Login { tracking: false, is_importer: true, ..self.login.clone() };
-        // Nobody would tell this dialer that a lease is running short.
+        // Nobody would tell this dialer that the program holds a lock.
         let timeouts = Timeouts { keeps_handshakes: false, ..self.timeouts };
         let dialer = Dialer::new(self.route.for_importer(place.clone()), login, timeouts);
         Dialer { renewal: self.renewal.for_importer(), abandoned_importer: self.abandoned_importer.clone(), ..dialer }

@@ -6,7 +6,7 @@
 //!
 //! Later attempts still ask the Sentinels or the cluster, resolve the host name and take its addresses in turn. Only an
 //! attempt that arrives at the address of a kept connection continues it. Nobody polls that connection in between, so
-//! it needs no thread or timer. `engine/state/urgency.rs` decides when a holder cannot wait for it.
+//! it needs no thread or timer. `engine/state/holding.rs` explains why a holder cannot wait for it.
 
 use std::net::SocketAddr;
 
