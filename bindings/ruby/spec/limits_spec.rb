@@ -12,7 +12,8 @@ RSpec.describe "With the default timeouts and a slow server" do
   # A patient call would outlast this pause.
   let(:pause_ms) { 900 }
 
-  after { client.close }
+  # The default timeout would end only a moment after the pause.
+  after { client.close(timeout: 15) }
 
   def now_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC, :millisecond)
 
