@@ -82,6 +82,9 @@ static void check_turn_is_kept(const std::string &name, Work lock_and_call)
     static std::atomic<int> signals{ 0 };
     signal(SIGUSR1, [](int) { ++signals; });
     const redlock::client c = patient(), later = patient(), holding = patient();
+    // An inspection waits for all connections. A waiter that lacks one may join a queue on another node.
+    for (const redlock::client *each : { &c, &later, &holding })
+        (void)each->inspect(name);
     const redlock::lease holder = holding.lock(name, seconds(60));
     std::atomic<bool> has_had_turn{ false };
     std::thread first([&] { lock_and_call(c, [&] { has_had_turn = true; }); });
