@@ -197,6 +197,7 @@ fn a_holder_that_also_waits_can_extend_its_lock_after_a_short_fault() {
             let handle = client_of(&proxy, "");
             let lease = handle.lock(&request("job")).expect("a lock");
             let (token, _lease) = (lease.token().to_vec(), (!is_detached).then_some(lease));
+            handle.unlock_token(b"expired job", &token).expect_err("another lock, which is not held");
             lead_nowhere(&proxy);
             let waiter = start_waiter(handle.clone(), "next job");
             sleep(ms(1_000));
@@ -296,7 +297,7 @@ fn a_close_ends_a_kept_connection() {
 }
 
 #[test]
-fn only_a_client_without_leases_stays_with_a_loading_server_after_a_slow_handshake() {
+fn only_a_client_without_locks_stays_with_a_loading_server_after_a_slow_handshake() {
     for (handshake_ms, is_holder, expected) in
         [(1, false, 10..=12), (200, false, 2..=3), (1_500, false, 1..=1), (200, true, 10..=12)]
     {

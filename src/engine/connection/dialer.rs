@@ -32,7 +32,7 @@ mod kept;
 mod phase;
 mod port_check;
 
-/// A client without leases stays with a loading server for this many times as long as its TLS connection took to make.
+/// A client without locks stays with a loading server for this many times as long as its TLS connection took to make.
 /// The handshakes of a fleet delay each other, so they then take a small share of the server's time, whatever its size.
 const STAY_FACTOR: u64 = 20;
 /// The longest such stay. The client must leave eventually, because the address may lead to another server by then.
@@ -61,7 +61,7 @@ pub(super) struct Made {
     pub(super) may_be_moving: bool,
     /// When to repeat the handshake, if a port check has logged in while the user had fewer permissions than before.
     pub(super) second_handshake_mono_ns: Option<u64>,
-    /// Until when a client without leases keeps this connection although the server is loading.
+    /// Until when a client without locks keeps this connection although the server is loading.
     pub(super) stays_until_mono_ns: u64,
 }
 

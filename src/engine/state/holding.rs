@@ -4,21 +4,28 @@
 //! server that is loading. But such a connection may lead nowhere while a new one would work. Even a holder with a long
 //! TTL cannot wait for it: the server may have lost the key, and another client can take the lock until it is restored.
 
+use std::hash::BuildHasher;
+
+use foldhash::quality::FixedState;
+
 use crate::core::machine::Machine;
-use crate::core::operation::Operation;
+use crate::core::operation::{LeaseId, Operation};
 use crate::core::time::{NS_PER_MS, Now};
 
 /// For how long a program counts as a holder after an inspection. The layer for redis-py begins each extension with
 /// one, and keeps trying for this long.
 const AFTER_INSPECTION_MS: u64 = 5_000;
 
-/// An estimate of the locks that the program holds by token, which the state machine does not know.
+/// The maximum number of locks whose release by token is noticed. Any further one counts until it expires.
+const BY_TOKEN_MAX: usize = 64;
+
+/// The locks that the program may hold by token, which the state machine does not know. Times are on the lease clock.
 #[derive(Default)]
 pub(super) struct Holding {
-    /// How many leases were freed while they were held, and have not been released by token since.
-    detached: usize,
-    /// When the last lock that is held by token expires, on the lease clock.
-    until_lease_ns: u64,
+    /// For each lock, a hash of its key and token, and when it expires.
+    by_token: Vec<(u64, u64)>,
+    /// Until when the program may hold a lock that is not in that list.
+    others_until_ns: u64,
 }
 
 impl Holding {
@@ -27,31 +34,36 @@ impl Holding {
     pub(super) fn note(&mut self, now: Now, operation: &Operation) {
         let after = |ms: u64| now.lease_ns.saturating_add(ms.saturating_mul(NS_PER_MS));
         match operation {
-            Operation::ExtendToken { ttl_ms, .. } => self.prolong(now, after(*ttl_ms)),
-            Operation::Inspect { .. } => self.prolong(now, after(AFTER_INSPECTION_MS)),
-            Operation::UnlockToken { .. } if self.detached > 1 => self.detached -= 1,
-            Operation::UnlockToken { .. } => *self = Holding::default(),
+            Operation::ExtendToken { key, token, ttl_ms } => self.set_expiry(now, key, token, after(*ttl_ms)),
+            Operation::UnlockToken { key, token } => self.set_expiry(now, key, token, 0),
+            Operation::Inspect { .. } => self.others_until_ns = self.others_until_ns.max(after(AFTER_INSPECTION_MS)),
             _ => {}
         }
     }
 
-    /// Records that the program has freed a lease without releasing it.
+    /// Records that the program is freeing a lease without releasing it.
     #[cold]
-    pub(super) fn note_detached(&mut self, now: Now, until_lease_ns: u64) {
-        self.prolong(now, until_lease_ns);
-        self.detached = self.detached.saturating_add(1);
+    pub(super) fn note_detached(&mut self, now: Now, machine: &Machine, lease: LeaseId, until_ns: u64) {
+        if let Some((key, token)) = machine.key_and_token(lease) {
+            self.set_expiry(now, key, token, until_ns);
+        }
     }
 
     /// Whether the program holds a lease, or may hold a lock by token.
     #[cold]
     pub(super) fn is_holder(&self, now: Now, machine: &Machine) -> bool {
-        now.lease_ns < self.until_lease_ns || machine.has_leases(now)
+        let until_ns = self.by_token.iter().map(|&(_, until_ns)| until_ns).fold(self.others_until_ns, u64::max);
+        now.lease_ns < until_ns || machine.has_leases(now)
     }
 
-    fn prolong(&mut self, now: Now, until_lease_ns: u64) {
-        if self.until_lease_ns <= now.lease_ns {
-            self.detached = 0;
+    #[inline(never)]
+    fn set_expiry(&mut self, now: Now, key: &[u8], token: &[u8], until_ns: u64) {
+        let hash = FixedState::default().hash_one((key, token));
+        self.by_token.retain(|&(other, other_until_ns)| other != hash && now.lease_ns < other_until_ns);
+        if self.by_token.len() < BY_TOKEN_MAX {
+            self.by_token.push((hash, until_ns));
+        } else {
+            self.others_until_ns = self.others_until_ns.max(until_ns);
         }
-        self.until_lease_ns = self.until_lease_ns.max(until_lease_ns);
     }
 }
