@@ -3,7 +3,6 @@
 use std::thread;
 use std::time::Duration;
 
-use super::replicas::await_replica;
 use crate::locking::*;
 use redlock::engine::{LockRequest, Redlock};
 use support::{Node, wait_for};
@@ -95,7 +94,7 @@ fn check_waiting(node: &Node, kind: &str, held: &LockRequest, wanted: &LockReque
 fn check(kind: &str, held: &LockRequest, wanted: &LockRequest) {
     let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
     let _replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
-    await_replica(&master);
+    master.await_replica();
     check_holding(&master, kind, held);
     check_waiting(&master, kind, held, wanted);
 }

@@ -10,22 +10,12 @@ use redlock::core::report::Status;
 use redlock::engine::{ExtraOptions, Lease, LockRequest, Options, Redlock};
 use support::{Node, Proxy, SOON, resource, wait_for};
 
-/// Starts a master and its replica. A master sends nothing new before the replica's first acknowledgement.
+/// Starts a master and its replica.
 fn pair() -> (Node, Node) {
     let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
     let replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
-    await_replica(&master);
+    master.await_replica();
     (master, replica)
-}
-
-/// Returns when a replica confirms the writes of this master, or of the one that has the slot of `{locks}`.
-pub fn await_replica(master: &Node) {
-    let confirms = || {
-        let mut conn = master.connect();
-        conn.query(&[b"SET", b"{locks}probe", b"1", b"PX", b"1"]).expect("a reply");
-        conn.query(&[b"WAIT", b"1", b"200"]).expect("a reply").text() == "1"
-    };
-    assert!(wait_for(Duration::from_secs(30), confirms), "no replica follows");
 }
 
 /// A node waits for its replicas for two seconds.
@@ -107,7 +97,7 @@ fn a_replaced_master_grants_nothing_and_is_left() {
     assert_eq!(new.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]), "OK");
     assert_eq!(new.cli(&["REPLICAOF", "NO", "ONE"]), "OK");
     let _its_replica = Node::start(&["--replicaof", "127.0.0.1", &new.port().to_string()]);
-    await_replica(&new);
+    new.await_replica();
     address.lead_to(new.port());
     let next = handle.lock(&request("next", 20_000)).expect("the new master grants it");
     assert_eq!(new.get("next").as_deref(), Some(next.token()));
@@ -173,7 +163,7 @@ fn the_first_call_after_a_planned_failover_finds_the_new_master() {
     let (extended, released) = (lock(&handles[0], "extended"), lock(&handles[1], "released"));
     assert_eq!(old.cli(&["FAILOVER"]), "OK");
     assert!(wait_for(Duration::from_secs(30), || new.cli(&["ROLE"]).contains("master")));
-    await_replica(&new);
+    new.await_replica();
     address.lead_to(new.port());
     extended.extend(TTL_MS).expect("repeated on the new master");
     released.unlock().expect("repeated on the new master");
@@ -253,7 +243,7 @@ fn promote(replica: &Node) -> Node {
     assert_eq!(replica.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]), "OK");
     assert_eq!(replica.cli(&["REPLICAOF", "NO", "ONE"]), "OK");
     let its_replica = Node::start(&["--replicaof", "127.0.0.1", &replica.port().to_string()]);
-    await_replica(replica);
+    replica.await_replica();
     its_replica
 }
 
@@ -263,11 +253,11 @@ fn single_attempts_leave_a_replaced_master_that_still_has_a_released_key() {
     let old = Node::start(&["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "50"]);
     let network = Proxy::to(old.port());
     let new = Node::start(&["--replicaof", "127.0.0.1", &network.port().to_string()]);
-    await_replica(&old);
+    old.await_replica();
     let address = Proxy::to(old.port());
     let scheduler = confirming(&[address.url()]);
     old.cli(&["SET", "report", "an earlier holder", "PX", "600000"]);
-    await_replica(&old);
+    old.await_replica();
     assert_eq!(scheduler.lock(&request("report", 0)).expect_err("held").status, Status::NotAcquired);
     network.hold_to_client();
     network.hold_to_server();

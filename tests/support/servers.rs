@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use std::{env, io, panic};
 
-use support::{Node, Reply, network, spawn, wait_for};
+use support::{Node, network, spawn, wait_for};
 
 /// How long the command may take to end after a signal.
 const GRACE: Duration = Duration::from_secs(5);
@@ -50,13 +50,7 @@ fn run_replicated(count: usize, command: &[OsString]) -> ExitCode {
     let masters = start(count, &["--repl-diskless-sync-delay", "0"]);
     let replica = |master: &Node| Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
     let _replicas: Vec<Node> = masters.iter().map(replica).collect();
-    // A replica that is listed as online may not have acknowledged anything yet.
-    let is_confirmed = |master: &Node| {
-        let mut connection = master.connect();
-        connection.query(&[b"SET", b"replicated", b"", b"PX", b"1"]).expect("a reply");
-        connection.query(&[b"WAIT", b"1", b"100"]).expect("a reply") == Reply::Int(1)
-    };
-    assert!(wait_for(Duration::from_secs(30), || masters.iter().all(is_confirmed)), "the replicas do not connect");
+    masters.iter().for_each(Node::await_replica);
     masters.iter().for_each(|master| drop(master.cli(&["CONFIG", "RESETSTAT"])));
     let status = run(&masters, command, &[("REDLOCK_MIN_REPLICAS", "1")]);
     let has_waited = |master: &Node| master.cli(&["INFO", "commandstats"]).contains("cmdstat_wait:");

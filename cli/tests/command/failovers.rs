@@ -17,7 +17,7 @@ struct Service {
 fn replica_of(master: &Node) -> Node {
     let replica =
         Node::start(&["--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", &master.port().to_string()]);
-    assert!(wait_for(SOON, || master.cli(&["INFO", "replication"]).contains("state=online")));
+    master.await_replica();
     replica
 }
 
