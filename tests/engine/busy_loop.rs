@@ -94,3 +94,30 @@ fn the_next_loop_is_woken_for_what_it_submits() {
         close(looping, &["job"]);
     });
 }
+
+/// A call may leave the sending to a thread that is about to enter, but not to one that sends nothing. The leader in
+/// this test sleeps for less time than an answer may take, so that nothing wakes it to send.
+#[test]
+fn calls_that_send_nothing_hold_up_nobody() {
+    let quiet_calls: [fn(&Redlock); 3] = [
+        |handle| _ = handle.timeout_ms().expect("a working handle"),
+        |handle| _ = handle.fd().expect("a descriptor"),
+        |handle| assert!(!matches!(handle.next_event().expect("a working handle"), Some(Event::Done { .. }))),
+    ];
+    explore(300, move || {
+        let options = Options { node_timeout_ms: 15_000, stall_timeout_ms: 15_000, ..Options::default() };
+        let handle = Redlock::new(&servers::urls(), &options).expect("valid URLs");
+        let held = handle.lock(&request("held")).expect("a lock");
+        let leader = thread::spawn(move || assert!(!held.wait_lost(5_000, None).expect("a wait")));
+        for call in quiet_calls {
+            thread::sleep(Duration::from_millis(SOON_MS));
+            let other = handle.clone();
+            let caller = thread::spawn(move || (0..10).for_each(|_| call(&other)));
+            let lease = within(SOON_MS, || handle.lock(&request("visited"))).expect("a lock");
+            within(SOON_MS, || lease.unlock()).expect("a release");
+            join([caller]);
+        }
+        join([leader]);
+        close(handle, &["visited"]);
+    });
+}

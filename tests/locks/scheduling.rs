@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::locking::*;
 use redlock::core::report::Status;
-use redlock::engine::{Event, LockRequest, Options};
+use redlock::engine::{LockRequest, Options};
 use support::{Cluster, SOON, wait_for};
 
 /// A leader must name a successor, even if the successor's own wait is cancelled at that moment.
@@ -81,36 +81,6 @@ fn is_any_driver_slow() -> bool {
     let mut stats = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("stat")).ok());
     // The nice value is the 17th field after the name (proc(5)).
     stats.any(|stat| stat.contains("(redlock-driver)") && stat.split(' ').nth(18) == Some("19"))
-}
-
-/// A call may leave the sending to a thread that is about to enter, but not to one that sends nothing. The leader in
-/// this test sleeps for less time than an answer may take, so that nothing wakes it to send.
-#[test]
-fn calls_that_send_nothing_hold_up_nobody() {
-    const LEADER_SLEEP_MS: i64 = 50_000;
-    let cluster = Cluster::start(3);
-    let handle = connect_with(&cluster.urls(), &short_options(3 * LEADER_SLEEP_MS as u64, 3 * LEADER_SLEEP_MS as u64));
-    let (held, is_over) = (lock(&handle, "held"), AtomicBool::new(false));
-    let took = thread::scope(|scope| {
-        let stop = OnDrop(|| is_over.store(true, Ordering::SeqCst));
-        scope.spawn(|| held.wait_lost(LEADER_SLEEP_MS, None).expect("a wait"));
-        for _ in 0..3 {
-            scope.spawn(|| {
-                while !is_over.load(Ordering::SeqCst) {
-                    let _ = (handle.timeout_ms().expect("live"), handle.fd().expect("live"));
-                    assert!(!matches!(handle.next_event().expect("live"), Some(Event::Done { .. })));
-                }
-            });
-        }
-        thread::sleep(Duration::from_millis(50));
-        let begun = Instant::now();
-        (0..50).for_each(|_| lock(&handle, "visited").unlock().expect("ours"));
-        drop(stop);
-        held.unlock().expect("ours");
-        begun.elapsed()
-    });
-    println!("50 pairs in {took:?}");
-    assert!(took < Duration::from_millis(LEADER_SLEEP_MS as u64 * 3 / 4), "{took:?}");
 }
 
 #[test]
