@@ -254,6 +254,63 @@ fn a_program_that_repeats_an_extension_gets_a_new_connection() {
 }
 
 #[test]
+fn a_short_fault_leaves_no_lock_behind_at_a_close() {
+    for is_by_token in [false, true] {
+        explore(3, move || {
+            let cluster = Cluster::start(1);
+            let proxy = with_tls(&cluster[0], 1);
+            let handle = client_of(&proxy, "");
+            let lease = handle.lock(&request("job")).expect("a lock");
+            lead_nowhere(&proxy);
+            sleep(ms(300));
+            let released = if is_by_token { handle.unlock_token(b"job", lease.token()) } else { lease.unlock() };
+            released.expect_err("no connection");
+            proxy.release();
+            handle.wait_ready(3_000, None).expect("a new connection");
+            handle.close(true, 1_000).expect("a confirmed release");
+            assert_eq!(cluster.holding("job"), 0);
+        });
+    }
+}
+
+#[test]
+fn a_release_that_stays_unconfirmed_causes_new_handshakes_only_for_a_while() {
+    explore(3, || {
+        let proxy = with_tls(&Cluster::start(1)[0], 1);
+        let handle = client_of(&proxy, "");
+        let lease = handle.lock(&LockRequest { ttl_ms: 600_000, ..request("job") }).expect("a lock");
+        lead_nowhere(&proxy);
+        lease.unlock().expect_err("no connection");
+        sleep(ms(15_000));
+        let before = servers::handshakes();
+        sleep(ms(30_000));
+        assert!((1..=3).contains(&(servers::handshakes() - before)), "{before}, then {}", servers::handshakes());
+    });
+}
+
+#[test]
+fn a_program_that_is_handed_a_token_leaves_a_connection_that_leads_nowhere() {
+    for (is_waiting, is_release) in [(false, false), (false, true), (true, false), (true, true)] {
+        explore(3, move || {
+            let proxy = with_tls(&Cluster::start(1)[0], 1);
+            let lease = client_of(&proxy, "").lock(&request("job")).expect("a lock");
+            lead_nowhere(&proxy);
+            let worker = client_of(&proxy, "");
+            fail_once(&worker);
+            let waiter = is_waiting.then(|| start_waiter(worker.clone(), "next job"));
+            proxy.release();
+            sleep(ms(1_500));
+            if is_release {
+                worker.unlock_token(b"job", lease.token()).expect("a release");
+            } else {
+                worker.extend_token(b"job", lease.token(), 60_000).expect("an extension");
+            }
+            crate::join(waiter);
+        });
+    }
+}
+
+#[test]
 fn a_kept_connection_that_has_ended_fails_no_call() {
     explore(5, || {
         let proxy = with_tls(&Cluster::start(1)[0], 1);

@@ -252,7 +252,7 @@ impl Dialer {
     }
 
     /// Gives an overdue connection attempt more time, once, if a quorum depends on it and there is nothing better to
-    /// try. Returns false if the attempt has failed.
+    /// try. Returns false if the attempt has failed, and then marks its connection to be kept if that is allowed.
     fn prolongs(&mut self) -> bool {
         let patient_ns = self.timeouts.needed_dial_ns();
         let may_help = self.is_needed && self.connect_timeout_ns < patient_ns && !self.route.has_another();

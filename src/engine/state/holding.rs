@@ -16,6 +16,11 @@ use crate::core::time::{NS_PER_MS, Now};
 /// one, and keeps trying for this long.
 const AFTER_INSPECTION_MS: u64 = 5_000;
 
+/// For how long a program counts as a holder after a release that is still unconfirmed. It may be about to exit, which
+/// would leave the lock taken. This is how long the CLI waits for a release in a failover. Without a limit, former
+/// holders could keep a server overloaded for their whole TTL.
+const AFTER_RELEASE_MS: u64 = 15_000;
+
 /// The maximum number of locks whose release by token is noticed. Any further one counts until it expires.
 const BY_TOKEN_MAX: usize = 64;
 
@@ -29,16 +34,18 @@ pub(super) struct Holding {
 }
 
 impl Holding {
-    /// Records an operation that the program has started.
+    /// Records an operation that the program has started. Returns true if it may have made the program a holder just
+    /// now, because a token can come from another process.
     #[inline]
-    pub(super) fn note(&mut self, now: Now, operation: &Operation) {
+    pub(super) fn note(&mut self, now: Now, operation: &Operation) -> bool {
         let after = |ms: u64| now.lease_ns.saturating_add(ms.saturating_mul(NS_PER_MS));
         match operation {
             Operation::ExtendToken { key, token, ttl_ms } => self.set_expiry(now, key, token, after(*ttl_ms)),
             Operation::UnlockToken { key, token } => self.set_expiry(now, key, token, 0),
             Operation::Inspect { .. } => self.others_until_ns = self.others_until_ns.max(after(AFTER_INSPECTION_MS)),
-            _ => {}
+            _ => return false,
         }
+        true
     }
 
     /// Records that the program is freeing a lease without releasing it.
@@ -49,11 +56,11 @@ impl Holding {
         }
     }
 
-    /// Whether the program holds a lease, or may hold a lock by token.
+    /// Whether the program holds a lease, may hold a lock by token, or is still releasing a lock.
     #[cold]
     pub(super) fn is_holder(&self, now: Now, machine: &Machine) -> bool {
         let until_ns = self.by_token.iter().map(|&(_, until_ns)| until_ns).fold(self.others_until_ns, u64::max);
-        now.lease_ns < until_ns || machine.has_leases(now)
+        now.lease_ns < until_ns || machine.has_leases(now) || machine.is_releasing(now, AFTER_RELEASE_MS * NS_PER_MS)
     }
 
     #[inline(never)]

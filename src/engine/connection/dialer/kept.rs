@@ -68,9 +68,12 @@ impl Dialer {
         is_due && !self.kept.connections.is_empty()
     }
 
-    /// Makes the next attempt open a new connection.
-    pub(in crate::engine) fn abandon_kept(&mut self) {
+    /// Gives up all kept connections. An attempt that is continuing one starts again.
+    pub(in crate::engine::connection) fn abandon_kept(&mut self, now: Now, registration: &mut Registration) {
         self.kept.abandon();
+        if self.kept.is_resumed() {
+            self.dial_again(now, registration);
+        }
     }
 
     /// Starts connecting. The stream stops if it arrives at the address of a kept connection.
