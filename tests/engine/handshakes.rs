@@ -274,6 +274,22 @@ fn a_short_fault_leaves_no_lock_behind_at_a_close() {
 }
 
 #[test]
+fn a_release_within_a_minimum_hold_time_gets_a_new_connection() {
+    explore(3, || {
+        let proxy = with_tls(&Cluster::start(1)[0], 1);
+        let request = LockRequest { ttl_ms: 30_000, min_hold_ms: 50_000, ..request("job") };
+        let lease = client_of(&proxy, "").lock(&request).expect("a lock");
+        lead_nowhere(&proxy);
+        sleep(ms(10));
+        lease.unlock_nowait().expect("an open handle");
+        sleep(ms(100));
+        proxy.release();
+        sleep(ms(3_000));
+        assert_eq!(servers::handshakes(), 3, "the first connection, one that leads nowhere, and a new one");
+    });
+}
+
+#[test]
 fn a_release_that_stays_unconfirmed_causes_new_handshakes_only_for_a_while() {
     explore(3, || {
         let proxy = with_tls(&Cluster::start(1)[0], 1);

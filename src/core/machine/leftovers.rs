@@ -121,8 +121,14 @@ impl Machine {
     /// count, unless the caller chose its token.
     pub(crate) fn is_releasing(&self, now: Now, within_ns: u64) -> bool {
         let is_recent = |release: &PendingRelease| now.mono_ns.saturating_sub(release.since_mono_ns) < within_ns;
-        let mut releases = self.nodes.iter().flat_map(Node::unconfirmed_releases);
-        releases.any(|release| is_recent(release) && (release.frees_lease(now) || release.is_callers_token))
+        // A failed attempt has neither a lease nor a minimum hold time.
+        let is_of_holder = |release: &PendingRelease| {
+            release.frees_lease(now) || release.claim.min_hold_ms() > 0 || release.is_callers_token
+        };
+        self.nodes
+            .iter()
+            .flat_map(Node::unconfirmed_releases)
+            .any(|release| is_recent(release) && is_of_holder(release))
     }
 
     /// Whether the nodes that owe such a release, and those that do not answer, rule out a quorum. If not, no lock is left.
