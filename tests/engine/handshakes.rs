@@ -289,6 +289,36 @@ fn a_release_within_a_minimum_hold_time_gets_a_new_connection() {
     });
 }
 
+/// If the program gave up and exited, the key would make all other machines skip the job.
+#[test]
+fn a_scheduled_job_whose_grant_is_lost_in_a_short_fault_still_runs() {
+    explore(3, || {
+        let cluster = Cluster::start(1);
+        let proxy = with_tls(&cluster[0], 1);
+        let handle = client_of(&proxy, "");
+        handle.wait_ready(3_000, None).expect("a connection");
+        proxy.drop_to_client();
+        let request = LockRequest { wait_ms: 5_000, min_hold_ms: 50_000, ..request("job") };
+        let job = thread::spawn(move || handle.lock(&request).map(drop));
+        sleep(ms(100));
+        assert_eq!(cluster.holding("job"), 1);
+        lead_nowhere(&proxy);
+        sleep(ms(1_000));
+        proxy.release();
+        job.join().expect("no panic").expect("a lock");
+    });
+}
+
+#[test]
+fn a_scheduled_job_whose_attempt_was_never_sent_continues_its_handshake() {
+    explore(3, || {
+        let proxy = with_tls(&Cluster::start(1)[0], 4_000);
+        let request = LockRequest { wait_ms: 5_000, min_hold_ms: 50_000, ..request("job") };
+        client_of(&proxy, "").lock(&request).expect("a lock");
+        assert_eq!(servers::handshakes(), 1);
+    });
+}
+
 #[test]
 fn a_release_that_stays_unconfirmed_causes_new_handshakes_only_for_a_while() {
     explore(3, || {
