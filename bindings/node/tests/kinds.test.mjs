@@ -34,21 +34,34 @@ test(
   }),
 );
 
+/**
+ * Requests many locks, and aborts when it has the first. Returns the names of those that it has given up.
+ * @param {import("libredlock").Client} client
+ * @param {string} name
+ */
+async function giveUpLocks(client, name) {
+  const controller = new AbortController();
+  // More than the addon reports with one call: the first result ends the wait for locks that are already granted.
+  const options = { ttl: 60_000, minHold: 60_000, signal: controller.signal };
+  const locks = Array.from({ length: 400 }, (_, i) => client.lock(`${name}-${i}`, options));
+  void locks[0]?.then(() => controller.abort());
+  // Before the first `await`, because a rejection without a handler fails the test.
+  const settled = Promise.allSettled(locks);
+  // The loop sends the requests, and is then busy until all servers have answered.
+  await new Promise(setImmediate);
+  await new Promise(setImmediate);
+  for (const end = performance.now() + 300; performance.now() < end; );
+  return (await settled).flatMap(({ status }, i) => (status === "rejected" ? [`${name}-${i}`] : []));
+}
+
 test(
   "a_lock_that_its_caller_gave_up_keeps_no_interval",
   withClient(async (client, name) => {
-    const controller = new AbortController();
-    // More than the addon reports with one call: the first result ends the wait for locks that are already granted.
-    const options = { ttl: 60_000, minHold: 60_000, signal: controller.signal };
-    const locks = Array.from({ length: 400 }, (_, i) => client.lock(`${name}-${i}`, options));
-    void locks[0]?.then(() => controller.abort());
-    // Before the first `await`, because a rejection without a handler fails the test.
-    const settled = Promise.allSettled(locks);
-    // The loop sends the requests, and is then busy until all servers have answered.
-    await new Promise(setImmediate);
-    await new Promise(setImmediate);
-    for (const end = performance.now() + 300; performance.now() < end; );
-    const given = (await settled).flatMap(({ status }, i) => (status === "rejected" ? [`${name}-${i}`] : []));
+    let given = await giveUpLocks(client, name);
+    // If the thread of the WebAssembly module was held up, it reports all locks at once, before the abort.
+    for (let round = 1; given.length === 0 && round < 20; round++) {
+      given = await giveUpLocks(client, `${name}-round-${round}`);
+    }
     assert.ok(given.length > 0);
     await Promise.all(given.map((name) => client.lock(name, { wait: 10_000 })));
   }),
