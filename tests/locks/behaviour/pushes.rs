@@ -182,11 +182,11 @@ fn servers_that_are_late_to_watch_a_key_are_relied_on_again() {
         assert!(wait_for(Duration::from_secs(20), is_late), "the keys are read again every two seconds");
         cluster.iter().for_each(Node::cont);
         assert!(wait_for(Duration::from_secs(5), || up_count(&waiter) == 3));
-        let sets = || cluster.iter().map(|node| calls(node, "set")).sum::<u64>();
+        let attempts = || waiter.stats().expect("live").attempts;
         let is_quiet = || {
-            let before = sets();
+            let before = attempts();
             thread::sleep(Duration::from_millis(500));
-            sets() == before
+            attempts() == before
         };
         assert!(wait_for(Duration::from_secs(10), is_quiet), "it tries again and again");
     });
