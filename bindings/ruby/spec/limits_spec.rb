@@ -12,8 +12,11 @@ RSpec.describe "With the default timeouts and a slow server" do
   # A patient call would outlast this pause.
   let(:pause_ms) { 900 }
 
-  # The default timeout would end only a moment after the pause.
-  after { client.close(timeout: 15) }
+  # A close gives up on a silent server only a moment after the pause. Its timeout helps only if a lock was granted.
+  after do
+    proxy.pause(0)
+    client.wait_ready.close(timeout: 15)
+  end
 
   def now_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC, :millisecond)
 
