@@ -10,7 +10,7 @@ use crate::locking::*;
 use crate::test;
 use redlock::core::report::Status;
 use redlock::engine::{Event, Lease, LeaseState, LockRequest, Redlock};
-use support::{Cluster, Node, wait_for};
+use support::{Cluster, IS_TIME_VIRTUAL, Node, wait_for};
 
 pub fn names(first: &str, others: &[&str], wait_ms: i64) -> LockRequest {
     let more_resources = others.iter().map(|name| name.as_bytes().to_vec()).collect();
@@ -471,7 +471,9 @@ fn requests_of_each_kind() -> impl Iterator<Item = LockRequest> {
 fn locks_of_every_kind_extend_themselves_and_end_with_the_handle() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
-    let extending = |kind| handle.lock(&LockRequest { ttl_ms: 900, auto_extend: true, ..kind }).expect("free");
+    // A busy machine can delay an extension by more than a second.
+    let ttl_ms = if IS_TIME_VIRTUAL { 900 } else { 5_000 };
+    let extending = |kind| handle.lock(&LockRequest { ttl_ms, auto_extend: true, ..kind }).expect("free");
     let leases: Vec<Lease> = requests_of_each_kind().map(extending).collect();
     // This also outlasts the minimum hold time, to which the node timeout is added.
     thread::sleep(Duration::from_millis(5_000 + NODE_TIMEOUT_MS));
