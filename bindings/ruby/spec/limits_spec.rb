@@ -107,7 +107,7 @@ RSpec.describe "With the default timeouts and a slow server" do
     unset = Redlock::FFI::Client.new("#{proxy.url}?read_timeout=0").wait_ready
     expect(ends_early? { unset.synchronize(name) { stall && raise(Timeout::Error) } }).to be true
   ensure
-    unset&.close
+    unset&.close(timeout: 15)
   end
 
   it "a release keeps an explicit timeout" do
