@@ -48,6 +48,31 @@ pub struct NodeStats {
     pub is_up: u64,
 }
 
+impl Stats {
+    /// Adds the counters of another master of the cluster, which is the handle's only node.
+    pub(crate) fn add(&mut self, more: &Stats) {
+        let Stats { attempts, acquired, contended, no_quorum, released, extended, lost, acquire_ns_sum, nodes } = more;
+        self.attempts += attempts;
+        self.acquired += acquired;
+        self.contended += contended;
+        self.no_quorum += no_quorum;
+        self.released += released;
+        self.extended += extended;
+        self.lost += lost;
+        self.acquire_ns_sum += acquire_ns_sum;
+        let NodeStats { requests, replies, timeouts, errors, reconnects, latency_ns_sum, pending_releases, is_up: _ } =
+            nodes[0];
+        let sum = &mut self.nodes[0];
+        sum.requests += requests;
+        sum.replies += replies;
+        sum.timeouts += timeouts;
+        sum.errors += errors;
+        sum.reconnects += reconnects;
+        sum.latency_ns_sum += latency_ns_sum;
+        sum.pending_releases += pending_releases;
+    }
+}
+
 impl Hash for NodeStats {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }

@@ -84,8 +84,10 @@ impl Machine {
         if is_current && has_failed {
             return Some(self.why_not_acquired(lock));
         }
+        let own_ttl_ms = self.own_ttl_ms(&lock.params);
+        let inherited = || self.inherited_doubt(now, &lock.params.claim, own_ttl_ms);
         let outcome = |node| match self.is_connected(node) {
-            true => self.doubt(now, node, self.own_ttl_ms(&lock.params)).map_or(Outcome::NotAwaited, Outcome::Guarded),
+            true => self.doubt(now, node, own_ttl_ms).or_else(inherited).map_or(Outcome::NotAwaited, Outcome::Guarded),
             false => Outcome::Failed(self.nodes[node].why_down()),
         };
         let reports = (0..self.nodes.len()).map(|node| NodeReport { node, outcome: outcome(node), elapsed_ns: 0 });

@@ -12,6 +12,7 @@
 use super::Machine;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, FaultKind, How, NodeId, Reply, Request, RequestKind, ServerInfo};
+use crate::core::slot;
 use crate::core::state::connection::Connection;
 use crate::core::state::node::Node;
 use crate::core::state::node_timers::NodeTimer;
@@ -86,7 +87,7 @@ impl Machine {
 
     /// Sets a dummy key beside the lock `key`. A `WAIT` follows, as after any lock request.
     pub(super) fn probe_replicas(&mut self, now: Now, at: NodeId, key: &[u8], token: Bytes) {
-        self.send(now, NodeSet::of(at), dummy_write(key, token), ReplyTo::Nobody);
+        self.send(now, NodeSet::of(at), dummy_write(&self.nodes[at], key, token), ReplyTo::Nobody);
     }
 
     /// Sets a dummy key on those of `nodes` that have `min_replicas`, unless their connections have written already. Call it
@@ -95,7 +96,7 @@ impl Machine {
     pub(super) fn write_once(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
             if !std::mem::replace(&mut self.nodes[node].connection.confirmations.has_written, true) {
-                let write = dummy_write(key, token.clone());
+                let write = dummy_write(&self.nodes[node], key, token.clone());
                 sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), write, ReplyTo::Nobody);
             }
         }
@@ -136,6 +137,8 @@ impl Machine {
     }
 }
 
-fn dummy_write(lock_key: &[u8], token: Bytes) -> Request {
-    Request::grant(How::Lock, Bytes::from([lock_key, PROBE_SUFFIX].concat()).into(), token, 1)
+/// With several masters, the dummy key must be in the lock's slot, or another master would have to write it.
+fn dummy_write(node: &Node, lock_key: &[u8], token: Bytes) -> Request {
+    let key = if node.is_shard { slot::beside(lock_key, PROBE_SUFFIX) } else { [lock_key, PROBE_SUFFIX].concat() };
+    Request::grant(How::Lock, Bytes::from(key).into(), token, 1)
 }

@@ -113,7 +113,7 @@ impl Machine {
     /// Applies the rules for chosen tokens to the earlier lease and the releases with this token, in case the library has
     /// generated it. Above all, a new master must not get those releases again, because they would delete the new key.
     pub(super) fn cede_token(&mut self, claim: &Claim, token: &Bytes) {
-        if self.callers_tokens.attempts == self.stats.attempts {
+        if self.callers_tokens.attempts == self.stats.attempts && !self.callers_tokens.has_adopted {
             // This handle has never generated a token.
             return;
         }

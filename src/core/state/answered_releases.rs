@@ -126,6 +126,23 @@ impl AnsweredReleases {
         self.retain_unfinished(|release| may_have_key(release, now));
     }
 
+    /// Removes and returns the releases for which `has_moved` is true. No `WAIT` at their next master can confirm what this
+    /// one has executed, so the unconfirmed ones are to be repeated there.
+    pub fn split_off(&mut self, has_moved: impl Fn(&PendingRelease) -> bool) -> AnsweredReleases {
+        let unconfirmed = self.uncovered.iter().chain(&self.to_repeat).filter(|release| has_moved(release));
+        let mut taken = AnsweredReleases { to_repeat: unconfirmed.cloned().collect(), ..AnsweredReleases::default() };
+        self.retain_unfinished(|release| !has_moved(release));
+        (taken.covered, self.covered) = self.covered.drain(..).partition(|release| has_moved(release));
+        taken
+    }
+
+    /// Adds the result of [`AnsweredReleases::split_off`] at another master.
+    pub fn append(&mut self, arrived: AnsweredReleases) {
+        let room = COVERED_MAX.saturating_sub(self.covered.len());
+        arrived.covered.into_iter().rev().take(room).for_each(|release| self.covered.push_front(release));
+        self.to_repeat.extend(arrived.to_repeat);
+    }
+
     /// Forgets all releases with this token.
     pub fn forget_token(&mut self, token: &Bytes) {
         self.covered.retain(|release| release.token != *token);

@@ -51,7 +51,7 @@ pub struct Process {
     /// The server has answered with MOVED: another server of its cluster now has the locks' hash slot.
     pub has_handed_over: bool,
     /// The server's id in its cluster; empty if it is in none.
-    member_id: String,
+    pub member_id: String,
     /// Why the server's `run_id` is unknown, as a text for messages; `None` if it is known. Without a `run_id`,
     /// restarts of the server cannot be detected.
     pub nameless: Option<&'static str>,

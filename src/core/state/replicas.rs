@@ -79,6 +79,15 @@ impl Confirmations {
         Some(heard)
     }
 
+    /// The answers that are held back, oldest first. `None` stands for a command that the node has refused.
+    pub fn replies(&self) -> impl Iterator<Item = Option<&Reply>> {
+        self.held.iter().filter_map(|heard| match heard {
+            Heard::Reply(reply) => Some(Some(reply)),
+            Heard::Retry(_) => Some(None),
+            Heard::Push(_) => None,
+        })
+    }
+
     /// The number of answers that have arrived, but are held back until the replicas confirm a granted lock. The
     /// requests that they answer still count as in flight, and are the oldest such requests.
     #[must_use]

@@ -80,6 +80,17 @@ impl Ttls {
         }
     }
 
+    /// Adds the long TTLs that the machine of another master has recorded.
+    pub fn append(&mut self, arrived: Ttls) {
+        for (name, arrived) in arrived.of_names {
+            let long = self.of_names.entry(name).or_insert(LongTtl { ttl_ms: 0, last_use: self.uses });
+            long.ttl_ms = long.ttl_ms.max(arrived.ttl_ms);
+        }
+        if self.of_names.len() > NAMES_MAX {
+            self.forget_some();
+        }
+    }
+
     /// Forgets the quarter of the recorded names that have the shortest TTLs. Finding them takes a pass over all names,
     /// so many are forgotten at once to make that pass rare.
     #[cold]

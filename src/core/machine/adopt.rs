@@ -1,0 +1,218 @@
+//! Continues the leases, releases and calls of hash slots that a cluster has moved to this master.
+//!
+//! The order matters. Releases go first, because they would otherwise delete or block a newer key. Then the keys of held
+//! leases are renewed, as after a failover. The calls come last, and begin again with the time that they have left.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use foldhash::fast::RandomState;
+
+use super::parcel::{MovedCall, Parcel, Renamed};
+use super::{Context, Machine};
+use crate::core::config::RestartGuard;
+use crate::core::operation::{LeaseId, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::request::{Fault, FaultKind, RequestKind};
+use crate::core::state::lease::{Lease, Stage};
+use crate::core::state::node::LinkState;
+use crate::core::state::node_timers::NodeTimer;
+use crate::core::state::ops::{ExtendOp, LockOp, Op};
+use crate::core::state::pending::{Pending, ReplyTo};
+use crate::core::state::releases::PendingRelease;
+use crate::core::state::round::Answer;
+use crate::core::state::search::SEARCH_INTERVAL_NS;
+use crate::core::state::timers::Sleeper;
+use crate::core::time::Now;
+
+/// The new id of each lease, by its old one.
+type LeaseIds = HashMap<LeaseId, LeaseId, RandomState>;
+
+impl Machine {
+    /// Continues what [`Machine::take`] has removed from a machine, which may be this one.
+    #[cold]
+    pub(crate) fn adopt(&mut self, cx: &mut Context<'_>, parcel: Parcel) -> Renamed {
+        let needs_server = self.needs_server_for(&parcel);
+        let Parcel {
+            is_intact,
+            leases,
+            releases,
+            answered_releases,
+            calls,
+            others,
+            sightings,
+            heritages,
+            ttls,
+            highest_fence,
+        } = parcel;
+        let (now, mut renamed) = (cx.now, Renamed::default());
+        self.heritages.append(heritages);
+        self.ttls.append(ttls);
+        self.highest_fence = self.highest_fence.max(highest_fence);
+        self.callers_tokens.has_adopted |= needs_server;
+        // If this master was promoted, it may have replaced the one that the client could not reach.
+        self.nodes[0].process.may_have_rival |= !is_intact;
+        if self.sightings.append(now, sightings) {
+            self.nodes[0].timers[NodeTimer::ReadRetry].within(now, 0);
+        }
+        if needs_server {
+            self.reach_for_quorum(now);
+        }
+
+        renamed.leases =
+            leases.into_iter().map(|(old, lease)| (old, self.adopt_lease(now, lease, is_intact))).collect();
+        for (release, call) in releases {
+            renamed.ops.extend(self.adopt_release(cx, release, call));
+        }
+        self.nodes[0].answered_releases.append(answered_releases);
+        if self.nodes[0].answered_releases.has_more_to_repeat() {
+            self.nodes[0].timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
+            self.repeat_releases(now, 0);
+        }
+        let left: Vec<_> = others.left_places.iter().map(|place| place.id.clone()).collect();
+        self.others.append(others);
+        self.waiting(cx).leave_again(|place| left.contains(&place.id));
+        self.continue_renewals(cx, 0);
+
+        let lease_ids: LeaseIds = renamed.leases.iter().copied().collect();
+        for call in calls {
+            let old = call.id;
+            renamed.ops.extend(self.adopt_call(cx, call, &lease_ids).map(|new| (old, new)));
+        }
+        self.run(cx);
+        renamed
+    }
+
+    /// Whether the machine must connect to its master, if it has not done so yet.
+    fn needs_server_for(&self, parcel: &Parcel) -> bool {
+        // These guards protect only against the restarts that the handle notices, or count from its first connection.
+        let must_watch = matches!(self.config.restart_guard, RestartGuard::Seen | RestartGuard::Strict);
+        let Parcel { leases, releases, answered_releases, calls, others, .. } = parcel;
+        let work = leases.len() + releases.len() + answered_releases.unfinished() + calls.len();
+        must_watch || work + others.left_places.len() > 0
+    }
+
+    /// Enters a lease. If it is held, its key counts as doubtful until this master has renewed it.
+    fn adopt_lease(&mut self, now: Now, lease: Lease, is_intact: bool) -> LeaseId {
+        // Every field is named, so that the author of a new one has to decide whether it is valid in another machine.
+        let Lease {
+            // These are ids of the old machine.
+            ops: _,
+            inquiry: _,
+            confirmed_extension: _,
+            // These describe the lock, wherever its key is.
+            claim: _,
+            token: _,
+            is_callers_token: _,
+            stage: _,
+            votes: _,
+            ttl_ms: _,
+            largest_ttl_ms: _,
+            bounds: _,
+            told_until_mono_ns: _,
+            traces: _,
+            fencing: _,
+            granted: _,
+            had_rivals: _,
+            alert: _,
+            auto: _,
+            trouble: _,
+        } = &lease;
+        // A lease that the promoted master has granted need not fear that master's predecessor (`Machine::lagging`).
+        let keeps_vote = is_intact && self.inherited_rival_left_ns(now, &lease.claim) > 0;
+        let id = self.leases.insert(Lease { ops: Vec::new(), inquiry: None, confirmed_extension: None, ..lease });
+        let lease = &mut self.leases[id];
+        if lease.is_callers_token {
+            self.callers_tokens.insert(&lease.claim, &lease.token, id);
+        }
+        if lease.stage != Stage::Held {
+            return id;
+        }
+        if !keeps_vote {
+            lease.votes.revise(0, Answer::Unasked);
+        }
+        lease.bounds.doubt(0);
+        self.resources.hold(&lease.claim, id);
+        if self.nodes[0].link() == LinkState::Up {
+            self.nodes[0].connection.renewals.to_renew.insert(id);
+        }
+        self.go_on_extending(id);
+        if self.leases[id].is_held(now) {
+            self.schedule_lease(now, id)
+        } else {
+            self.publish(now, id)
+        }
+        id
+    }
+
+    /// Sends a release again. Returns the old and the new id of the call that waits for it.
+    fn adopt_release(
+        &mut self,
+        cx: &mut Context<'_>,
+        release: Arc<PendingRelease>,
+        call: Option<(OpId, Op)>,
+    ) -> Option<(OpId, OpId)> {
+        let now = cx.now;
+        let Some((old, mut op)) = call else {
+            if !release.is_obsolete(now) {
+                self.clean_up(now, NodeSet::of(0), &release);
+            }
+            return None;
+        };
+        if let Op::ByToken(call) = &mut op {
+            call.own_lease = None;
+        }
+        let new = self.ops.insert(op);
+        let reply_to = ReplyTo::Release { op: Some(new), release };
+        let pending = Pending { reply_to, kind: RequestKind::Release, queued: now, sent_mono_ns: now.mono_ns };
+        self.repeat(cx, 0, pending, Fault::new(FaultKind::Refused, "the slot has moved"));
+        Some((old, new))
+    }
+
+    /// Lets a call begin again, and returns its new id.
+    fn adopt_call(&mut self, cx: &mut Context<'_>, call: MovedCall, lease_ids: &LeaseIds) -> Option<OpId> {
+        // A lease that its owner has freed gets an id that no machine knows.
+        let renamed = |lease| lease_ids.get(&lease).copied().unwrap_or_default();
+        Some(match call.op {
+            Op::Lock(lock) => self.adopt_lock(cx, lock),
+            Op::Extend(ExtendOp { lease, ttl_ms, .. }) => self.submit_extend(cx, renamed(lease), ttl_ms, false),
+            Op::ByToken(call) => self.submit_by_token(cx, call.claim.key().clone(), call.token, call.ttl_ms),
+            Op::Inspect(inspect) => self.submit_inspect(cx, &inspect.key),
+            Op::WaitLost { lease, is_due } => {
+                let op = self.add_loss_waiter(cx.now, renamed(lease), is_due.then_some(0));
+                self.timers.set(Sleeper::Op(op), call.due_mono_ns);
+                op
+            }
+            Op::Unlock(_) | Op::Ready { .. } => return None,
+        })
+    }
+
+    fn adopt_lock(&mut self, cx: &mut Context<'_>, lock: LockOp) -> OpId {
+        // Every field is named, so that the author of a new one has to decide whether it is valid in another machine.
+        let LockOp {
+            id: _,
+            // `Waiting::arrived` renews these.
+            phase: _,
+            key: _,
+            tickets: _,
+            // These describe the call, wherever its lock is.
+            params: _,
+            submitted: _,
+            attempts_left: _,
+            is_wait_from_retries: _,
+            is_queued: _,
+            slot: _,
+            free_slots: _,
+            tried_slots: _,
+            is_token_in_use: _,
+            closed: _,
+            lost_races: _,
+            lateness_ms: _,
+            last_votes: _,
+            holder: _,
+        } = &lock;
+        let op = self.ops.insert_with_key(|id| Op::Lock(LockOp { id, ..lock }));
+        self.wait(cx, op, |waiting, lock| waiting.arrived(lock));
+        op
+    }
+}

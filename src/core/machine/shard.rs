@@ -1,0 +1,200 @@
+//! What the router needs from the machine of one master of a cluster, besides `take.rs` and `adopt.rs`. Such a machine has
+//! a single node.
+
+use super::{Context, Machine};
+use crate::core::claim::Claim;
+use crate::core::operation::{Completion, LeaseId, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::request::{Bytes, Fault, ServerInfo};
+use crate::core::slot;
+use crate::core::state::lease::{Lease, Stage};
+use crate::core::state::node::Node;
+use crate::core::state::ops::{ExtendOp, Op};
+use crate::core::state::pending::{Parked, ReplyTo};
+use crate::core::time::Now;
+use crate::core::timeouts::Timeouts;
+
+/// The TTLs from which the restart guard takes its length. They are those of the whole handle, on whichever master it has
+/// used them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LongestTtls {
+    ordinary_ms: u64,
+    any_ms: u64,
+}
+
+/// How much a master matters to an operator. The handle's notes describe the one that matters most.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Concern {
+    Unused,
+    Sound,
+    Flawed,
+    Silent,
+    Failed,
+}
+
+impl Machine {
+    /// Makes this the machine of one of several masters, and returns one for another. That does not connect until a lock
+    /// needs it.
+    pub(crate) fn sibling(&mut self) -> Machine {
+        let mut sibling = Machine::with_timeouts(self.config.clone(), self.timeouts);
+        (self.nodes[0].is_shard, sibling.nodes[0].is_shard) = (true, true);
+        sibling.program_loop = self.program_loop.without_work();
+        (sibling.ttls, sibling.largest_ttl_ms) = (self.ttls.clone(), self.largest_ttl_ms);
+        sibling
+    }
+
+    /// Forgets the server, which has neither slots nor a connection any more.
+    pub(crate) fn forget_server(&mut self) {
+        let counters = self.nodes[0].counters;
+        (self.nodes[0], self.cleared) = (Node::new(self.config.limits), NodeSet::EMPTY);
+        (self.nodes[0].counters, self.nodes[0].is_shard) = (counters, true);
+    }
+
+    pub(crate) fn timeouts(&self) -> &Timeouts {
+        &self.timeouts
+    }
+
+    pub(crate) fn longest_ttls(&self) -> LongestTtls {
+        LongestTtls { ordinary_ms: self.ttls.of_all_ms, any_ms: self.largest_ttl_ms }
+    }
+
+    pub(crate) fn assume_ttls(&mut self, ttls: LongestTtls) {
+        self.ttls.of_all_ms = self.ttls.of_all_ms.max(ttls.ordinary_ms);
+        self.largest_ttl_ms = self.largest_ttl_ms.max(ttls.any_ms);
+    }
+
+    /// No operation or lease of this machine has ever had a larger index.
+    pub(crate) fn largest_index(&self) -> usize {
+        self.ops.capacity().max(self.leases.capacity())
+    }
+
+    /// The operations that a caller has begun.
+    pub(crate) fn calls(&self) -> impl Iterator<Item = OpId> {
+        self.ops_that(|op| !matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))).into_iter()
+    }
+
+    /// The leases that their owners have not freed, with their keys.
+    pub(crate) fn leases_with_keys(&self) -> impl Iterator<Item = (LeaseId, &Bytes)> {
+        let is_acquired = |(_, lease): &(LeaseId, &Lease)| !matches!(lease.stage, Stage::Attempt(_));
+        self.leases.iter().filter(is_acquired).map(|(id, lease)| (id, lease.claim.key()))
+    }
+
+    /// The key of the lock that an operation is about. `None` for the release of a lease, which no longer knows it.
+    pub(crate) fn key_of(&self, op: OpId) -> Option<&Bytes> {
+        match self.ops.get(op)? {
+            Op::Lock(lock) => Some(lock.params.claim.key()),
+            Op::ByToken(call) => Some(call.claim.key()),
+            Op::Inspect(inspect) => Some(&inspect.key),
+            Op::Extend(ExtendOp { lease, .. }) | Op::WaitLost { lease, .. } => self.key_of_lease(*lease),
+            Op::Unlock(_) | Op::Ready { .. } => None,
+        }
+    }
+
+    fn key_of_lease(&self, lease: LeaseId) -> Option<&Bytes> {
+        Some(self.leases.get(lease)?.claim.key())
+    }
+
+    /// What an operation wants to lock, and whether it wants a fencing token.
+    pub(crate) fn wish_of(&self, op: OpId) -> Option<(&Claim, bool)> {
+        let Op::Lock(lock) = self.ops.get(op)? else { return None };
+        Some((&lock.params.claim, lock.params.fence))
+    }
+
+    /// Who gets the master's next reply.
+    pub(super) fn next_recipient(&self) -> Option<&ReplyTo> {
+        let connection = &self.nodes[0].connection;
+        Some(&connection.in_flight.get(connection.confirmations.answers())?.reply_to)
+    }
+
+    /// The slot that the master's next reply is about. `None` if nothing depends on that reply. That is so for every
+    /// request that was in flight when its slot was taken away.
+    pub(crate) fn awaited_slot(&self) -> Option<slot::HashSlot> {
+        let key = match *self.next_recipient()? {
+            ReplyTo::Vote { lease, .. }
+            | ReplyTo::Renewal { lease, .. }
+            | ReplyTo::Extension { lease, .. }
+            | ReplyTo::Check(lease) => self.key_of_lease(lease),
+            ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) | ReplyTo::Ticket { op, .. } => self.key_of(op),
+            ReplyTo::Release { ref release, .. } => Some(release.claim.key()),
+            ReplyTo::LeftPlace(ref id) => {
+                self.others.left_places.iter().find(|place| place.id == *id).map(|place| &place.key)
+            }
+            ReplyTo::Abandoned(_)
+            | ReplyTo::Sighting(_)
+            | ReplyTo::Tracking
+            | ReplyTo::Waiters(_)
+            | ReplyTo::Nobody => None,
+        };
+        key.map(|key| slot::of(key))
+    }
+
+    /// Records that the master's next reply is MOVED. It may answer the connection's dummy write, which then has not counted.
+    pub(crate) fn note_redirection(&mut self) {
+        self.nodes[0].connection.confirmations.has_written = false;
+    }
+
+    /// Looks for the master again once the requests in flight are answered, because it has named an unknown server.
+    pub(crate) fn seek_master(&mut self, now: Now, why: Fault) {
+        self.nodes[0].leave_for_stranger(now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+    }
+
+    /// Lets requests wait in a machine that has no master. If they time out, they fail with `why`.
+    pub(crate) fn hold_requests(&mut self, why: Fault) {
+        self.nodes[0].hold_requests(why);
+    }
+
+    /// Fails the attempts that are waiting here although the time limit of their caller has passed.
+    pub(crate) fn fail_late_attempts(&mut self, cx: &mut Context<'_>) {
+        let limit_of = |reply_to: &ReplyTo| {
+            let ReplyTo::Vote { lease, .. } = *reply_to else { return None };
+            let Stage::Attempt(op) = self.leases.get(lease)?.stage else { return None };
+            let Op::Lock(lock) = self.ops.get(op)? else { return None };
+            lock.limit_mono_ns()
+        };
+        let is_late = |parked: &Parked| limit_of(&parked.reply_to).is_some_and(|limit| limit <= cx.now.mono_ns);
+        let late;
+        (late, self.nodes[0].parked) = std::mem::take(&mut self.nodes[0].parked).into_iter().partition(is_late);
+        for parked in late {
+            self.deliver_unasked(cx, 0, parked, self.nodes[0].why_down());
+        }
+        self.run(cx);
+    }
+
+    /// Whether the master cannot have lost keys since the machine last spoke to it, given that it now describes itself with
+    /// `info`. `None`: only another server could be asked.
+    pub(crate) fn is_intact(&self, info: Option<&ServerInfo>) -> bool {
+        self.nodes[0].connections == 0 || info.is_some_and(|info| self.nodes[0].is_same_process(info))
+    }
+
+    /// Whether no request is unanswered or yet to be sent.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.nodes[0].is_idle()
+    }
+
+    pub(crate) fn has_output(&self) -> bool {
+        !self.out.is_empty()
+    }
+
+    /// The operations that wait for a connection.
+    pub(crate) fn waits_for_connections(&self) -> impl Iterator<Item = OpId> {
+        self.ops_that(|op| matches!(op, Op::Ready { .. })).into_iter()
+    }
+
+    /// Ends a wait for a connection, because another master has one.
+    pub(crate) fn declare_ready(&mut self, op: OpId) {
+        self.complete(op, Ok(Completion::Done));
+    }
+
+    pub(crate) fn concern(&self, now: Now) -> Concern {
+        let node = &self.nodes[0];
+        if !node.has_connection() {
+            if node.last_fault.is_some() { Concern::Failed } else { Concern::Unused }
+        } else if node.is_suspect() {
+            Concern::Silent
+        } else if node.process.shortfall.is_some() || self.flaw(now, 0).is_some() {
+            Concern::Flawed
+        } else {
+            Concern::Sound
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Removes what belongs to hash slots that a cluster has moved to another master.
+//!
+//! Requests for these slots may still be in flight. They stay in line, but nobody waits for their answers any more,
+//! because their operations and leases are gone. The old master answers them with MOVED. If the slot has returned to it by
+//! then, it executes them instead. That leaves no key behind, because every abandoned attempt is followed by its release.
+
+use super::parcel::{Departure, MovedCall, Parcel};
+use super::{Context, Machine};
+use crate::core::operation::{LeaseId, OpId};
+use crate::core::request::{Bytes, Reply};
+use crate::core::slot;
+use crate::core::state::lease::Lease;
+use crate::core::state::ops::{ExtendOp, Op, Phase};
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::timers::Sleeper;
+
+impl Machine {
+    /// Removes everything that belongs to the slots of `departure`, for [`Machine::adopt`].
+    #[cold]
+    pub(crate) fn take(&mut self, cx: &mut Context<'_>, departure: Departure<'_>) -> Parcel {
+        let Departure { slots, ops, leases, is_intact, redirection } = departure;
+        let has_moved = |key: &Bytes| slots.binary_search(&slot::of(key)).is_ok();
+        let bequest = self.bequest(cx.now, is_intact);
+        let mut sightings = self.sightings.split_off(has_moved);
+        if !is_intact {
+            let ttl_ms = self.config.max_ttl_ms.unwrap_or(self.largest_ttl_ms);
+            sightings.restarted(cx.now.mono_ns, ttl_ms, |key| !self.resources.waiting(key).is_empty());
+        }
+        // The calls come first, because ending their attempts adds releases.
+        self.note_redirected_vote(redirection);
+        let calls = self.take_calls(cx, ops);
+        let leases = leases.into_iter().filter_map(|id| Some((id, self.take_lease(cx, id)?))).collect();
+        let (releases, mut answered_releases) = self.nodes[0].take_releases(&has_moved, redirection);
+        if !is_intact {
+            answered_releases.repeat_all();
+        }
+        let mut with_call = |op: Option<OpId>| Some((op?, self.take_op(op?)?.op));
+        let releases = releases.into_iter().map(|(release, op)| (release, with_call(op))).collect();
+
+        // Every field is named, so that the author of a new one has to decide whether it moves with a slot.
+        let Machine {
+            others,
+            heritages,
+            ttls,
+            highest_fence,
+            // These were taken above.
+            nodes: _,
+            ops: _,
+            leases: _,
+            sightings: _,
+            // These refer to operations and leases. The next machine enters them anew, and outdated entries do no harm.
+            resources: _,
+            timers: _,
+            callers_tokens: _,
+            extending: _,
+            token_extensions: _,
+            runnable: _,
+            extended_alone: _,
+            // The router keeps these the same in all machines.
+            config: _,
+            timeouts: _,
+            quorum: _,
+            replicated: _,
+            program_loop: _,
+            largest_ttl_ms: _,
+            // These describe the master or its machine, and stay.
+            cleared: _,
+            announced: _,
+            stats: _,
+            out: _,
+            lease_ahead_ns: _,
+            leapt_mono_ns: _,
+        } = self;
+        Parcel {
+            is_intact,
+            leases,
+            releases,
+            answered_releases,
+            calls,
+            others: others.split_off(has_moved),
+            sightings,
+            heritages: heritages.split_off(slots, bequest),
+            ttls: ttls.clone(),
+            highest_fence: *highest_fence,
+        }
+    }
+
+    /// If the redirected request is the only one of its attempt, the attempt has set no key, and needs no release.
+    fn note_redirected_vote(&mut self, redirection: Option<&Reply>) {
+        if let (Some(Reply::Refused(_)), Some(&ReplyTo::Vote { lease, .. })) = (redirection, self.next_recipient())
+            && let Some(attempt) = self.leases.get_mut(lease).filter(|lease| lease.granted.is_empty())
+        {
+            attempt.deny(0);
+        }
+    }
+
+    /// Removes those of `ops` that can begin again elsewhere.
+    fn take_calls(&mut self, cx: &mut Context<'_>, ops: Vec<OpId>) -> Vec<MovedCall> {
+        let mut calls = Vec::new();
+        for op in ops {
+            match self.ops.get(op) {
+                Some(Op::Lock(lock)) if lock.is_queued => {
+                    let claim = lock.params.claim.clone();
+                    while let Some(first) = self.resources.first(&claim) {
+                        self.resources.leave(&claim, first);
+                        calls.extend(self.take_lock(cx, first));
+                    }
+                }
+                Some(Op::Lock(_)) => calls.extend(self.take_lock(cx, op)),
+                // A release travels with its request.
+                Some(Op::ByToken(call)) if call.ttl_ms.is_none() && call.search.is_none() => {}
+                Some(Op::Unlock(_) | Op::Ready { .. }) | None => {}
+                Some(Op::ByToken(_) | Op::Extend(_) | Op::Inspect(_) | Op::WaitLost { .. }) => {
+                    calls.extend(self.take_op(op));
+                }
+            }
+        }
+        calls
+    }
+
+    /// Removes a lock operation. It keeps its places in the lock's queues, because those have moved with the slot.
+    fn take_lock(&mut self, cx: &mut Context<'_>, op: OpId) -> Option<MovedCall> {
+        self.timers.set(Sleeper::Ticket(op), None);
+        let call = self.take_op(op)?;
+        if let Op::Lock(lock) = &call.op
+            && let Phase::Voting(attempt) = lock.phase
+        {
+            self.abandon(cx, attempt);
+        }
+        Some(call)
+    }
+
+    fn take_op(&mut self, id: OpId) -> Option<MovedCall> {
+        let due_mono_ns = self.timers.of(Sleeper::Op(id));
+        self.timers.set(Sleeper::Op(id), None);
+        Some(MovedCall { id, op: self.ops.remove(id)?, due_mono_ns })
+    }
+
+    /// Removes a lease. An automatic extension in progress is dropped, and becomes due again.
+    fn take_lease(&mut self, cx: &Context<'_>, id: LeaseId) -> Option<Lease> {
+        let mut lease = self.remove_lease(id)?;
+        self.timers.set(Sleeper::Lease(id), None);
+        self.resources.let_go(&lease.claim, id);
+        for &op in &lease.ops {
+            if matches!(self.ops.get(op), Some(Op::Extend(ExtendOp { is_automatic: true, .. }))) {
+                self.take_op(op);
+            }
+        }
+        if let Some(auto) = &mut lease.auto
+            && auto.op.take().is_some()
+        {
+            auto.next_mono_ns = cx.now.mono_ns;
+        }
+        Some(lease)
+    }
+}

@@ -1,0 +1,127 @@
+//! The hash slots into which a cluster divides its keys, as in "Key distribution model" and "Hash tags" of
+//! <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>.
+
+use super::claim::Claim;
+
+/// The number of a hash slot.
+pub type HashSlot = u16;
+
+/// How many hash slots a cluster has.
+pub const HASH_SLOTS: HashSlot = 16_384;
+
+/// What to do if the names of a multi-lock are in different slots, even if one server has them all.
+pub(crate) const SEVERAL_SLOTS: &str = "in cluster mode, names that are locked together need the same hash tag, such as \
+    {stock}:a and {stock}:b; rename existing locks in two steps (see \"Changing the key prefix\" in docs/operating.md)";
+
+/// The CRC-16/XMODEM of each byte.
+static CRC: [u16; 256] = {
+    let (mut table, mut byte) = ([0; 256], 0);
+    while byte < 256 {
+        let (mut crc, mut bit) = ((byte as u16) << 8, 0);
+        while bit < 8 {
+            crc = if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
+            bit += 1;
+        }
+        table[byte] = crc;
+        byte += 1;
+    }
+    table
+};
+
+fn crc_after(crc: u16, bytes: &[u8]) -> u16 {
+    bytes.iter().fold(crc, |crc, &byte| (crc << 8) ^ CRC[usize::from((crc >> 8) as u8 ^ byte)])
+}
+
+/// Returns the hash tag of a key, which alone determines its slot: the text between the first `{` and the first `}`
+/// after it, unless that text is empty.
+#[must_use]
+pub fn tag(key: &[u8]) -> Option<&[u8]> {
+    let begin = key.iter().position(|&byte| byte == b'{')? + 1;
+    let length = key[begin..].iter().position(|&byte| byte == b'}')?;
+    Some(&key[begin..begin + length]).filter(|tag| !tag.is_empty())
+}
+
+/// Returns the hash slot of a key.
+#[must_use]
+pub fn of(key: &[u8]) -> HashSlot {
+    crc_after(0, tag(key).unwrap_or(key)) % HASH_SLOTS
+}
+
+/// Whether the additional keys of a lock, such as its queue, are in the lock's slot. They have the lock's tag, or else
+/// its whole key as their tag. That fails for a key with a `}` but no tag, because the `}` would end the tag early.
+#[must_use]
+pub fn has_additional_keys(key: &[u8]) -> bool {
+    tag(key).is_some() || !key.contains(&b'}')
+}
+
+/// Returns a key that is in the slot of `key`, and ends with `suffix` or a variation of it. `suffix` has no braces, and
+/// at least five bytes.
+pub(crate) fn beside(key: &[u8], suffix: &[u8]) -> Vec<u8> {
+    if tag(key).is_some() {
+        return [key, suffix].concat();
+    }
+    if has_additional_keys(key) {
+        return [b"{", key, b"}", suffix].concat();
+    }
+    // No tag leads to this slot, so the last five bytes are varied until the whole key does.
+    let mut name = [key, &suffix[..suffix.len() - 5]].concat();
+    let (wanted, crc) = (of(key), crc_after(0, &name));
+    let mut endings = (0..1 << 20).map(|number: u32| [0, 4, 8, 12, 16].map(|bit| b'K' + (number >> bit & 15) as u8));
+    name.extend(endings.find(|ending| crc_after(crc, ending) % HASH_SLOTS == wanted).into_iter().flatten());
+    name
+}
+
+/// Says why a cluster cannot grant this lock, if its keys would be in several slots.
+#[must_use]
+pub fn obstacle(claim: &Claim, is_fenced: bool) -> Option<String> {
+    if claim.has_parts() && claim.names().skip(1).any(|name| of(name) != of(claim.key())) {
+        return Some(SEVERAL_SLOTS.to_owned());
+    }
+    let features =
+        [(is_fenced, "a fencing token"), (claim.is_shared(), "a read lock"), (claim.limit() > 0, "a semaphore")];
+    let (_, feature) = features.into_iter().find(|&(is_used, _)| is_used)?;
+    claim.names().any(|name| !has_additional_keys(name)).then(|| {
+        format!(
+            "in cluster mode, {feature} needs further keys in the slot of its name, which is impossible for a name that has \
+             a }} but no hash tag; remove the }}, or add a hash tag such as {{stock}}"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::claim::Wish;
+
+    #[test]
+    fn slots_are_those_of_the_servers() {
+        assert_eq!(of(b"123456789"), 0x31c3);
+        assert_eq!([of(b"locks"), of(b"a{locks}:b")], [1236; 2]);
+        assert_ne!(of(b"a}b"), of(b"{a}b}"));
+    }
+
+    #[test]
+    fn every_key_has_a_neighbour_in_its_slot() {
+        let odd =
+            (0..100).flat_map(|number| [format!("a}}{number}"), format!("{{}}{number}"), format!("}}{{{number}")]);
+        for key in ["a", "{a}b", "a{b"].map(String::from).into_iter().chain(odd) {
+            let neighbour = beside(key.as_bytes(), b":neighbour");
+            assert_eq!(of(&neighbour), of(key.as_bytes()), "{key}");
+            assert!(neighbour.len() >= key.len() + b":neighbour".len(), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_lock_whose_keys_would_be_in_several_slots_is_refused_with_its_cause() {
+        let why = |names: &[&str], wish: Wish| {
+            let (names, is_fenced) = (names.iter().map(|name| name.as_bytes().into()).collect(), wish.is_fenced);
+            obstacle(&Wish { names, ..wish }.claim().expect("valid"), is_fenced).unwrap_or_default()
+        };
+        assert!(why(&["a", "b"], Wish::default()).contains("the same hash tag"));
+        assert_eq!(why(&["{x}a", "{x}b"], Wish { is_fenced: true, ..Wish::default() }), "");
+        assert_eq!(why(&["a}b"], Wish { min_hold_ms: 1, ..Wish::default() }), "");
+        assert!(why(&["a}b"], Wish { is_fenced: true, ..Wish::default() }).contains("a fencing token needs"));
+        assert!(why(&["a}b"], Wish { is_shared: true, ..Wish::default() }).contains("a read lock needs"));
+        assert!(why(&["{}b"], Wish { limit: Some(2), ..Wish::default() }).contains("a semaphore needs"));
+    }
+}

@@ -1,0 +1,76 @@
+//! The doubts that a hash slot brings from its former master. They apply to that slot alone, so that one slot from a
+//! restarted master does not block all locks of the master that receives it.
+
+use std::collections::BTreeMap;
+
+use crate::core::slot::{self, HashSlot};
+
+/// What is doubted about one slot. All times are on the wait clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Heritage {
+    /// Set if a former master may have forgotten leases.
+    pub restart: Option<Restart>,
+    /// Until this time, the master before a promoted one may still grant the slot's locks.
+    pub rival_until_mono_ns: u64,
+}
+
+/// A restart or a failover to which the restart guard applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Restart {
+    /// The time from which the guard's wait counts. It is negative if the server is older than the wait clock.
+    pub since_mono_ns: i64,
+    /// The wait for ordinary TTLs is over, so only longer ones and minimum hold times still have to wait.
+    pub is_cleared: bool,
+}
+
+impl Heritage {
+    /// Combines two sets of doubts into one that is as strict as both.
+    #[must_use]
+    pub fn and(self, other: Heritage) -> Heritage {
+        let both = |one: Restart, two: Restart| Restart {
+            since_mono_ns: one.since_mono_ns.max(two.since_mono_ns),
+            is_cleared: one.is_cleared && two.is_cleared,
+        };
+        Heritage {
+            restart: self.restart.into_iter().chain(other.restart).reduce(both),
+            rival_until_mono_ns: self.rival_until_mono_ns.max(other.rival_until_mono_ns),
+        }
+    }
+}
+
+/// The slots about which there are doubts. Usually there are none.
+#[derive(Debug, Clone, Default, Hash)]
+pub struct Heritages(BTreeMap<HashSlot, Heritage>);
+
+impl Heritages {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The doubts about the slot of this key.
+    #[must_use]
+    pub fn of(&self, key: &[u8]) -> Option<&Heritage> {
+        if self.0.is_empty() { None } else { self.0.get(&slot::of(key)) }
+    }
+
+    /// Removes the doubts about `slots`, and returns them with `more` added.
+    pub fn split_off(&mut self, slots: &[HashSlot], more: Heritage) -> Heritages {
+        let mut taken = Heritages::default();
+        for &slot in slots {
+            let heritage = self.0.remove(&slot).unwrap_or_default().and(more);
+            if heritage != Heritage::default() {
+                taken.0.insert(slot, heritage);
+            }
+        }
+        taken
+    }
+
+    /// Adds the doubts about slots that have arrived.
+    pub fn append(&mut self, arrived: Heritages) {
+        for (slot, heritage) in arrived.0 {
+            let known = self.0.entry(slot).or_default();
+            *known = known.and(heritage);
+        }
+    }
+}
