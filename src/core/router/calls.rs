@@ -1,0 +1,149 @@
+//! What a host asks of the router, and what it gets back. These types mirror those of `operation.rs`, but with ids that
+//! stay the same when a hash slot moves. So the compiler refuses a machine's id in place of the router's.
+
+use slotmap::{Key, new_key_type};
+
+use crate::core::operation::{Completion, LeaseId, LeaseView, LockParams, NodeView, OpId, Operation, Output};
+use crate::core::quorum::NodeSet;
+use crate::core::report::Failure;
+use crate::core::request::{Bytes, Request};
+
+new_key_type! {
+    /// Identifies an operation in progress, whichever machine runs it.
+    pub struct CallId;
+    /// Identifies a lease, whichever machine has it.
+    pub struct HoldId;
+}
+
+/// The number of a connection: that of a node or, in a cluster of several masters, that of a master.
+pub type LinkId = usize;
+
+/// An [`Operation`] for the router.
+#[derive(Debug, Clone)]
+pub enum Call {
+    Lock(LockParams),
+    Unlock { lease: HoldId },
+    Extend { lease: HoldId, ttl_ms: u64 },
+    UnlockToken { key: Bytes, token: Bytes },
+    ExtendToken { key: Bytes, token: Bytes, ttl_ms: u64 },
+    Inspect { key: Bytes },
+    WaitLost { lease: HoldId, wait_ms: Option<u64> },
+    Ready { wait_ms: Option<u64> },
+}
+
+/// An [`Output`] of the router.
+#[derive(Debug, Clone)]
+pub enum Action {
+    /// The request goes to the link `first + node` for each of `nodes`.
+    Send {
+        first: LinkId,
+        nodes: NodeSet,
+        request: Request,
+    },
+    Reset {
+        link: LinkId,
+    },
+    Dial {
+        link: LinkId,
+    },
+    Completed {
+        call: CallId,
+        result: Result<Answer, Failure>,
+    },
+    Extended {
+        lease: HoldId,
+        result: Result<(), Failure>,
+    },
+    Lease {
+        lease: HoldId,
+        view: LeaseView,
+    },
+}
+
+/// A [`Completion`] of the router.
+#[derive(Debug, Clone)]
+pub enum Answer {
+    Locked { lease: HoldId, key: Bytes, token: Bytes, fence: Option<u64>, view: LeaseView },
+    Done,
+    Inspected(Vec<NodeView>),
+}
+
+/// An output that [`Emitted::action`] converts where the host matches on it, so that the conversion costs no copy.
+#[derive(Debug, Clone)]
+pub struct Emitted {
+    /// The link of the machine's first node.
+    pub(super) first: LinkId,
+    /// Its ids are already the router's.
+    pub(super) output: Output,
+}
+
+impl Emitted {
+    #[inline(always)]
+    #[must_use]
+    pub fn action(self) -> Action {
+        let first = self.first;
+        match self.output {
+            Output::Send { nodes, request } => Action::Send { first, nodes, request },
+            Output::Reset { node } => Action::Reset { link: first + node },
+            Output::Dial { node } => Action::Dial { link: first + node },
+            Output::Completed { op, result } => Action::Completed { call: recast(op), result: result.map(answer) },
+            Output::Extended { lease, result } => Action::Extended { lease: recast(lease), result },
+            Output::Lease { lease, view } => Action::Lease { lease: recast(lease), view },
+        }
+    }
+}
+
+#[inline(always)]
+fn answer(completion: Completion) -> Answer {
+    match completion {
+        Completion::Locked { lease, key, token, fence, view } => {
+            Answer::Locked { lease: recast(lease), key, token, fence, view }
+        }
+        Completion::Done => Answer::Done,
+        Completion::Inspected(views) => Answer::Inspected(views),
+    }
+}
+
+impl Call {
+    /// Converts the call for a machine. `own` returns that machine's id of a lease.
+    #[inline(always)]
+    pub(super) fn operation(self, own: impl FnOnce(HoldId) -> LeaseId) -> Operation {
+        match self {
+            Call::Lock(params) => Operation::Lock(params),
+            Call::Unlock { lease } => Operation::Unlock { lease: own(lease) },
+            Call::Extend { lease, ttl_ms } => Operation::Extend { lease: own(lease), ttl_ms },
+            Call::UnlockToken { key, token } => Operation::UnlockToken { key, token },
+            Call::ExtendToken { key, token, ttl_ms } => Operation::ExtendToken { key, token, ttl_ms },
+            Call::Inspect { key } => Operation::Inspect { key },
+            Call::WaitLost { lease, wait_ms } => Operation::WaitLost { lease: own(lease), wait_ms },
+            Call::Ready { wait_ms } => Operation::Ready { wait_ms },
+        }
+    }
+}
+
+/// The other type of the same id.
+pub(super) trait Twin: Key {
+    type Other: Key;
+}
+
+impl Twin for OpId {
+    type Other = CallId;
+}
+
+impl Twin for CallId {
+    type Other = OpId;
+}
+
+impl Twin for LeaseId {
+    type Other = HoldId;
+}
+
+impl Twin for HoldId {
+    type Other = LeaseId;
+}
+
+/// Changes only the type of an id. As long as there is one machine, the router uses the numbers of its ids.
+#[inline(always)]
+pub(super) fn recast<K: Twin>(id: K) -> K::Other {
+    id.data().into()
+}

@@ -1,0 +1,91 @@
+//! Notices that masters redirect a slot in a circle, and decides for how long the slot then waits between tries.
+//!
+//! A short circle is normal: the old master may give a slot up a moment before the new one knows that it has it. So calls
+//! wait for as long as they would wait for a connection, and fail only after that.
+
+use std::collections::BTreeMap;
+
+use super::calls::LinkId;
+use crate::core::slot::HashSlot;
+use crate::core::time::{NS_PER_MS, Now};
+use crate::core::timeouts::Timeouts;
+
+/// This many redirections in a row are followed at once. A slot may have moved twice since the client last used it.
+const HOPS_AT_ONCE: u32 = 2;
+
+/// The first pause, which doubles with each further redirection, and the longest.
+const PAUSE_MIN_MS: u64 = 5;
+const PAUSE_MAX_MS: u64 = 250;
+
+/// The redirections of one slot since a master last answered a request for it. All times are on the wait clock.
+#[derive(Debug, Clone, Default)]
+struct Chase {
+    hops: u32,
+    /// From when calls fail instead of waiting. `None` before the first pause.
+    hopeless_mono_ns: Option<u64>,
+    /// When the chase is forgotten, unless it goes on.
+    expiry_mono_ns: u64,
+    /// While the slot waits: until when, and which master is tried next.
+    pause: Option<(u64, LinkId)>,
+}
+
+/// What to do about a redirection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pursuit {
+    Follow,
+    /// The slot waits, with its calls.
+    Pause,
+    /// The slot waits, and the calls that need an answer now fail.
+    Fail,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Chases(BTreeMap<HashSlot, Chase>);
+
+impl Chases {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Records that the slot was redirected to the master `to`.
+    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, to: LinkId) -> Pursuit {
+        self.forget_old(now);
+        let chase = self.0.entry(slot).or_default();
+        chase.hops = chase.hops.saturating_add(1);
+        // The next redirection may come after a pause, a new connection and a reply.
+        let hop_ms = PAUSE_MAX_MS.saturating_add(timeouts.needed_connection_ms).saturating_add(timeouts.stall_ms);
+        chase.expiry_mono_ns = now.mono_after_ms(hop_ms);
+        let Some(pauses) = chase.hops.checked_sub(HOPS_AT_ONCE + 1) else { return Pursuit::Follow };
+        let pause_ns = (PAUSE_MIN_MS << pauses.min(16)).min(PAUSE_MAX_MS) * NS_PER_MS;
+        chase.pause = Some((now.mono_ns.saturating_add(pause_ns), to));
+        let hopeless_mono_ns = *chase.hopeless_mono_ns.get_or_insert(now.mono_after_ms(timeouts.needed_connection_ms));
+        if now.mono_ns < hopeless_mono_ns { Pursuit::Pause } else { Pursuit::Fail }
+    }
+
+    /// Records that a master has answered a request for `slot` with something other than MOVED.
+    pub(super) fn answered(&mut self, now: Now, slot: Option<HashSlot>) {
+        self.0.retain(|its, chase| chase.pause.is_some() || Some(*its) != slot && now.mono_ns < chase.expiry_mono_ns);
+    }
+
+    fn forget_old(&mut self, now: Now) {
+        self.answered(now, None);
+    }
+
+    /// When the next pause ends.
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        self.0.values().filter_map(|chase| Some(chase.pause?.0)).min()
+    }
+
+    /// Ends one pause that is over. Returns its slot, and the master to try.
+    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, LinkId)> {
+        self.0.iter_mut().find_map(|(slot, chase)| {
+            let (_, to) = chase.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
+            Some((*slot, to))
+        })
+    }
+
+    /// A slot that is waiting to be tried on this master.
+    pub(super) fn bound_for(&self, master: LinkId) -> Option<HashSlot> {
+        self.0.iter().find(|(_, chase)| chase.pause.is_some_and(|(_, to)| to == master)).map(|(slot, _)| *slot)
+    }
+}

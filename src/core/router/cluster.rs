@@ -1,0 +1,296 @@
+//! The machines of a cluster's masters. This file picks the machine for each call and input, and collects their outputs.
+
+use std::collections::VecDeque;
+
+use super::calls::{Call, CallId, Emitted, HoldId, LinkId, recast};
+use super::chases::Chases;
+use super::ids::{Ids, Place};
+use super::links::LinkSet;
+use super::naming;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{Completion, Input, LeaseId, OpId, Output};
+use crate::core::report::{Failure, NodeReport, Outcome, Status};
+use crate::core::request::{Fault, FaultKind};
+use crate::core::slot::{self, HASH_SLOTS, HashSlot};
+use crate::core::time::Now;
+
+/// Stands for the waiting room where the number of a master is expected.
+pub(super) const ROOM: LinkId = u8::MAX as LinkId;
+
+#[derive(Debug, Clone)]
+pub(super) struct Master {
+    pub(super) machine: Machine,
+    /// Its host and port, for messages.
+    pub(super) address: Box<str>,
+    /// A slot has arrived since the host last asked this master for its slots.
+    pub(super) has_arrivals: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Cluster {
+    /// Each has the number of its link.
+    pub(super) masters: Vec<Master>,
+    /// The waiting room: a machine without a connection, in which slots wait while their masters redirect in a circle.
+    pub(super) room: Master,
+    /// The master of each slot, or [`ROOM`].
+    pub(super) owners: Box<[u8]>,
+    pub(super) calls: Ids<OpId>,
+    pub(super) leases: Ids<LeaseId>,
+    pub(super) chases: Chases,
+    /// The calls that wait for a connection to any master.
+    pub(super) awaiting_any: Vec<CallId>,
+    /// How often the client has reconnected to the masters that it has forgotten.
+    pub(super) former_reconnects: u64,
+    /// The masters whose machines may have outputs.
+    touched: LinkSet,
+    /// Outputs that were collected early, because their ids were about to change.
+    out: VecDeque<Emitted>,
+}
+
+impl Master {
+    pub(super) fn new(machine: Machine) -> Master {
+        Master { machine, address: Box::default(), has_arrivals: false }
+    }
+}
+
+impl Cluster {
+    /// Makes `first` the machine of the first master, which has all slots so far. Its ids stay valid.
+    pub(super) fn new(cx: &mut Context<'_>, mut first: Machine) -> Cluster {
+        let out = std::iter::from_fn(|| first.poll_output()).map(|output| Emitted { first: 0, output }).collect();
+        let slot_of = |op| first.key_of(op).map(|key| slot::of(key));
+        let calls = Ids::new(first.largest_index(), first.calls().map(|op| (op, slot_of(op))));
+        let leases =
+            Ids::new(first.largest_index(), first.leases_with_keys().map(|(id, key)| (id, Some(slot::of(key)))));
+        let obstacle = |op| first.wish_of(op).and_then(|(claim, is_fenced)| slot::obstacle(claim, is_fenced));
+        let impossible: Vec<_> = first.operations().filter_map(|op| Some((op, obstacle(op)?))).collect();
+        let mut cluster = Cluster {
+            awaiting_any: first.waits_for_connections().map(recast).collect(),
+            room: Master::new(first.sibling()),
+            masters: vec![Master::new(first)],
+            owners: vec![0; HASH_SLOTS.into()].into(),
+            calls,
+            leases,
+            chases: Chases::default(),
+            former_reconnects: 0,
+            touched: LinkSet::default(),
+            out,
+        };
+        for (op, why) in impossible {
+            cluster.refuse(recast(op), why);
+            cluster.machine(0).handle(cx, Input::Cancel { op, status: Status::Config });
+        }
+        cluster
+    }
+
+    pub(super) fn master(&self, number: LinkId) -> &Master {
+        self.masters.get(number).unwrap_or(&self.room)
+    }
+
+    /// The machine of a master, for a call that may cause outputs.
+    pub(super) fn machine(&mut self, number: LinkId) -> &mut Machine {
+        let Some(master) = self.masters.get_mut(number) else { return &mut self.room.machine };
+        self.touched.insert(number);
+        &mut master.machine
+    }
+
+    /// All masters with their numbers, and then the waiting room.
+    pub(super) fn all(&self) -> impl Iterator<Item = (LinkId, &Master)> {
+        self.masters.iter().enumerate().chain([(ROOM, &self.room)])
+    }
+
+    /// Calls `visit` with each machine. The waiting room's is the last.
+    #[inline(never)]
+    pub(super) fn each(&mut self, visit: &mut dyn FnMut(&mut Machine)) {
+        for (number, master) in self.masters.iter_mut().enumerate() {
+            visit(&mut master.machine);
+            if master.machine.has_output() {
+                self.touched.insert(number);
+            }
+        }
+        visit(&mut self.room.machine);
+    }
+
+    #[inline(never)]
+    pub(super) fn any(&self, is: &dyn Fn(&Machine) -> bool) -> bool {
+        self.all().any(|(_, master)| is(&master.machine))
+    }
+
+    #[inline(never)]
+    pub(super) fn min(&self, time: &dyn Fn(&Machine) -> Option<u64>) -> Option<u64> {
+        self.all().filter_map(|(_, master)| time(&master.machine)).min()
+    }
+
+    pub(super) fn owner(&self, slot: HashSlot) -> LinkId {
+        self.owners[usize::from(slot)].into()
+    }
+
+    #[inline(never)]
+    pub(super) fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
+        let by_key = |key: &[u8]| {
+            let slot = slot::of(key);
+            Place { master: self.owner(slot), own: LeaseId::default(), slot: Some(slot) }
+        };
+        let Place { master, own: lease, slot } = match &call {
+            Call::Lock(params) => match slot::obstacle(&params.claim, params.fence) {
+                None => by_key(params.claim.key()),
+                Some(why) => {
+                    let id = self.calls.mint(Place::default());
+                    self.refuse(id, why);
+                    return id;
+                }
+            },
+            Call::UnlockToken { key, .. } | Call::ExtendToken { key, .. } | Call::Inspect { key } => by_key(key),
+            Call::Unlock { lease } | Call::Extend { lease, .. } | Call::WaitLost { lease, .. } => {
+                self.leases.place(*lease)
+            }
+            Call::Ready { .. } => Place { master: self.readiest(cx.now), ..Place::default() },
+        };
+        let is_ready = matches!(call, Call::Ready { .. });
+        let machine = self.machine(master);
+        let ttls = machine.longest_ttls();
+        let own = machine.submit(cx, call.operation(|_| lease));
+        let longer = machine.longest_ttls();
+        if longer != ttls {
+            self.each(&mut |machine| machine.assume_ttls(longer));
+        }
+        let id = self.calls.mint(Place { master, own, slot });
+        if is_ready {
+            self.awaiting_any.push(id);
+        }
+        id
+    }
+
+    /// Ends a call for a lock that no cluster can grant. No machine's result for it gets through afterwards.
+    fn refuse(&mut self, call: CallId, why: String) {
+        self.calls.remove(call);
+        let outcome = Outcome::Failed(Fault::new(FaultKind::Permanent, why));
+        let failure = Failure::of(Status::Config, vec![NodeReport { node: 0, outcome, elapsed_ns: 0 }]);
+        self.out.push_back(Emitted { first: 0, output: Output::Completed { op: recast(call), result: Err(failure) } });
+    }
+
+    /// The master that is most likely to be connected soon, for a call that waits for any of them.
+    fn readiest(&self, now: Now) -> LinkId {
+        let rank = |&(number, master): &(LinkId, &Master)| {
+            let machine = &master.machine;
+            (!machine.is_connected(0), !self.has_slots(number), machine.concern(now), !machine.is_connecting())
+        };
+        self.masters.iter().enumerate().min_by_key(rank).map_or(0, |(number, _)| number)
+    }
+
+    pub(super) fn has_slots(&self, master: LinkId) -> bool {
+        self.last_slot(master).is_some()
+    }
+
+    /// One of the master's slots, which may be waiting to be tried there.
+    pub(super) fn last_slot(&self, master: LinkId) -> Option<HashSlot> {
+        let owned = (0..HASH_SLOTS).rfind(|&slot| self.owner(slot) == master);
+        owned.or_else(|| self.chases.bound_for(master))
+    }
+
+    /// The `node` in `input` is a link.
+    #[inline(never)]
+    pub(super) fn handle(&mut self, cx: &mut Context<'_>, mut input: Input) {
+        let master = match &mut input {
+            Input::Dialing { node }
+            | Input::Up { node, .. }
+            | Input::Aside { node, .. }
+            | Input::Down { node, .. }
+            | Input::Rephrase { node, .. }
+            | Input::Reply { node, .. }
+            | Input::Push { node, .. } => std::mem::take(node),
+            Input::Tick => return self.tick(cx),
+            Input::Cancel { .. } | Input::Expired { .. } => return debug_assert!(false, "an id of some machine"),
+        };
+        if matches!(input, Input::Reply { .. }) && !self.chases.is_empty() {
+            self.chases.answered(cx.now, self.masters[master].machine.awaited_slot());
+        }
+        let is_up = matches!(input, Input::Up { .. });
+        self.pass(cx, master, input);
+        if is_up && self.masters[master].machine.is_connected(0) {
+            for call in std::mem::take(&mut self.awaiting_any) {
+                let Place { master, own, .. } = self.calls.place(call);
+                self.machine(master).declare_ready(own);
+            }
+        }
+    }
+
+    /// Passes an input to one machine. Not inlined, because [`Machine::handle`] is.
+    #[inline(never)]
+    pub(super) fn pass(&mut self, cx: &mut Context<'_>, master: LinkId, input: Input) {
+        self.machine(master).handle(cx, input);
+    }
+
+    fn tick(&mut self, cx: &mut Context<'_>) {
+        self.end_pauses(cx);
+        for master in (0..self.masters.len()).chain([ROOM]) {
+            if self.master(master).machine.is_due(cx.now) {
+                self.pass(cx, master, Input::Tick);
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, now: &dyn Fn() -> Now, lease: HoldId) {
+        let Place { master, own, .. } = self.leases.place(lease);
+        self.machine(master).forget(now, own);
+        self.leases.remove(lease);
+    }
+
+    #[inline(never)]
+    pub(super) fn poll_output(&mut self) -> Option<Emitted> {
+        self.out.pop_front().or_else(|| self.next_output())
+    }
+
+    /// Collects the outputs of all machines, so that none is left that has an id from before a move.
+    pub(super) fn collect_outputs(&mut self) {
+        while let Some(emitted) = self.next_output() {
+            self.out.push_back(emitted);
+        }
+    }
+
+    fn next_output(&mut self) -> Option<Emitted> {
+        loop {
+            let master = self.touched.iter().next().unwrap_or(ROOM);
+            let Some(output) = self.machine(master).poll_output() else {
+                if master == ROOM {
+                    return None;
+                }
+                self.touched.remove(master);
+                continue;
+            };
+            if let Some(output) = self.publish(master, output) {
+                return Some(Emitted { first: master, output });
+            }
+        }
+    }
+
+    /// Puts the router's ids and the master's address into a machine's output. `None`: the host has no use for the output,
+    /// for example because it is about a lease that its owner has freed.
+    fn publish(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
+        match &mut output {
+            Output::Completed { op, result } => {
+                let call = self.calls.public(master, *op)?;
+                let slot = self.calls.remove(call);
+                *op = recast(call);
+                self.awaiting_any.retain(|&other| other != call);
+                let address = &self.master(master).address;
+                match result {
+                    Ok(Completion::Locked { lease, .. }) => {
+                        *lease = recast(self.leases.mint(Place { master, own: *lease, slot }));
+                    }
+                    Ok(Completion::Done | Completion::Inspected(_)) => {}
+                    Err(failure) => naming::name_in_failure(failure, address),
+                }
+            }
+            Output::Extended { lease, result } => {
+                *lease = recast(self.leases.public(master, *lease)?);
+                if let Err(failure) = result {
+                    naming::name_in_failure(failure, &self.master(master).address);
+                }
+            }
+            Output::Lease { lease, .. } => *lease = recast(self.leases.public(master, *lease)?),
+            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } if master == ROOM => return None,
+            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } => {}
+        }
+        Some(output)
+    }
+}

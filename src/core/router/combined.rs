@@ -1,0 +1,269 @@
+//! The router's answers for the handle as a whole. To a caller, a cluster is one node: its counters are the sums of those
+//! of its masters, and its state is that of the master which matters most to an operator.
+
+use super::calls::{CallId, HoldId, LinkId, recast};
+use super::cluster::Master;
+use super::{Machines, Router, naming};
+use crate::core::claim::Claim;
+use crate::core::machine::Machine;
+use crate::core::machine::census::Census;
+use crate::core::machine::closing::Closing;
+use crate::core::machine::leftovers::Leftovers;
+use crate::core::machine::notes::Flaw;
+use crate::core::operation::{LeaseId, OpId};
+use crate::core::request::NodeId;
+use crate::core::stats::Stats;
+use crate::core::time::Now;
+
+impl Router {
+    /// Whether something is true of any machine.
+    #[inline(always)]
+    pub fn any(&self, is: impl Fn(&Machine) -> bool) -> bool {
+        match &self.0 {
+            Machines::One(machine) => is(machine),
+            Machines::Cluster(cluster) => cluster.any(&is),
+        }
+    }
+
+    /// The earliest of the times that the machines return.
+    #[inline(always)]
+    pub fn min(&self, time: impl Fn(&Machine) -> Option<u64>) -> Option<u64> {
+        match &self.0 {
+            Machines::One(machine) => time(machine),
+            Machines::Cluster(cluster) => cluster.min(&time),
+        }
+    }
+
+    /// Calls `visit` with each machine. That must not begin an operation, which would have no id in the router.
+    #[inline(always)]
+    pub fn each(&mut self, mut visit: impl FnMut(&mut Machine)) {
+        match &mut self.0 {
+            Machines::One(machine) => visit(machine),
+            Machines::Cluster(cluster) => cluster.each(&mut visit),
+        }
+    }
+
+    /// Each machine with its number, and with the address to name in messages.
+    fn all(&self) -> impl Iterator<Item = (LinkId, &Machine, &str)> {
+        let (one, cluster) = match &self.0 {
+            Machines::One(machine) => (Some((0, machine, "")), None),
+            Machines::Cluster(cluster) => (None, Some(cluster.all())),
+        };
+        let of_masters = cluster.into_iter().flatten();
+        one.into_iter().chain(of_masters.map(|(number, Master { machine, address, .. })| (number, machine, &**address)))
+    }
+
+    #[inline(always)]
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<u64> {
+        match &self.0 {
+            Machines::One(machine) => machine.next_deadline(),
+            Machines::Cluster(cluster) => {
+                cluster.min(&Machine::next_deadline).into_iter().chain(cluster.chases.next_deadline()).min()
+            }
+        }
+    }
+
+    #[inline(always)]
+    #[must_use]
+    pub fn is_due(&self, now: Now) -> bool {
+        match &self.0 {
+            Machines::One(machine) => machine.is_due(now),
+            Machines::Cluster(cluster) => {
+                cluster.any(&|machine| machine.is_due(now))
+                    || cluster.chases.next_deadline().is_some_and(|due| due <= now.mono_ns)
+            }
+        }
+    }
+
+    #[inline(always)]
+    #[must_use]
+    pub fn has_unfinished_work(&self) -> bool {
+        self.any(Machine::has_unfinished_work)
+    }
+
+    pub fn has_leases_that_extend(&mut self) -> bool {
+        let mut has_any = false;
+        self.each(|machine| has_any = has_any || machine.has_leases_that_extend());
+        has_any
+    }
+
+    #[inline(always)]
+    pub fn take_first_extension(&mut self) -> Option<u64> {
+        let mut first = None;
+        self.each(|machine| first = first.into_iter().chain(machine.take_first_extension()).min());
+        first
+    }
+
+    fn public_call(&self, master: LinkId, own: OpId) -> Option<CallId> {
+        let Machines::Cluster(cluster) = &self.0 else { return Some(recast(own)) };
+        cluster.calls.public(master, own)
+    }
+
+    fn leases(&self, list: impl Fn(&Machine) -> Vec<LeaseId>) -> Vec<HoldId> {
+        let public = |master, own| match &self.0 {
+            Machines::One(_) => Some(recast(own)),
+            Machines::Cluster(cluster) => cluster.leases.public(master, own),
+        };
+        let own = self.all().flat_map(|(master, machine, _)| list(machine).into_iter().map(move |own| (master, own)));
+        own.filter_map(|(master, own)| public(master, own)).collect()
+    }
+
+    #[must_use]
+    pub fn held_leases(&self, now: Now) -> Vec<HoldId> {
+        self.leases(|machine| machine.held_leases(now).collect())
+    }
+
+    #[must_use]
+    pub fn leases_cut_short(&self, now: Now) -> Vec<HoldId> {
+        self.leases(|machine| machine.leases_cut_short(now))
+    }
+
+    /// The calls in progress. With one machine, they include its automatic extensions.
+    pub fn calls(&self) -> impl Iterator<Item = CallId> {
+        let own = self.all().flat_map(|(master, machine, _)| machine.operations().map(move |own| (master, own)));
+        own.filter_map(|(master, own)| self.public_call(master, own))
+    }
+
+    pub fn waits(&self, until_mono_ns: u64) -> impl Iterator<Item = (CallId, &Claim, u64)> {
+        let own =
+            self.all().flat_map(move |(master, machine, _)| machine.waits(until_mono_ns).map(move |it| (master, it)));
+        own.filter_map(|(master, (own, claim, since))| Some((self.public_call(master, own)?, claim, since)))
+    }
+
+    /// The machine that stands for the handle's nodes, and the address to name in messages.
+    fn spokesman(&self, now: Now) -> (&Machine, &str) {
+        match &self.0 {
+            Machines::One(machine) => (machine, ""),
+            Machines::Cluster(cluster) => {
+                let worst = cluster.masters.iter().rev().max_by_key(|master| master.machine.concern(now));
+                let worst = worst.unwrap_or(&cluster.room);
+                (&worst.machine, &worst.address)
+            }
+        }
+    }
+
+    #[must_use]
+    pub fn node_count(&self) -> usize {
+        self.at(0).0.node_count()
+    }
+
+    /// Whether the node has a connection. A cluster has one unless a master that the handle has used has failed.
+    #[must_use]
+    pub fn is_connected(&self, now: Now, node: NodeId) -> bool {
+        self.spokesman(now).0.is_connected(node)
+    }
+
+    #[must_use]
+    pub fn flaw(&self, now: Now, node: NodeId) -> Option<Flaw> {
+        self.spokesman(now).0.flaw(now, node)
+    }
+
+    #[must_use]
+    pub fn node_note(&self, now: Now, node: NodeId) -> Option<Box<str>> {
+        let (machine, address) = self.spokesman(now);
+        let mut note = machine.node_note(now, node)?;
+        naming::name_in_text(&mut note, address);
+        Some(note)
+    }
+
+    #[must_use]
+    pub fn stats(&self, now: Now) -> Stats {
+        let cluster = match &self.0 {
+            Machines::One(machine) => return machine.stats(),
+            Machines::Cluster(cluster) => cluster,
+        };
+        let mut sum = Stats::default();
+        cluster.all().for_each(|(_, master)| sum.add(&master.machine.stats()));
+        sum.nodes[0].reconnects += cluster.former_reconnects;
+        sum.nodes[0].is_up = self.spokesman(now).0.stats().nodes[0].is_up;
+        sum
+    }
+
+    #[must_use]
+    pub fn leftovers(&self, now: Now) -> Leftovers {
+        self.all().fold(Leftovers::default(), |sum, (_, machine, _)| plus(sum, machine.leftovers(now)))
+    }
+
+    pub fn pursue_releases(&mut self, now: Now) -> Leftovers {
+        let mut sum = Leftovers::default();
+        self.each(|machine| sum = plus(sum, machine.pursue_releases(now)));
+        sum
+    }
+
+    #[must_use]
+    pub fn dropped_releases(&self, now: Now) -> usize {
+        self.all().map(|(_, machine, _)| machine.dropped_releases(now)).sum()
+    }
+
+    /// The addresses of the masters on which locks would stay taken.
+    #[must_use]
+    pub fn masters_with_leftovers(&self, now: Now) -> Vec<&str> {
+        let has_any =
+            |machine: &Machine| machine.leftovers(now) != Leftovers::default() || machine.dropped_releases(now) > 0;
+        let masters = self.all().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
+        masters.map(|(_, _, address)| address).collect()
+    }
+
+    /// Whether a close should keep waiting, for any master.
+    pub fn is_worth_waiting(&mut self, now: Now, closing: &mut Closing) -> bool {
+        let cluster = match &mut self.0 {
+            Machines::One(machine) => return machine.is_worth_waiting(now, closing),
+            Machines::Cluster(cluster) => cluster,
+        };
+        // The last entry is the waiting room's. A master that is added during the close takes it over.
+        closing.of_masters.resize_with(cluster.masters.len() + 1, || Closing::new(now));
+        let (mut of_masters, mut is_worth_it) = (closing.of_masters.iter_mut(), false);
+        cluster.each(&mut |machine| {
+            if let Some(its) = of_masters.next() {
+                (its.has_timeout, its.is_last_release_sent) = (closing.has_timeout, closing.is_last_release_sent);
+                is_worth_it |= machine.is_worth_waiting(now, its);
+            }
+        });
+        is_worth_it
+    }
+
+    /// How many more locks a close can release now, even if they are all on one master.
+    #[must_use]
+    pub fn room_for_releases(&self, closing: &Closing) -> usize {
+        match &self.0 {
+            Machines::One(machine) => machine.room_for_releases(closing),
+            Machines::Cluster(cluster) => {
+                let of_masters = cluster.masters.iter().zip(&closing.of_masters);
+                of_masters.map(|(master, its)| master.machine.room_for_releases(its)).min().unwrap_or(0)
+            }
+        }
+    }
+
+    /// Counts the stored state of all machines. It includes the ids that the router keeps, so that they cannot leak unseen.
+    #[must_use]
+    pub fn census(&self) -> Census {
+        let mut sum = Census::default();
+        for (_, machine, _) in self.all() {
+            let Census { operations, leases, resources, callers_tokens, timers, parked, in_flight, pending_releases } =
+                machine.census();
+            sum.operations += operations;
+            sum.leases += leases;
+            sum.resources += resources;
+            sum.callers_tokens += callers_tokens;
+            sum.timers += timers;
+            sum.parked += parked;
+            sum.in_flight += in_flight;
+            sum.pending_releases += pending_releases;
+        }
+        if let Machines::Cluster(cluster) = &self.0 {
+            sum.operations = sum.operations.max(cluster.calls.len());
+            sum.leases = sum.leases.max(cluster.leases.len());
+        }
+        sum
+    }
+}
+
+fn plus(sum: Leftovers, more: Leftovers) -> Leftovers {
+    Leftovers {
+        unconfirmed: sum.unconfirmed + more.unconfirmed,
+        granted: sum.granted + more.granted,
+        unreplicated: sum.unreplicated + more.unreplicated,
+        needs_nodes: sum.needs_nodes || more.needs_nodes,
+    }
+}

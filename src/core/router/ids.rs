@@ -1,0 +1,103 @@
+//! Ids that stay the same when an operation or a lease moves to the machine of another master. Threads and leases keep them
+//! across moves, so they cannot contain the master's number.
+
+use std::collections::{BTreeSet, HashMap};
+
+use foldhash::fast::RandomState;
+use slotmap::{Key, KeyData, SecondaryMap, SlotMap};
+
+use super::calls::{LinkId, Twin, recast};
+use crate::core::slot::HashSlot;
+
+/// Where an operation or a lease is.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Place<Own> {
+    pub(super) master: LinkId,
+    /// Its id in the machine of that master.
+    pub(super) own: Own,
+    /// `None` for an operation that is about no lock.
+    pub(super) slot: Option<HashSlot>,
+}
+
+/// Maps the router's ids to those of the machines, and back.
+#[derive(Debug, Clone)]
+pub(super) struct Ids<Own: Twin> {
+    minted: SlotMap<Own::Other, ()>,
+    /// Ids up to this index were given out before the handle knew of several masters. They stay valid, and the host's
+    /// tables may still have entries for them.
+    offset: u64,
+    places: SecondaryMap<Own::Other, Place<Own>>,
+    public: HashMap<(LinkId, Own), Own::Other, RandomState>,
+    /// Lets a move take time in proportion to what its slots have.
+    by_slot: BTreeSet<(HashSlot, Own::Other)>,
+}
+
+impl<Own: Twin> Ids<Own> {
+    /// `existing` are the ids of the first machine, none of which has ever had an index above `largest_index`.
+    pub(super) fn new(largest_index: usize, existing: impl Iterator<Item = (Own, Option<HashSlot>)>) -> Ids<Own> {
+        let mut ids = Ids {
+            minted: SlotMap::with_key(),
+            offset: largest_index as u64,
+            places: SecondaryMap::new(),
+            public: HashMap::default(),
+            by_slot: BTreeSet::new(),
+        };
+        existing.for_each(|(own, slot)| ids.enter(recast(own), Place { master: 0, own, slot }));
+        ids
+    }
+
+    fn enter(&mut self, id: Own::Other, place: Place<Own>) {
+        self.places.insert(id, place);
+        self.public.insert((place.master, place.own), id);
+        self.by_slot.extend(place.slot.map(|slot| (slot, id)));
+    }
+
+    /// Returns a new id for something that a machine has created.
+    pub(super) fn mint(&mut self, place: Place<Own>) -> Own::Other {
+        let id = KeyData::from_ffi(self.minted.insert(()).data().as_ffi() + self.offset).into();
+        self.enter(id, place);
+        id
+    }
+
+    /// An unknown id leads to an id that no machine knows either.
+    pub(super) fn place(&self, id: Own::Other) -> Place<Own> {
+        self.places.get(id).copied().unwrap_or_default()
+    }
+
+    pub(super) fn public(&self, master: LinkId, own: Own) -> Option<Own::Other> {
+        self.public.get(&(master, own)).copied()
+    }
+
+    /// The ids in the machine of `master` that belong to one of `slots`.
+    pub(super) fn in_slots(&self, master: LinkId, slots: &[HashSlot]) -> Vec<Own> {
+        let least = KeyData::from_ffi(0).into();
+        let in_slot = |&slot| self.by_slot.range((slot, least)..).take_while(move |(its, _)| *its == slot);
+        let places = slots.iter().flat_map(in_slot).map(|&(_, id)| self.place(id));
+        places.filter(|place| place.master == master).map(|place| place.own).collect()
+    }
+
+    /// Records the old and the new ids of what has moved from one machine to another.
+    pub(super) fn rename(&mut self, from: LinkId, to: LinkId, renamed: Vec<(Own, Own)>) {
+        for (old, new) in renamed {
+            if let Some(id) = self.public.remove(&(from, old)) {
+                self.enter(id, Place { master: to, own: new, ..self.place(id) });
+            }
+        }
+    }
+
+    /// Forgets an id, and returns its slot.
+    pub(super) fn remove(&mut self, id: Own::Other) -> Option<HashSlot> {
+        let Place { master, own, slot } = self.places.remove(id)?;
+        self.public.remove(&(master, own));
+        // The index is the lower half of the number.
+        if id.data().as_ffi() & u64::from(u32::MAX) > self.offset {
+            self.minted.remove(KeyData::from_ffi(id.data().as_ffi() - self.offset).into());
+        }
+        self.by_slot.remove(&(slot?, id));
+        slot
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.places.len().max(self.by_slot.len()).max(self.public.len())
+    }
+}

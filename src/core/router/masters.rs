@@ -1,0 +1,122 @@
+//! The methods through which a host tells the router what it has learned of a cluster's masters and their slots. Without
+//! [`Router::begin_cluster`], they do nothing.
+
+use super::calls::LinkId;
+use super::cluster::{Cluster, ROOM};
+use super::moves::Redirection;
+use super::{Machines, Router};
+use crate::core::config::Config;
+use crate::core::machine::{Context, Machine};
+use crate::core::request::ServerInfo;
+use crate::core::slot::{self, HashSlot};
+
+impl Router {
+    /// Begins to route by hash slot. The handle must have one node, which becomes the first master, with all slots.
+    pub fn begin_cluster(&mut self, cx: &mut Context<'_>) {
+        if let Machines::One(only) = &mut self.0 {
+            let first = std::mem::replace(only, Machine::new(Config::new(1)));
+            self.0 = Machines::Cluster(Box::new(Cluster::new(cx, first)));
+        }
+    }
+
+    #[must_use]
+    pub fn is_cluster(&self) -> bool {
+        self.cluster().is_some()
+    }
+
+    fn cluster(&self) -> Option<&Cluster> {
+        let Machines::Cluster(cluster) = &self.0 else { return None };
+        Some(cluster)
+    }
+
+    fn cluster_mut(&mut self) -> Option<&mut Cluster> {
+        let Machines::Cluster(cluster) = &mut self.0 else { return None };
+        Some(cluster)
+    }
+
+    /// Adds a master without slots, and returns the number of its link. `None` if there are too many.
+    pub fn add_master(&mut self) -> Option<LinkId> {
+        self.cluster_mut()?.add_master()
+    }
+
+    /// Sets the address by which messages name a master.
+    pub fn name_master(&mut self, master: LinkId, address: &str) {
+        if let Some(cluster) = self.cluster_mut() {
+            cluster.masters[master].address = address.into();
+        }
+    }
+
+    /// The master to which the slot's requests go. `None` while the slot waits between two tries.
+    #[must_use]
+    pub fn owner(&self, slot: HashSlot) -> Option<LinkId> {
+        Some(self.cluster().map_or(0, |cluster| cluster.owner(slot))).filter(|&owner| owner != ROOM)
+    }
+
+    /// One of the master's slots. `None` if it has none, so that it may retire.
+    #[must_use]
+    pub fn last_slot(&self, master: LinkId) -> Option<HashSlot> {
+        self.cluster()?.last_slot(master)
+    }
+
+    /// Handles a redirection, in place of `Input::Reply`. If it names no known master, the machine of `from` closes its
+    /// connection gracefully, and the slot's requests wait for the next one.
+    pub fn redirected(&mut self, cx: &mut Context<'_>, from: LinkId, redirection: Redirection) {
+        if let Some(cluster) = self.cluster_mut() {
+            cluster.redirected(cx, from, redirection);
+        }
+    }
+
+    /// Gives `slots`, which belong to `from` and are in ascending order, to the master `to`. Either `from` has no connection,
+    /// or its latest reply says that it has lost them. Unless the move `is_intact`, it counts as a restart.
+    pub fn move_slots(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slots: &[HashSlot], is_intact: bool) {
+        if let Some(cluster) = self.cluster_mut() {
+            debug_assert!(slots.is_sorted() && slots.iter().all(|&slot| cluster.owner(slot) == from));
+            cluster.move_slots(cx, from, to, slots, is_intact, None);
+        }
+    }
+
+    /// Whether the slots that a master has lost since its last connection have all their keys. `info` describes the server
+    /// that is the master now, if that has reported the loss itself.
+    #[must_use]
+    pub fn is_intact(&self, master: LinkId, info: Option<&ServerInfo>) -> bool {
+        self.at(master).0.is_intact(info)
+    }
+
+    /// Records that the host is asking a connected master for its slots.
+    pub fn begin_survey(&mut self, master: LinkId) {
+        if let Some(cluster) = self.cluster_mut() {
+            cluster.masters[master].has_arrivals = false;
+        }
+    }
+
+    /// Whether the answer to that question can be believed. It cannot if a slot has arrived in the meantime, because the
+    /// answer may be older than that move.
+    #[must_use]
+    pub fn is_survey_current(&self, master: LinkId) -> bool {
+        self.cluster().is_some_and(|cluster| !cluster.masters[master].has_arrivals)
+    }
+
+    /// Whether the master has no slots, and no request that is unanswered or yet to be sent.
+    #[must_use]
+    pub fn is_unused(&self, master: LinkId) -> bool {
+        self.cluster().is_some_and(|cluster| cluster.masters[master].machine.is_idle() && !cluster.has_slots(master))
+    }
+
+    /// Forgets the server of a master without slots, whose link the host has closed. The number can then be used for
+    /// another master.
+    pub fn retire(&mut self, cx: &mut Context<'_>, master: LinkId) {
+        if let Some(cluster) = self.cluster_mut() {
+            cluster.retire(cx, master);
+        }
+    }
+
+    /// Whether every machine has only leases of its own slots. For tests.
+    #[must_use]
+    pub fn are_leases_at_home(&self) -> bool {
+        self.cluster().is_none_or(|cluster| {
+            cluster.all().all(|(number, master)| {
+                master.machine.leases_with_keys().all(|(_, key)| cluster.owner(slot::of(key)) == number)
+            })
+        })
+    }
+}

@@ -1,0 +1,214 @@
+//! The router, through which a host runs the state machines of a handle. Not a stable interface.
+//!
+//! There is one [`Machine`], unless the handle's only node is a cluster of several masters. Then each master has a machine
+//! with a single node, and the link with the same number. The router picks the machine by the hash slot of a lock's key,
+//! and moves a slot's leases and calls when the cluster moves the slot (`moves.rs`).
+//!
+//! Most methods have the names of those of [`Machine`]. This file has those that pick one machine, `combined.rs` those that
+//! ask all, and `masters.rs` those through which the host says which master has which slots.
+#![allow(missing_docs, reason = "the items mirror those of `Machine` and `operation.rs`")]
+
+use self::calls::recast;
+use self::cluster::Cluster;
+use self::ids::Place;
+use crate::core::invalidation::Invalidation;
+use crate::core::machine::health::Health;
+use crate::core::machine::obstacle::Obstacle;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{Input, LeaseId};
+use crate::core::report::{Failure, Status};
+use crate::core::request::{Bytes, NodeId};
+use crate::core::time::Now;
+
+pub use self::calls::{Action, Answer, Call, CallId, Emitted, HoldId, LinkId};
+pub use self::links::{LinkSet, MASTERS_MAX};
+pub use self::moves::Redirection;
+
+mod calls;
+mod chases;
+mod cluster;
+mod combined;
+mod ids;
+mod links;
+mod masters;
+mod moves;
+mod naming;
+
+/// The state machines of a handle.
+#[derive(Debug, Clone)]
+pub struct Router(Machines);
+
+#[derive(Debug, Clone)]
+#[allow(clippy::large_enum_variant, reason = "most handles have one machine, and must not pay for an indirection")]
+enum Machines {
+    One(Machine),
+    Cluster(Box<Cluster>),
+}
+
+impl Router {
+    #[must_use]
+    pub fn new(machine: Machine) -> Router {
+        Router(Machines::One(machine))
+    }
+
+    #[inline(always)]
+    pub fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
+        match &mut self.0 {
+            Machines::One(machine) => recast(machine.submit(cx, call.operation(recast))),
+            Machines::Cluster(cluster) => cluster.submit(cx, call),
+        }
+    }
+
+    pub fn submit_lazy_wait_lost(&mut self, cx: &mut Context<'_>, lease: HoldId, wait_ms: Option<u64>) -> CallId {
+        let (machine, own) = self.holder_mut(lease);
+        let own = machine.submit_lazy_wait_lost(cx, own, wait_ms);
+        let Machines::Cluster(cluster) = &mut self.0 else { return recast(own) };
+        let Place { master, slot, .. } = cluster.leases.place(lease);
+        cluster.calls.mint(Place { master, own, slot })
+    }
+
+    /// Passes a tick, or an input whose `node` is a link. [`Router::cancel`] and [`Router::expire`] replace the others.
+    #[inline(always)]
+    pub fn handle(&mut self, cx: &mut Context<'_>, input: Input) {
+        match &mut self.0 {
+            Machines::One(machine) => machine.handle(cx, input),
+            Machines::Cluster(cluster) => cluster.handle(cx, input),
+        }
+    }
+
+    pub fn invalidate(&mut self, cx: &mut Context<'_>, link: LinkId, invalidation: Invalidation) {
+        let (machine, node) = self.at_mut(link);
+        machine.invalidate(cx, node, invalidation);
+    }
+
+    pub fn cancel(&mut self, cx: &mut Context<'_>, call: CallId, status: Status) {
+        match &mut self.0 {
+            Machines::One(machine) => machine.handle(cx, Input::Cancel { op: recast(call), status }),
+            Machines::Cluster(cluster) => {
+                let Place { master, own, .. } = cluster.calls.place(call);
+                cluster.pass(cx, master, Input::Cancel { op: own, status });
+            }
+        }
+    }
+
+    /// Ends a lease whose owner has seen it expire.
+    pub fn expire(&mut self, cx: &mut Context<'_>, lease: HoldId) {
+        let (machine, lease) = self.holder_mut(lease);
+        machine.handle(cx, Input::Expired { lease });
+    }
+
+    #[inline(always)]
+    pub fn poll_output(&mut self) -> Option<Emitted> {
+        match &mut self.0 {
+            Machines::One(machine) => Some(Emitted { first: 0, output: machine.poll_output()? }),
+            Machines::Cluster(cluster) => cluster.poll_output(),
+        }
+    }
+
+    /// The machine of a link, and the node that the link is for it.
+    #[inline(always)]
+    #[must_use]
+    pub fn at(&self, link: LinkId) -> (&Machine, NodeId) {
+        match &self.0 {
+            Machines::One(machine) => (machine, link),
+            Machines::Cluster(cluster) => (&cluster.masters[link].machine, 0),
+        }
+    }
+
+    #[inline(always)]
+    pub fn at_mut(&mut self, link: LinkId) -> (&mut Machine, NodeId) {
+        match &mut self.0 {
+            Machines::One(machine) => (machine, link),
+            Machines::Cluster(cluster) => (cluster.machine(link), 0),
+        }
+    }
+
+    /// The machine of a lease, the id that the lease has there, and the address to name in messages.
+    fn holder(&self, lease: HoldId) -> (&Machine, LeaseId, &str) {
+        match &self.0 {
+            Machines::One(machine) => (machine, recast(lease), ""),
+            Machines::Cluster(cluster) => {
+                let Place { master, own, .. } = cluster.leases.place(lease);
+                (&cluster.master(master).machine, own, &cluster.master(master).address)
+            }
+        }
+    }
+
+    fn holder_mut(&mut self, lease: HoldId) -> (&mut Machine, LeaseId) {
+        match &mut self.0 {
+            Machines::One(machine) => (machine, recast(lease)),
+            Machines::Cluster(cluster) => {
+                let Place { master, own, .. } = cluster.leases.place(lease);
+                (cluster.machine(master), own)
+            }
+        }
+    }
+
+    #[inline(always)]
+    pub fn forget(&mut self, now: impl Fn() -> Now, lease: HoldId) {
+        match &mut self.0 {
+            Machines::One(machine) => machine.forget(now, recast(lease)),
+            Machines::Cluster(cluster) => cluster.forget(&now, lease),
+        }
+    }
+
+    pub fn void(&mut self, lease: HoldId) {
+        let (machine, own) = self.holder_mut(lease);
+        machine.void(own);
+    }
+
+    pub fn stop_extending(&mut self, now: Now, lease: HoldId) {
+        let (machine, own) = self.holder_mut(lease);
+        machine.stop_extending(now, own);
+    }
+
+    #[must_use]
+    pub fn extends_itself(&self, lease: HoldId) -> bool {
+        let (machine, own, _) = self.holder(lease);
+        machine.extends_itself(own)
+    }
+
+    #[must_use]
+    pub fn health(&self, now: Now, lease: HoldId) -> Option<Health> {
+        let (machine, own, _) = self.holder(lease);
+        machine.health(now, own)
+    }
+
+    #[must_use]
+    pub fn explain_health(&self, now: Now, lease: HoldId) -> Option<(&Bytes, u64, Failure)> {
+        let (machine, own, address) = self.holder(lease);
+        let (key, left_ms, why) = machine.explain_health(now, own)?;
+        Some((key, left_ms, named(why, address)))
+    }
+
+    #[must_use]
+    pub fn why_over(&self, lease: HoldId) -> Failure {
+        let (machine, own, address) = self.holder(lease);
+        named(machine.why_over(own), address)
+    }
+
+    #[must_use]
+    pub fn extension_failure(&self, now: Now, lease: HoldId) -> Option<Failure> {
+        let (machine, own, address) = self.holder(lease);
+        Some(named(machine.extension_failure(now, own)?, address))
+    }
+
+    #[must_use]
+    pub fn obstacle(&self, now: Now, call: CallId) -> Option<Obstacle> {
+        let cluster = match &self.0 {
+            Machines::One(machine) => return machine.obstacle(now, recast(call)),
+            Machines::Cluster(cluster) => cluster,
+        };
+        let Place { master, own, .. } = cluster.calls.place(call);
+        let master = cluster.master(master);
+        Some(match master.machine.obstacle(now, own)? {
+            Obstacle::Nodes(failure) => Obstacle::Nodes(named(failure, &master.address)),
+            other => other,
+        })
+    }
+}
+
+fn named(mut failure: Failure, address: &str) -> Failure {
+    naming::name_in_failure(&mut failure, address);
+    failure
+}

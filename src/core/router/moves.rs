@@ -1,0 +1,136 @@
+//! Moves hash slots from one master's machine to another's.
+//!
+//! A wrong belief about a slot's master costs only time, because a server executes requests only for its own slots. But a
+//! slot may be taken from a machine only when its master will execute none of the slot's requests in flight. So the host
+//! believes a connected master alone about the slots that it has been given, and in the order of its replies.
+
+use super::calls::LinkId;
+use super::chases::Pursuit;
+use super::cluster::{Cluster, Master, ROOM};
+use super::links::MASTERS_MAX;
+use crate::core::machine::Context;
+use crate::core::machine::parcel::Departure;
+use crate::core::operation::Input;
+use crate::core::request::{Cause, Fault, FaultKind, Reply};
+use crate::core::slot::{HASH_SLOTS, HashSlot};
+
+/// The answer MOVED, or another one that says that the server does not have the slot.
+#[derive(Debug, Clone)]
+pub struct Redirection {
+    pub slot: HashSlot,
+    /// The master that the answer names. `None` if it names a server without a link, or none.
+    pub to: Option<LinkId>,
+    /// The request had several commands, and an earlier one was executed.
+    pub is_partial: bool,
+    /// What the server has said.
+    pub text: Box<str>,
+}
+
+impl Cluster {
+    /// Adds a master without slots, and returns its number. `None` if there are [`MASTERS_MAX`] already.
+    pub(super) fn add_master(&mut self) -> Option<LinkId> {
+        (self.masters.len() < MASTERS_MAX).then(|| {
+            self.masters.push(Master::new(self.room.machine.sibling()));
+            self.masters.len() - 1
+        })
+    }
+
+    /// Handles a redirection in place of the reply to the oldest request of the master `from`.
+    pub(super) fn redirected(&mut self, cx: &mut Context<'_>, from: LinkId, redirection: Redirection) {
+        let Redirection { slot, to, is_partial, text } = redirection;
+        let fault = Fault::new(FaultKind::Refused, text).because(Cause::Moved);
+        let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
+        self.machine(from).note_redirection();
+        if self.owner(slot) != from {
+            // The slot was handed over before. This collects what has arisen since, such as a repeated release.
+            self.hand_over(cx, from, self.owner(slot), &[slot], true, Some(&reply));
+        } else if self.masters[from].machine.awaited_slot() == Some(slot) {
+            // If nothing depends on the answer, it may be an old one, from before the slot returned to this master.
+            if to.is_none() {
+                self.machine(from).seek_master(cx.now, Fault::new(FaultKind::Refused, fault.text.clone()));
+            }
+            self.follow(cx, from, to.unwrap_or(from), slot, &reply, &fault.text);
+        }
+        self.pass(cx, from, Input::Reply { node: 0, reply });
+    }
+
+    /// Gives a redirected slot to the master `to`, or lets it wait if it has been redirected too often.
+    fn follow(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slot: HashSlot, reply: &Reply, said: &str) {
+        let pursuit = self.chases.redirected(cx.now, self.room.machine.timeouts(), slot, to);
+        if pursuit == Pursuit::Follow {
+            return self.move_slots(cx, from, to, &[slot], true, Some(reply));
+        }
+        let address = &self.masters[from].address;
+        let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
+        let fault = Fault::new(FaultKind::Refused, text);
+        self.room.machine.hold_requests(fault.clone());
+        self.move_slots(cx, from, ROOM, &[slot], true, Some(reply));
+        self.room.machine.fail_late_attempts(cx);
+        if pursuit == Pursuit::Fail {
+            self.pass(cx, ROOM, Input::Down { node: 0, fault });
+        }
+    }
+
+    /// Tries the slots again that have waited long enough.
+    pub(super) fn end_pauses(&mut self, cx: &mut Context<'_>) {
+        while let Some((slot, to)) = self.chases.end_pause(cx.now) {
+            self.move_slots(cx, ROOM, to, &[slot], true, None);
+            if self.chases.next_deadline().is_none() {
+                self.room.machine.forget_server();
+            }
+        }
+    }
+
+    /// Makes `to` the master of `slots`, which are in ascending order, and gives it all that `from` has in them.
+    pub(super) fn move_slots(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        to: LinkId,
+        slots: &[HashSlot],
+        is_intact: bool,
+        redirection: Option<&Reply>,
+    ) {
+        slots.iter().for_each(|&slot| self.owners[usize::from(slot)] = to as u8);
+        if let Some(master) = self.masters.get_mut(to) {
+            master.has_arrivals = true;
+        }
+        self.hand_over(cx, from, to, slots, is_intact, redirection);
+    }
+
+    fn hand_over(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        to: LinkId,
+        slots: &[HashSlot],
+        is_intact: bool,
+        redirection: Option<&Reply>,
+    ) {
+        self.collect_outputs();
+        let (ops, leases) = (self.calls.in_slots(from, slots), self.leases.in_slots(from, slots));
+        let parcel = self.machine(from).take(cx, Departure { slots, ops, leases, is_intact, redirection });
+        let renamed = self.machine(to).adopt(cx, parcel);
+        self.calls.rename(from, to, renamed.ops);
+        self.leases.rename(from, to, renamed.leases);
+    }
+
+    /// Forgets the server of a master without slots, whose link the host has closed. The number can then be used for
+    /// another master.
+    pub(super) fn retire(&mut self, cx: &mut Context<'_>, retired: LinkId) {
+        if self.masters[retired].machine.is_connected(0) {
+            let fault = Fault::new(FaultKind::Unreachable, "has no slots any more");
+            self.pass(cx, retired, Input::Down { node: 0, fault });
+        }
+        if !self.masters[retired].machine.is_idle() {
+            // Releases may have arisen after their slots had left.
+            for to in (0..self.masters.len()).chain([ROOM]).filter(|&to| to != retired) {
+                let slots: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| self.owner(slot) == to).collect();
+                self.hand_over(cx, retired, to, &slots, true, None);
+            }
+        }
+        self.collect_outputs();
+        self.former_reconnects += self.masters[retired].machine.stats().nodes[0].reconnects;
+        self.machine(retired).forget_server();
+    }
+}

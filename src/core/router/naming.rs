@@ -1,0 +1,28 @@
+//! Adds a master's address to messages. To a caller, the whole cluster is node 1, and its URL may name another master.
+
+use crate::core::report::{Failure, Outcome};
+use crate::core::request::FAULT_TEXT_MAX;
+
+/// Puts the address before a text that does not have it yet.
+pub(super) fn name_in_text(text: &mut Box<str>, address: &str) {
+    let is_named = text
+        .match_indices(address)
+        .any(|(at, _)| !text[at + address.len()..].starts_with(|next: char| next.is_ascii_digit()));
+    if !address.is_empty() && !is_named {
+        let mut named = format!("master {address}: {text}");
+        while named.len() > FAULT_TEXT_MAX {
+            named.pop();
+        }
+        *text = named.into();
+    }
+}
+
+pub(super) fn name_in_failure(failure: &mut Failure, address: &str) {
+    for report in &mut failure.nodes {
+        match &mut report.outcome {
+            Outcome::Failed(fault) => name_in_text(&mut fault.text, address),
+            Outcome::Guarded(why) => name_in_text(why, address),
+            Outcome::Done | Outcome::Held(_) | Outcome::NotMine | Outcome::NotAwaited => {}
+        }
+    }
+}
