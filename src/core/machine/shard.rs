@@ -138,6 +138,11 @@ impl Machine {
         self.nodes[0].leave_for_stranger(now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
     }
 
+    /// Connects to the master, unless that has been done or has just failed.
+    pub(crate) fn connect(&mut self, now: Now) {
+        self.reach_for_quorum(now);
+    }
+
     /// Lets requests wait in a machine that has no master. If they time out, they fail with `why`.
     pub(crate) fn hold_requests(&mut self, why: Fault) {
         self.nodes[0].hold_requests(why);

@@ -170,9 +170,11 @@ impl Cluster {
 
     /// The master that is most likely to be connected soon, for a call that waits for any of them.
     fn readiest(&self, now: Now) -> LinkId {
+        let mut have_slots = [false; ROOM + 1];
+        self.owners.iter().for_each(|&owner| have_slots[usize::from(owner)] = true);
         let rank = |&(number, master): &(LinkId, &Master)| {
             let machine = &master.machine;
-            (!machine.is_connected(0), !self.has_slots(number), machine.concern(now), !machine.is_connecting())
+            (!machine.is_connected(0), !have_slots[number], machine.concern(now), !machine.is_connecting())
         };
         self.masters.iter().enumerate().min_by_key(rank).map_or(0, |(number, _)| number)
     }
@@ -204,13 +206,22 @@ impl Cluster {
         if matches!(input, Input::Reply { .. }) && !self.chases.is_empty() {
             self.chases.answered(cx.now, self.masters[master].machine.awaited_slot());
         }
-        let is_up = matches!(input, Input::Up { .. });
+        let is_change = matches!(input, Input::Up { .. } | Input::Down { .. });
         self.pass(cx, master, input);
-        if is_up && self.masters[master].machine.is_connected(0) {
-            for call in std::mem::take(&mut self.awaiting_any) {
-                let Place { master, own, .. } = self.calls.place(call);
-                self.machine(master).declare_ready(own);
-            }
+        if is_change && !self.awaiting_any.is_empty() {
+            self.await_any(cx.now);
+        }
+    }
+
+    /// Ends the calls that wait for a connection if any master has one, and otherwise tries the most promising master.
+    fn await_any(&mut self, now: Now) {
+        let readiest = self.readiest(now);
+        if !self.masters[readiest].machine.is_connected(0) {
+            return self.machine(readiest).connect(now);
+        }
+        for call in std::mem::take(&mut self.awaiting_any) {
+            let Place { master, own, .. } = self.calls.place(call);
+            self.machine(master).declare_ready(own);
         }
     }
 
