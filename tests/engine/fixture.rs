@@ -221,8 +221,18 @@ impl Proxy {
         self.change(|proxy| proxy.drops_pushes = true);
     }
 
+    pub fn drop_commands(&self) {
+        self.change(|proxy| proxy.drops_commands = true);
+    }
+
+    /// Every second connection leads nowhere, beginning with the next one.
+    pub fn alternate(&self) {
+        self.change(|proxy| proxy.alternation = Some(true));
+    }
+
     pub fn release(&self) {
         self.change(|proxy| {
+            proxy.drops_commands = false;
             for direction in [&mut proxy.to_server, &mut proxy.to_client] {
                 (direction.is_held, direction.is_dropped) = (false, false);
             }
