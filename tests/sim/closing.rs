@@ -4,10 +4,12 @@ use redlock::core::config::Patience;
 use redlock::core::machine::closing::Closing;
 use redlock::core::operation::{Input, LeaseId, LeaseState, OpId, Operation};
 use redlock::core::report::Status;
+use redlock::core::request::{How, Request};
 use redlock::core::time::NS_PER_MS;
 
 use crate::client::Claim;
-use crate::node::{Node, Remains};
+use crate::node::{Key, Node, Remains};
+use crate::rng::TokenId;
 use crate::trace::named;
 use crate::world::{Event, World, tell};
 
@@ -15,7 +17,7 @@ const HONESTY: &str = "a close that leaves a lock says so";
 const PERSISTENCE: &str = "a close uses its timeout";
 const THOROUGHNESS: &str = "a close waits for the nodes that answer";
 const HASTE: &str = "a close connects again soon";
-const BREVITY: &str = "a close waits for an outage only for a granted lock";
+const BREVITY: &str = "a close waits for an outage only for a lock that may have been granted";
 
 /// The engine looks this often whether it must go on waiting.
 const NAP_NS: u64 = 5 * NS_PER_MS;
@@ -178,6 +180,30 @@ impl World {
         self.keepers(claim).count() > self.nodes.len() - self.quorum()
     }
 
+    /// The client sends a request, which may be an attempt with a minimum hold time.
+    pub fn note_min_hold(&mut self, client: usize, request: &Request) {
+        if let Request::Grant { claim, token, ttl_ms, how: How::Lock, .. } = request
+            && claim.min_hold_ms() > 0
+            && let fate = self.clients[client].fate(TokenId::of(token))
+            && fate.min_hold_until_ns == 0
+        {
+            fate.min_hold_until_ns = self.now + ttl_ms * NS_PER_MS;
+        }
+    }
+
+    /// Returns the token of a failed attempt with a minimum hold time whose keys keep its lock taken.
+    fn lost_grant(&mut self, client: usize) -> Option<TokenId> {
+        let keys = self.nodes.iter().flat_map(Node::keys).filter(|key| key.token.client == client);
+        keys.collect::<Vec<_>>().into_iter().find_map(|Key { resource, token, .. }| {
+            let fate = *self.clients[client].fate(token);
+            let keeps = |node: &&Node| node.holds_until(self.now, resource, token) > self.now && !node.was_stepped;
+            let is_lost = self.now + NAP_NS < fate.min_hold_until_ns
+                && self.clients[client].claims.iter().all(|claim| claim.token != token)
+                && self.nodes.iter().filter(keeps).count() > self.nodes.len() - self.quorum();
+            (is_lost && !fate.is_left && !fate.is_revived && !self.may_block(token)).then_some(token)
+        })
+    }
+
     /// The close ends. `is_over`: because of its timeout.
     fn check_close(&mut self, client: usize, is_over: bool) {
         let of = &self.clients[client];
@@ -190,6 +216,9 @@ impl World {
         let blocked = released.iter().filter(|claim| self.is_worth_freeing(client, claim) && self.is_blocked_by(claim));
         if self.nodes.len() == 1 && !self.knobs.confirms && blocked.count() > left.granted + dropped {
             return self.fail(HONESTY, format!("c{client} counts too few locks: {left:?} and {dropped} dropped"));
+        }
+        if let Some(token) = self.lost_grant(client).filter(|_| has_room && had_time) {
+            return self.fail(PERSISTENCE, format!("c{client} gives up early, and the attempt {} stays", named(token)));
         }
         for claim in released.into_iter().filter(|_| has_room) {
             let (token, is_worth_freeing) = (named(claim.token), self.is_worth_freeing(client, &claim));
@@ -217,7 +246,8 @@ impl World {
         let released = self.released_by(client);
         let is_owed = released.iter().any(|claim| self.is_worth_freeing(client, claim) && self.is_blocked_by(claim));
         let of = &mut self.clients[client];
-        let has_released = of.claims.iter().any(|claim| claim.state != LeaseState::Held);
+        let has_released = of.claims.iter().any(|claim| claim.state != LeaseState::Held)
+            || of.fates.iter().any(|fate| fate.min_hold_until_ns > 0);
         let is_idle = !of.machine.is_connecting() && of.links.iter().all(|link| link.conn().is_none());
         let close = of.close.as_mut().expect("it has begun");
         let was_paused = std::mem::replace(&mut close.looked_ns, self.now) + NAP_NS < self.now;

@@ -318,6 +318,7 @@ impl World {
         while let Some(output) = self.clients[client].machine.poll_output() {
             match output {
                 Output::Send { nodes, request } => {
+                    self.note_min_hold(client, &request);
                     nodes.iter().for_each(|node| self.queue(client, node, request.clone()));
                 }
                 Output::Reset { node } => {

@@ -129,3 +129,62 @@ fn only_a_granted_lock_that_its_release_would_free_is_waited_for() {
         assert!(warnings(&handle).is_empty(), "{what}");
     }
 }
+
+fn scheduled_job() -> LockRequest {
+    LockRequest { min_hold_ms: 50_000, ..request("job", 0) }
+}
+
+/// Returns a handle whose attempt with a minimum hold time has set its keys, but whose servers were cut off before they
+/// replied.
+fn after_a_lost_grant(cluster: &Cluster) -> (Vec<Proxy>, Redlock) {
+    let (proxies, urls) = behind_proxies(cluster);
+    let handle = with_defaults(&urls);
+    lock(&handle, "other").unlock().expect("released");
+    proxies.iter().for_each(Proxy::drop_to_client);
+    thread::scope(|scope| {
+        let call = scope.spawn(|| handle.lock(&scheduled_job()).map(drop));
+        assert!(wait_for(Duration::from_millis(50), || cluster.holding("job") == urls.len()));
+        cut_off(&proxies);
+        assert_eq!(call.join().expect("no panic").expect_err("no reply").status, Status::NoQuorum);
+    });
+    proxies.iter().for_each(Proxy::release);
+    (proxies, handle)
+}
+
+#[test]
+fn a_close_outlasts_an_outage_for_a_lost_grant_with_a_minimum_hold_time() {
+    for node_count in [1, 3] {
+        let cluster = Cluster::start(node_count);
+        let (proxies, handle) = after_a_lost_grant(&cluster);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                sleep_ms(3_000);
+                proxies.iter().for_each(|proxy| proxy.refuse_new(false));
+            });
+            takes_ms(2_900..3_300, || handle.close(true, 15_000)).expect("released");
+        });
+        assert!(warnings(&handle).is_empty());
+        with_defaults(&cluster.urls()).lock(&scheduled_job()).expect("the next machine runs the job");
+    }
+}
+
+#[test]
+fn a_close_warns_of_a_lost_grant_with_a_minimum_hold_time_that_it_leaves() {
+    for (timeout_ms, took_ms) in [(5_000, 5_000..5_100), (-1, 0..300)] {
+        let cluster = Cluster::start(1);
+        let (_proxies, handle) = after_a_lost_grant(&cluster);
+        let error = takes_ms(took_ms, || handle.close(true, timeout_ms)).expect_err("nobody has confirmed the release");
+        assert_eq!((error.status, warnings(&handle).len()), (Status::Unknown, 1));
+    }
+}
+
+#[test]
+fn a_close_does_not_wait_for_an_attempt_with_a_minimum_hold_time_that_reached_no_server() {
+    let cluster = Cluster::start(1);
+    let (proxies, urls) = behind_proxies(&cluster);
+    cut_off(&proxies);
+    let handle = Redlock::new(&urls, &Options::default()).expect("valid options");
+    assert_eq!(handle.lock(&scheduled_job()).expect_err("no server").status, Status::NoQuorum);
+    takes_ms(0..10, || handle.close(true, 15_000)).expect("nothing is left");
+    assert!(warnings(&handle).is_empty());
+}
