@@ -64,7 +64,8 @@ impl Lease {
     fn ttl_after_surprise(&self, now: Now) -> Option<u64> {
         let left_ms = self.told_left_ms(now);
         let late_ns = now.lease_ns.saturating_sub(self.valid_until_ns());
-        let extended_ms = self.auto.as_ref().filter(|_| left_ms > 0 || late_ns >= SURPRISE_NS);
+        let extending = self.auto.as_ref().filter(|auto| !auto.is_paused);
+        let extended_ms = extending.filter(|_| left_ms > 0 || late_ns >= SURPRISE_NS);
         let ttl_ms = extended_ms.and_then(|auto| auto.ttl_now_ms(now)).unwrap_or(left_ms);
         // If the caller chose the token, the lease ends at its deadline. Finding the token on the nodes would not prove
         // that the lock was held all along, because another attempt with the same token may have set the keys again.

@@ -424,3 +424,21 @@ fn leases_extend_themselves_while_the_loop_is_busy_until_it_has_ended() {
     assert_eq!(kept.state(), LeaseState::Lost);
     lock(&others, "kept").unlock().expect("free");
 }
+
+#[test]
+fn a_lease_that_outlives_its_loop_gives_that_as_the_reason_for_its_loss() {
+    for has_next_loop in [false, true] {
+        let cluster = Cluster::start(1);
+        let handle = connect_with(&cluster.urls(), &Options { extend_while_busy: true, ..options() });
+        handle.submit_lock(&LockRequest { auto_extend: true, ttl_ms: 600, ..request("job", 0) }).expect("valid");
+        let (_, lease) = next_lease(&handle);
+        handle.end_loop().expect("a live handle");
+        thread::sleep(Duration::from_millis(1_500));
+        if has_next_loop {
+            turn(&handle, |event| matches!(event, Event::Lost { .. }));
+        }
+        assert_eq!(lease.state(), LeaseState::Lost);
+        let error = lease.unlock().expect_err("it has expired");
+        assert!(error.message.contains("because its event loop had ended"), "{error}");
+    }
+}
