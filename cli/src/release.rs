@@ -34,9 +34,8 @@ pub struct End {
 pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&str)) -> Result<bool, Failure> {
     let begun = Instant::now();
     let until = match session.redlock.needs_replicas {
+        _ if !outlasts_outages(session) => return Ok(false),
         true => begun + FAILOVER,
-        // The user has chosen how long a node may delay the command.
-        false if session.redlock.timeouts().is_exact() => return Ok(false),
         false => end.asked_to_stop.unwrap_or(begun) + RESTART,
     };
     if until <= begun {
@@ -62,6 +61,28 @@ pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&st
             return Ok(false);
         }
     }
+}
+
+/// Waits for the release of a failed attempt that may have set a key with a minimum hold time. The other machines would
+/// take that key for proof that the job has run. Returns at once after any other failure.
+pub fn await_failed_attempt(session: &mut Session, name: &str, is_quiet: bool) {
+    if !outlasts_outages(session) || !session.redlock.pursue_releases().is_ok_and(|left| left.unreplicated > 0) {
+        return;
+    }
+    let say = |what: &str| {
+        if !is_quiet {
+            exit::tell(format_args!("{}: {what}", exit::printable(name)));
+        }
+    };
+    if !await_confirmation(session, &End { has_failed: false, asked_to_stop: None }, say).unwrap_or(false) {
+        session.redlock.end();
+        say("the release of the failed attempt was not confirmed, so the lock may stay taken until its key expires");
+    }
+}
+
+/// With a node timeout, the user has chosen how long a node may delay the command.
+fn outlasts_outages(session: &Session) -> bool {
+    session.redlock.needs_replicas || !session.redlock.timeouts().is_exact()
 }
 
 /// Whether a release that has failed in this way may succeed after a failover.

@@ -97,3 +97,55 @@ fn a_job_that_stops_slowly_frees_its_lock_although_the_connection_breaks() {
     let output = job.finish();
     assert_eq!((code(&output), stderr(&output).as_str(), server.get("job")), (7, "", None));
 }
+
+/// Returns a command whose attempt has set a key with a minimum hold time, and whose server was cut off before it replied.
+fn lose_grant(arguments: &[&str]) -> (Node, Proxy, Running) {
+    let server = Node::start(&[]);
+    let proxy = Proxy::to(server.port());
+    // Otherwise the pause would hold up the handshake, which tries this command.
+    server.cli(&["ACL", "SETUSER", "default", "-evalsha"]);
+    server.cli(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    let mut command = isolated();
+    command.args(["-S", &proxy.url()]).args(arguments);
+    let running = Running::start(command);
+    assert!(wait_for(SOON, || server.cli(&["INFO", "clients"]).contains("blocked_clients:1")), "no attempt arrives");
+    proxy.refuse_new(true);
+    proxy.drop_to_server();
+    proxy.drop_to_client();
+    server.cli(&["CLIENT", "UNPAUSE"]);
+    assert!(wait_for(SOON, || server.get("job").is_some()), "the attempt sets no key");
+    proxy.reset_all();
+    proxy.release();
+    (server, proxy, running)
+}
+
+#[test]
+fn a_lost_grant_does_not_block_the_schedule() {
+    for arguments in [&["run", "-n", "--min-hold", "50s", "job", "true"][..], &["lock", "--min-hold", "50s", "job"]] {
+        let (server, proxy, mut running) = lose_grant(arguments);
+        running.await_message("for the nodes to confirm the release");
+        proxy.refuse_new(false);
+        let output = running.finish();
+        assert_eq!((code(&output), server.get("job")), (69, None), "{output:?}");
+        assert!(!stderr(&output).contains("may stay"), "{output:?}");
+    }
+}
+
+#[test]
+fn a_lost_grant_that_stays_gets_one_warning() {
+    let (_server, _proxy, running) = lose_grant(&["run", "-n", "--min-hold", "50s", "job", "true"]);
+    let output = running.finish();
+    assert_eq!((code(&output), stderr(&output).matches("may stay taken").count()), (69, 1), "{output:?}");
+}
+
+#[test]
+fn a_scheduled_job_that_reaches_no_server_fails_without_a_wait() {
+    let server = Node::start(&[]);
+    server.kill();
+    let mut command = isolated();
+    command.args(["-S", &server.url(), "run", "-n", "--min-hold", "50s", "job", "true"]);
+    let begun = Instant::now();
+    let output = Running::start(command).finish();
+    assert!(code(&output) == 69 && begun.elapsed().as_secs() < 4, "{output:?}");
+    assert!(!stderr(&output).contains("release"), "{output:?}");
+}

@@ -95,6 +95,28 @@ fn it_can_be_the_first_process_of_a_container() {
     assert_eq!(code(&output), 3, "{output:?}");
 }
 
+/// The children of a shell that executes `redlock` pass to it, as every orphan of a container passes to its first process.
+#[cfg(target_os = "linux")]
+#[test]
+fn orphans_are_reaped_during_the_wait_for_a_lock() {
+    let (cluster, name) = (Cluster::start(1), resource("job"));
+    assert_eq!(code(&redlock(&cluster, &["lock", "--ttl", "10m", &name]).output().unwrap()), 0);
+    for arguments in [&["run", &name, "true"][..], &["lock", "-w", "10m", &name], &["wait", &name]] {
+        let inner = redlock(&cluster, arguments);
+        let mut outer = std::process::Command::new("sh");
+        outer.args(["-c", "for i in 1 2 3; do sleep 60 >&- 2>&- & done; exec \"$@\"", "sh"]);
+        outer.arg(inner.get_program()).args(inner.get_args());
+        outer.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        cluster[0].cli(&["CONFIG", "RESETSTAT"]);
+        let standby = Running::start(outer);
+        assert!(wait_for(SOON, || cluster[0].cli(&["INFO", "commandstats"]).contains("cmdstat_eval")), "{arguments:?}");
+        let orphans = children(standby.0.id());
+        assert_eq!(orphans.len(), 3);
+        orphans.into_iter().for_each(|orphan| signal(orphan, libc::SIGKILL));
+        assert!(wait_for(SOON, || children(standby.0.id()).is_empty()), "{arguments:?} leaves zombies");
+    }
+}
+
 /// The SIGTERM of a container's runtime reaches the job, although the kernel gives a first process no default action.
 #[test]
 fn a_container_that_is_stopped_stops_its_job() {
