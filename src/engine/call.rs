@@ -5,9 +5,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use crate::core::operation::{Notice, Operation};
+use crate::core::operation::Notice;
 use crate::core::report::Status;
 use crate::core::request::Bytes;
+use crate::core::router;
 
 use super::error::Error;
 use super::handle::{LockRequest, Redlock, own_token, released_token};
@@ -39,7 +40,7 @@ pub struct Call<T> {
 impl<T> Call<T> {
     fn start(
         shared: &Arc<Owner>,
-        operation: Operation,
+        operation: router::Call,
         tag: u64,
         key: Option<Bytes>,
         convert: Convert<T>,
@@ -90,7 +91,7 @@ impl Redlock {
         }
         let params = self.lock_params(request, Notice::Never)?;
         let key = params.claim.key().clone();
-        Call::start(&self.shared, Operation::Lock(params), request.tag, Some(key), |success, shared| {
+        Call::start(&self.shared, router::Call::Lock(params), request.tag, Some(key), |success, shared| {
             let Success::Locked { lease, key, token, fence, cell } = success else { return None };
             Some(Lease::new(Arc::clone(shared), lease, cell, key, token, fence))
         })
@@ -102,7 +103,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_wait_ready(&self, timeout_ms: i64, tag: u64) -> Result<Call<()>, Error> {
-        Call::start(&self.shared, Operation::Ready { wait_ms: wait_ms(timeout_ms)? }, tag, None, nothing)
+        Call::start(&self.shared, router::Call::Ready { wait_ms: wait_ms(timeout_ms)? }, tag, None, nothing)
     }
 
     /// Starts to release a lock by its token, and returns a future for the result. The blocking form is
@@ -112,7 +113,7 @@ impl Redlock {
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_unlock_token(&self, resource: &[u8], token: &[u8]) -> Result<Call<()>, Error> {
         let (key, token) = (self.key(resource)?, released_token(token)?);
-        Call::start(&self.shared, Operation::UnlockToken { key: key.clone(), token }, 0, Some(key), nothing)
+        Call::start(&self.shared, router::Call::UnlockToken { key: key.clone(), token }, 0, Some(key), nothing)
     }
 
     /// Starts to extend a lock by its token to last `ttl_ms` milliseconds from now, and returns a future for the
@@ -123,7 +124,7 @@ impl Redlock {
     pub fn start_extend_token(&self, resource: &[u8], token: &[u8], ttl_ms: u64) -> Result<Call<()>, Error> {
         let (key, token) = (self.key(resource)?, own_token(token)?);
         self.shared.check_ttl(ttl_ms)?;
-        Call::start(&self.shared, Operation::ExtendToken { key: key.clone(), token, ttl_ms }, 0, Some(key), nothing)
+        Call::start(&self.shared, router::Call::ExtendToken { key: key.clone(), token, ttl_ms }, 0, Some(key), nothing)
     }
 
     /// Asks the nodes who holds a lock, and returns a future for their answers. The blocking form is
@@ -133,7 +134,7 @@ impl Redlock {
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_inspect(&self, resource: &[u8]) -> Result<Call<Inspection>, Error> {
         let key = self.key(resource)?;
-        Call::start(&self.shared, Operation::Inspect { key: key.clone() }, 0, Some(key), |success, shared| {
+        Call::start(&self.shared, router::Call::Inspect { key: key.clone() }, 0, Some(key), |success, shared| {
             let Success::Inspected(views) = success else { return None };
             Some(Inspection::new(views, &shared.urls))
         })
@@ -162,7 +163,7 @@ impl Lease {
     /// # Errors
     /// [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_unlock(&self) -> Result<Call<()>, Error> {
-        self.start(Operation::Unlock { lease: self.id }, 0)
+        self.start(router::Call::Unlock { lease: self.id }, 0)
     }
 
     /// Starts to extend the lease to `ttl_ms` milliseconds from now. Unlike [`Lease::extend`], the future does not call
@@ -172,7 +173,7 @@ impl Lease {
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_extend(&self, ttl_ms: u64) -> Result<Call<()>, Error> {
         self.shared.check_ttl(ttl_ms)?;
-        self.start(Operation::Extend { lease: self.id, ttl_ms }, 0)
+        self.start(router::Call::Extend { lease: self.id, ttl_ms }, 0)
     }
 
     /// Starts to wait for the loss of the lease, for up to `timeout_ms` milliseconds (−1: no limit). The future fails
@@ -186,10 +187,10 @@ impl Lease {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_watch(&self, timeout_ms: i64, tag: u64) -> Result<Call<()>, Error> {
-        self.start(Operation::WaitLost { lease: self.id, wait_ms: wait_ms(timeout_ms)? }, tag)
+        self.start(router::Call::WaitLost { lease: self.id, wait_ms: wait_ms(timeout_ms)? }, tag)
     }
 
-    fn start(&self, operation: Operation, tag: u64) -> Result<Call<()>, Error> {
+    fn start(&self, operation: router::Call, tag: u64) -> Result<Call<()>, Error> {
         Call::start(&self.shared, operation, tag, Some(self.key.clone()), nothing)
     }
 }

@@ -15,7 +15,7 @@ use crate::core::invalidation::Invalidation;
 use crate::core::machine::health::Health;
 use crate::core::machine::obstacle::Obstacle;
 use crate::core::machine::{Context, Machine};
-use crate::core::operation::{Input, LeaseId};
+use crate::core::operation::{Input, LeaseId, OpId};
 use crate::core::report::{Failure, Status};
 use crate::core::request::{Bytes, NodeId};
 use crate::core::time::Now;
@@ -193,16 +193,26 @@ impl Router {
         Some(named(machine.extension_failure(now, own)?, address))
     }
 
+    /// Like [`Router::holder`], for a call.
+    fn runner(&self, call: CallId) -> (&Machine, OpId, &str) {
+        match &self.0 {
+            Machines::One(machine) => (machine, recast(call), ""),
+            Machines::Cluster(cluster) => {
+                let Place { master, own, .. } = cluster.calls.place(call);
+                (&cluster.master(master).machine, own, &cluster.master(master).address)
+            }
+        }
+    }
+
+    pub(crate) fn impatient_wait_ns(&self, call: CallId) -> Option<u64> {
+        self.runner(call).0.impatient_wait_ns()
+    }
+
     #[must_use]
     pub fn obstacle(&self, now: Now, call: CallId) -> Option<Obstacle> {
-        let cluster = match &self.0 {
-            Machines::One(machine) => return machine.obstacle(now, recast(call)),
-            Machines::Cluster(cluster) => cluster,
-        };
-        let Place { master, own, .. } = cluster.calls.place(call);
-        let master = cluster.master(master);
-        Some(match master.machine.obstacle(now, own)? {
-            Obstacle::Nodes(failure) => Obstacle::Nodes(named(failure, &master.address)),
+        let (machine, own, address) = self.runner(call);
+        Some(match machine.obstacle(now, own)? {
+            Obstacle::Nodes(failure) => Obstacle::Nodes(named(failure, address)),
             other => other,
         })
     }

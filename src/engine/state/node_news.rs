@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use crate::core::machine::Machine;
 use crate::core::machine::notes::Flaw;
 use crate::core::quorum::{NodeSet, quorum};
 use crate::core::request::{MAX_NODES, NodeId};
+use crate::core::router::Router;
 use crate::core::time::{NS_PER_MS, Now};
 
 /// While the restart guard excludes a node from the quorum, the nodes are checked at this interval for problems that
@@ -72,10 +72,10 @@ impl NodeNews {
 
     /// Returns the next change of a node's state, and records it as reported. Connections and disconnections come
     /// before changes in the problems of connected nodes.
-    pub(crate) fn next(&mut self, machine: &Machine, now: Now) -> Option<News> {
-        let note = |node| machine.node_note(now, node).unwrap_or_default();
+    pub(crate) fn next(&mut self, router: &Router, now: Now) -> Option<News> {
+        let note = |node| router.node_note(now, node).unwrap_or_default();
         while let Some(node) = self.changed.pop_front() {
-            let is_up = machine.is_connected(node);
+            let is_up = router.is_connected(now, node);
             if is_up == self.up.contains(node) {
                 continue;
             }
@@ -89,9 +89,9 @@ impl NodeNews {
         }
         // Problems of connected nodes are reported only while a quorum of nodes is connected. With fewer nodes, the
         // restart guard cannot compare the nodes' clocks, and no lock can be acquired anyway.
-        if std::mem::take(&mut self.is_stale) && self.up.len() >= quorum(machine.node_count()) {
-            for node in 0..machine.node_count() {
-                let flaw = machine.flaw(now, node);
+        if std::mem::take(&mut self.is_stale) && self.up.len() >= quorum(router.node_count()) {
+            for node in 0..router.node_count() {
+                let flaw = router.flaw(now, node);
                 if flaw != std::mem::replace(&mut self.flaws[node], flaw) {
                     self.is_stale = true;
                     return Some(News::Note { node, note: note(node) });

@@ -1,13 +1,13 @@
 //! The descriptors that a thread polls.
 
-use crate::core::request::NodeId;
+use crate::core::router::LinkId;
 use crate::net::sys::PollFd;
 
 /// The descriptors for one call of `poll`, together with the node to which each socket belongs.
 #[derive(Debug, Default)]
 pub(crate) struct PollSet {
     pub(crate) fds: Vec<PollFd>,
-    pub(super) nodes: Vec<NodeId>,
+    pub(super) nodes: Vec<LinkId>,
     /// The version number of the set, which increases whenever the descriptors to poll change.
     pub(crate) generation: u64,
 }

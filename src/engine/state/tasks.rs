@@ -6,8 +6,8 @@ use std::task::Waker;
 
 use slotmap::SecondaryMap;
 
-use crate::core::operation::LeaseId;
 use crate::core::report::{Failure, Status};
+use crate::core::router::HoldId;
 use crate::core::time::{NS_PER_MS, Now};
 
 use super::State;
@@ -70,7 +70,7 @@ impl Promise {
 
     /// If the promise holds a granted lease that the future has not fetched, removes and returns the lease, so that the
     /// caller can release it. The future's result becomes the error that the handle is closed.
-    pub(crate) fn withdraw_lease(&self) -> Option<LeaseId> {
+    pub(crate) fn withdraw_lease(&self) -> Option<HoldId> {
         let mut kept = self.lock();
         let Some(Ok(Success::Locked { lease, .. })) = kept.finished else { return None };
         kept.finished = Some(Err(Failure::of(Status::Closed, Vec::new())));
@@ -114,7 +114,7 @@ pub(crate) struct Tasks {
     joined: Option<usize>,
     /// The promise through which each lease was delivered, so that closing the handle can release the leases that no
     /// future has fetched.
-    granted: SecondaryMap<LeaseId, Weak<Promise>>,
+    granted: SecondaryMap<HoldId, Weak<Promise>>,
     /// The wakers of the tasks whose results have arrived. They are called only after the state mutex has been
     /// released, because a waker may run any code.
     woken: Vec<Waker>,
@@ -209,7 +209,7 @@ impl Tasks {
 
     /// Takes back the leases that were granted to futures but not fetched by them, and returns these leases so that
     /// they can be released. Called when the handle is being closed.
-    pub(crate) fn withdraw_leases(&mut self) -> Vec<LeaseId> {
+    pub(crate) fn withdraw_leases(&mut self) -> Vec<HoldId> {
         self.granted.values().filter_map(|promise| promise.upgrade()?.withdraw_lease()).collect()
     }
 }

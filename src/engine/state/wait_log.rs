@@ -13,9 +13,9 @@ use slotmap::SecondaryMap;
 
 use crate::core::claim::Claim;
 use crate::core::machine::obstacle::Obstacle;
-use crate::core::operation::{OpId, Operation};
 use crate::core::report::Failure;
 use crate::core::request::Bytes;
+use crate::core::router::{Call, CallId};
 use crate::core::time::{NS_PER_MS, Now};
 
 use super::State;
@@ -40,7 +40,7 @@ const SIGHTINGS_MAX: usize = 256;
 pub(super) struct WaitLog {
     /// For each waiting call, the reason for waiting that was last reported for the application's log. The call is
     /// reported again only if the reason changes.
-    reported: SecondaryMap<OpId, Discriminant<Obstacle>>,
+    reported: SecondaryMap<CallId, Discriminant<Obstacle>>,
     /// For each pair of a lock and a reason for waiting, the time on the wait clock at which such a wait was last
     /// reported. It is used to suppress repeated reports when many calls wait for one lock.
     told: HashMap<(Claim, Discriminant<Obstacle>), u64, RandomState>,
@@ -48,7 +48,7 @@ pub(super) struct WaitLog {
     sightings: HashMap<Bytes, Option<Sighting>, RandomState>,
     /// Reports that have been built but not fetched yet. One pass over the waiting calls builds all reports that are
     /// due, so that fetching n reports does not take n passes.
-    ready: VecDeque<(OpId, WaitReport)>,
+    ready: VecDeque<(CallId, WaitReport)>,
 }
 
 struct Sighting {
@@ -108,21 +108,21 @@ impl State {
     /// Returns the lock calls that have waited for `after_ms` and must be reported, or soon will have. A call is
     /// included after five eighths of that time, so that the lock's holder can be looked up before the report is due.
     /// The flag in each entry says whether the full `after_ms` has passed.
-    fn long_waits(&mut self, now: Now, after_ms: u64) -> Vec<(OpId, Claim, Obstacle, bool)> {
+    fn long_waits(&mut self, now: Now, after_ms: u64) -> Vec<(CallId, Claim, Obstacle, bool)> {
         self.wait_log.forget_old(now);
         let after_ns = after_ms.saturating_mul(NS_PER_MS);
         let Some(until_ns) = now.mono_ns.checked_sub(after_ns / 8 * 5) else { return Vec::new() };
-        let wait = |(op, claim, since_ns): (OpId, &Claim, u64)| {
-            Some((op, claim.clone(), self.machine.obstacle(now, op)?, now.mono_ns - since_ns >= after_ns))
+        let wait = |(op, claim, since_ns): (CallId, &Claim, u64)| {
+            Some((op, claim.clone(), self.router.obstacle(now, op)?, now.mono_ns - since_ns >= after_ns))
         };
-        self.machine.waits(until_ns).filter_map(wait).collect()
+        self.router.waits(until_ns).filter_map(wait).collect()
     }
 
     /// Builds the report for a waiting call. `None`: the nodes have not said yet who holds the lock.
     fn describe(
         &mut self,
         now: Now,
-        op: OpId,
+        op: CallId,
         claim: &Claim,
         obstacle: &Obstacle,
         prefix_bytes: usize,
@@ -147,7 +147,7 @@ impl State {
         for &key in keys {
             if !self.wait_log.sightings.contains_key(key) && self.wait_log.sightings.len() < SIGHTINGS_MAX {
                 self.wait_log.sightings.insert(key.clone(), None);
-                let op = self.begin(now, Operation::Inspect { key: key.clone() }, None);
+                let op = self.begin(now, Call::Inspect { key: key.clone() }, None);
                 self.waiters.insert(op, Waiter::WaitLog(key.clone()));
                 self.settle(now);
             }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use slotmap::SecondaryMap;
 
-use crate::core::operation::OpId;
 use crate::core::request::Bytes;
+use crate::core::router::CallId;
 
 use super::queue::Submission;
 use super::tasks::Promise;
@@ -48,16 +48,16 @@ struct Recipient {
 /// The recipients of the results of all operations in progress on one handle.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    of_ops: SecondaryMap<OpId, Recipient>,
+    of_ops: SecondaryMap<CallId, Recipient>,
     /// The number of operations that have been registered so far, from which each gets its sequence number.
     begun: u64,
     /// An index of the operations by tag and sequence number. It is built on first use, because most programs never
     /// look up operations by tag.
-    by_tag: Option<BTreeMap<(u64, u64), OpId>>,
+    by_tag: Option<BTreeMap<(u64, u64), CallId>>,
 }
 
 impl Waiters {
-    pub(super) fn insert(&mut self, op: OpId, waiter: Waiter) {
+    pub(super) fn insert(&mut self, op: CallId, waiter: Waiter) {
         self.begun += 1;
         let place = Recipient { waiter, number: self.begun };
         if let Some(by_tag) = &mut self.by_tag {
@@ -66,7 +66,7 @@ impl Waiters {
         self.of_ops.insert(op, place);
     }
 
-    pub(super) fn remove(&mut self, op: OpId) -> Option<Waiter> {
+    pub(super) fn remove(&mut self, op: CallId) -> Option<Waiter> {
         let place = self.of_ops.remove(op)?;
         if let Some(by_tag) = &mut self.by_tag {
             by_tag.remove(&place.position());
@@ -76,7 +76,7 @@ impl Waiters {
 
     /// Returns the caller's tag for this operation, by which the caller can cancel it. Returns `None` if the operation
     /// has ended.
-    pub(super) fn tag(&self, op: OpId) -> Option<u64> {
+    pub(super) fn tag(&self, op: CallId) -> Option<u64> {
         Some(self.of_ops.get(op)?.waiter.tag())
     }
 
@@ -89,7 +89,7 @@ impl Waiters {
     }
 
     /// Returns the operations with this tag, oldest first.
-    pub(super) fn tagged(&mut self, tag: u64) -> Vec<OpId> {
+    pub(super) fn tagged(&mut self, tag: u64) -> Vec<CallId> {
         let by_tag = self.by_tag.get_or_insert_with(|| {
             let mut all = BTreeMap::new();
             // Collecting into a `BTreeMap` sorts the entries first, and that sort would add 6 kB of machine code.
@@ -116,8 +116,8 @@ mod tests {
 
     #[test]
     fn a_tag_finds_its_operations_whichever_of_them_have_ended() {
-        let (mut ops, mut waiters) = (SlotMap::<OpId, ()>::with_key(), Waiters::default());
-        let begun: Vec<(OpId, u64)> = (0..60).map(|number| (ops.insert(()), number % 3)).collect();
+        let (mut ops, mut waiters) = (SlotMap::<CallId, ()>::with_key(), Waiters::default());
+        let begun: Vec<(CallId, u64)> = (0..60).map(|number| (ops.insert(()), number % 3)).collect();
         for &(op, tag) in &begun {
             waiters.insert(op, Waiter::Thread(tag));
         }

@@ -36,7 +36,8 @@ impl Shared {
         let now = self.refresh(&mut state);
         for node in node.map_or(0..count, |node| node..node + 1) {
             if answer(&mut state.links[node], now) {
-                state.machine.forget_login_failure(node);
+                let (machine, own) = state.router.at_mut(node);
+                machine.forget_login_failure(own);
             }
             state.advance(now, node);
         }

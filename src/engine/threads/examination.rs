@@ -14,7 +14,7 @@ impl Shared {
 
     pub(crate) fn has_unfinished_work(&self) -> Result<bool, Error> {
         let state = self.enter_quietly()?;
-        let has_work = state.machine.has_unfinished_work();
+        let has_work = state.router.has_unfinished_work();
         self.leave(state);
         Ok(has_work)
     }

@@ -11,8 +11,8 @@
 use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};
 
-use crate::core::operation::{Input, OpId, Operation};
 use crate::core::report::{Failure, Status};
+use crate::core::router::{Call, CallId};
 
 use super::shared::{AFTER_PANIC, Shared, closed, forked, wake_tasks};
 use crate::engine::error::Error;
@@ -24,7 +24,7 @@ use crate::engine::state::tasks::{Promise, Sender};
 /// passed to [`Shared::abandon`].
 #[derive(Debug)]
 pub(crate) struct Started {
-    op: OpId,
+    op: CallId,
     promise: Arc<Promise>,
     /// Whether the operation can wait for a long time, as one that waits for a lock does. Such an operation is
     /// cancelled if its future is dropped. Other operations keep running, because they end within the node timeout
@@ -39,17 +39,17 @@ pub(crate) struct Started {
 
 impl Shared {
     /// Starts an operation for a future, without blocking, and makes sure that the driver runs to read the replies.
-    pub(crate) fn start(self: &Arc<Shared>, operation: Operation, tag: u64) -> Result<Started, Error> {
-        let is_wait = matches!(operation, Operation::Lock(_) | Operation::WaitLost { .. } | Operation::Ready { .. });
+    pub(crate) fn start(self: &Arc<Shared>, operation: Call, tag: u64) -> Result<Started, Error> {
+        let is_wait = matches!(operation, Call::Lock(_) | Call::WaitLost { .. } | Call::Ready { .. });
         let mut state = self.enter_quietly()?;
         if state.is_closed {
             self.leave(state);
             return Err(closed());
         }
         let now = self.refresh(&mut state);
-        let is_watch = matches!(operation, Operation::WaitLost { .. });
+        let is_watch = matches!(operation, Call::WaitLost { .. });
         let ((op, promise), sender) = match operation {
-            Operation::WaitLost { lease, wait_ms } => (state.submit_watch(now, lease, wait_ms, tag), Sender::Now),
+            Call::WaitLost { lease, wait_ms } => (state.submit_watch(now, lease, wait_ms, tag), Sender::Now),
             _ => (state.submit_promised(now, operation, tag), state.tasks.choose_sender()),
         };
         let is_attended = state.tasks.is_attended();
@@ -99,12 +99,12 @@ impl Shared {
         }
         let now = self.clock.now();
         if started.is_wait {
-            state.handle(now, Input::Cancel { op: started.op, status: Status::Cancelled });
+            state.cancel(now, started.op, Status::Cancelled);
         }
         let unseen = started.promise.withdraw_lease();
         if let Some(lease) = unseen {
-            state.machine.void(lease);
-            state.submit_promised(now, Operation::Unlock { lease }, 0);
+            state.router.void(lease);
+            state.submit_promised(now, Call::Unlock { lease }, 0);
             state.forget(lease, || now);
         }
         let needs_driver = unseen.is_some() && !state.tasks.is_attended();
@@ -124,7 +124,7 @@ impl Shared {
     /// have confirmed the release.
     pub(crate) fn unconfirmed_releases(&self) -> usize {
         let Ok(state) = self.enter() else { return 0 };
-        let count = state.machine.locks_left(self.clock.now());
+        let count = state.router.leftovers(self.clock.now()).unconfirmed;
         self.leave(state);
         count
     }
