@@ -13,6 +13,19 @@ pub struct Contacts {
     pub server: Option<Contact>,
     /// The Sentinel that was asked for it.
     pub sentinel: Option<Contact>,
+    /// If the node is a cluster whose locks are spread over its masters: each master that has slots, whether or not the
+    /// handle has connected to it. Otherwise empty.
+    pub masters: Vec<MasterContact>,
+}
+
+/// One master of a cluster.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct MasterContact {
+    /// Its host and port, as messages name them.
+    pub address: String,
+    /// How to connect to it.
+    pub contact: Contact,
 }
 
 /// How to connect to a server as the library does.
@@ -46,6 +59,7 @@ impl Answered {
         Contacts {
             server: contact(&self.server, login),
             sentinel: sentinel_login.and_then(|login| contact(&self.sentinel, login)),
+            masters: Vec::new(),
         }
     }
 }

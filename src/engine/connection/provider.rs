@@ -38,6 +38,7 @@ pub enum Lifetime {
 }
 
 /// The schedule of requests to the provider. All times are on the wait clock.
+#[derive(Clone)]
 pub(super) struct Provider {
     /// When the next request to the provider is due. A time in the past means that the request is still unanswered.
     due_ns: u64,

@@ -64,6 +64,20 @@ impl Renewal {
         Renewal { file: self.file().cloned(), ..Renewal::default() }
     }
 
+    /// Returns the state for the connection to another master of the cluster. It has the same schedule, and every answer of
+    /// the provider goes to all masters, so the provider is asked once for all of them.
+    pub(super) fn sibling(&self) -> Renewal {
+        Renewal {
+            configured: self.configured.clone(),
+            file: self.file.clone(),
+            is_file_replaced: self.is_file_replaced,
+            provider: self.provider.clone(),
+            set_ns: self.set_ns,
+            has_logged_in: self.has_logged_in,
+            ..Renewal::default()
+        }
+    }
+
     fn file(&self) -> Option<&PasswordFile> {
         self.file.as_ref().filter(|_| !self.is_file_replaced)
     }

@@ -1,7 +1,8 @@
 //! Chooses the address of a node's server, from the hosts in its URL and the redirections of Sentinels or a cluster.
 //!
 //! Every connection starts at the URL again, because a failover may have moved the node to another server. Other
-//! members of a cluster are asked only if no host in the URL answers.
+//! members of a cluster are asked only if no host in the URL answers. The exception is one of several masters, which is
+//! first tried at its own address, so that it does not depend on the server in the URL.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,6 +19,10 @@ use crate::redis::url::SEVERAL;
 /// redirect the client forever.
 const HOPS_MAX: u32 = 4;
 
+/// How many members that are not in the URL one pass asks for one of several masters. The URL's host may have left the
+/// cluster, together with its replica and the master that is sought.
+const MEMBERS_ASKED_MAX: usize = 4;
+
 /// For how long two kinds of failure count as temporary, before they become configuration errors.
 ///
 /// The first is reaching a replica: after a failover, a node's address may lead to the old master for a while. This
@@ -27,6 +32,7 @@ const HOPS_MAX: u32 = 4;
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
 /// An address that is dialled first to reach a node, before any redirection.
+#[derive(Clone)]
 pub(super) struct Seed {
     host: String,
     port: u16,
@@ -79,6 +85,11 @@ pub(super) struct Route {
     replica_since_mono_ns: Option<u64>,
     has_met_master: bool,
     has_met_cluster: bool,
+    /// Where the cluster last said that this master is.
+    pub(super) home: Option<ServerAddress>,
+    /// The current connection attempt goes to `home`, which may be outdated.
+    is_guess: bool,
+    is_among_masters: bool,
 }
 
 impl Route {
@@ -100,6 +111,36 @@ impl Route {
             replica_since_mono_ns: None,
             has_met_master: false,
             has_met_cluster: false,
+            home: None,
+            is_guess: false,
+            is_among_masters: false,
+        }
+    }
+
+    /// Returns a route with the same start addresses, for another master of the cluster.
+    pub(super) fn sibling(&self) -> Route {
+        let route = Route::through(self.seeds.clone(), self.tls.clone());
+        Route { names: Arc::clone(&self.names), has_met_cluster: true, ..route }
+    }
+
+    /// Lets the next connection to one of several masters try its last address, and the URL at once if that fails.
+    pub(super) fn go_home(&mut self) {
+        (self.hops, self.place, self.next, self.is_among_masters) = (0, None, None, true);
+        self.is_guess = self.home.clone().is_some_and(|home| self.send_on(home, 0).is_ok());
+    }
+
+    /// The last address of this master as text, and the endpoint for it.
+    pub(super) fn home_endpoint(&self) -> Option<(String, Arc<Endpoint>)> {
+        let (host, port) = self.address_of(self.home.clone()?);
+        let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
+        Some((format!("{host}:{port}"), endpoint))
+    }
+
+    /// Records the members of a cluster of several masters that a server has listed before it sent the client on, unless
+    /// some are known. The first master may never be reached, and the others must not depend on the URL alone.
+    pub(super) fn know_of(&mut self, members: Vec<ServerAddress>) {
+        if self.seeds.len() == self.names.len() {
+            self.remember(members);
         }
     }
 
@@ -116,7 +157,7 @@ impl Route {
             return next;
         }
         self.hops = 0;
-        self.place = None;
+        (self.place, self.is_guess) = (None, false);
         self.master_for_s = 0;
         self.last = self.current;
         Arc::clone(&self.seeds[self.last].endpoint)
@@ -236,14 +277,15 @@ impl Route {
     /// hosts.
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
-        if self.sentinels.is_none() && self.last >= own {
+        let is_pass_over = !self.is_among_masters || self.place.is_some() || self.failed + 1 == self.pass_length();
+        if self.sentinels.is_none() && self.last >= own && is_pass_over {
             // Rotate the cluster members that are not in the URL, so that a different one is asked next time. The one
             // that was just tried may be cut off from the cluster, and may keep reporting a master that is down.
             self.seeds[own..].rotate_left(1);
         }
         if self.place.is_some() {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
-            return false;
+            return std::mem::take(&mut self.is_guess);
         }
         let count = self.pass_length();
         self.current = (self.current + 1) % count;
@@ -257,7 +299,7 @@ impl Route {
     }
 
     fn pass_length(&self) -> usize {
-        self.seeds.len().min(self.names.len() + 1)
+        self.seeds.len().min(self.names.len() + if self.is_among_masters { MEMBERS_ASKED_MAX } else { 1 })
     }
 
     /// Adds the address of the server that failed to the text of `fault`, unless the route has only one address. If all

@@ -34,8 +34,9 @@ impl Shared {
             return Err(closed());
         }
         let now = self.refresh(&mut state);
-        for node in node.map_or(0..count, |node| node..node + 1) {
-            if answer(&mut state.links[node], now) {
+        // All masters of a cluster have the credentials of its node.
+        for node in node.filter(|_| count > 1).map_or(0..state.links.len(), |node| node..node + 1) {
+            if answer(&mut state.links[node], now) && !state.links[node].is_dormant() {
                 let (machine, own) = state.router.at_mut(node);
                 machine.forget_login_failure(own);
             }
@@ -98,7 +99,7 @@ impl Shared {
 
 impl State {
     fn wanting_credentials(&self, now: Now) -> u32 {
-        let bit = |(node, link): (usize, &Link)| u32::from(link.wants_credentials_mono_ns() <= now.mono_ns) << node;
-        self.links.iter().enumerate().map(bit).sum()
+        let wanting = self.links.iter().enumerate().filter(|(_, link)| link.wants_credentials_mono_ns() <= now.mono_ns);
+        wanting.fold(0, |nodes, (link, _)| nodes | 1 << self.router.at(link).1)
     }
 }

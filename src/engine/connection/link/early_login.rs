@@ -90,7 +90,8 @@ impl Link {
             Step::Begin => {
                 second.begin_mono_ns = now.mono_ns;
                 let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
-                Box::new(Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing))
+                let handshake = Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
+                Box::new(handshake.seeking(self.dialer.seek.clone().filter(|seek| seek.is_routed())))
             }
             Step::Continue(handshake, commands) => {
                 connection.channel.outgoing.extend(commands);

@@ -118,6 +118,11 @@ impl AskRedirect {
         self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None).map(|other| other.place.clone())
     }
 
+    /// The host and port of the server to which the last command was redirected.
+    pub(super) fn importer_address(&self) -> String {
+        self.other.as_ref().map(|Other { place, .. }| format!("{}:{}", place.host, place.port)).unwrap_or_default()
+    }
+
     /// Prepares for sending a `WAIT` to the importing server too, after the node's own server has answered it.
     /// `old_replicas` is the number of replicas that the node's own server has reported.
     pub(super) fn confirms_beside(&mut self, old_replicas: u64) {
@@ -212,11 +217,13 @@ impl AskRedirect {
     }
 
     /// Returns the importing server's answer to the redirected command, once that answer has arrived. The redirection
-    /// then ends, and the replies of the node's own server are processed again.
+    /// then ends, and the replies of the node's own server are processed again. If the connection `is_routed`, `interpret`
+    /// also gets the answer MOVED.
     pub(super) fn answer(
         &mut self,
         now: Now,
         registration: &mut Registration,
+        is_routed: bool,
         interpret: impl FnOnce(&[u8]) -> Result<Incoming, Fault>,
     ) -> Result<Option<Incoming>, Fault> {
         self.log_in(now, registration)?;
@@ -234,7 +241,7 @@ impl AskRedirect {
                 channel.consume(length);
                 continue;
             }
-            if let Some((fault, _)) = farewell(frame, false, false, true) {
+            if let Some((fault, _)) = farewell(frame, false, false, true).filter(|_| !is_routed) {
                 // The importing server has answered MOVED. Either the migration has ended, or the slot is going to yet
                 // another server. The error makes the client reconnect to the node, which finds out where the slot is.
                 // The fault is `Unreachable` (outcome unknown) and not a definite refusal, because the node's own
