@@ -270,6 +270,15 @@ def commands_processed(servers: Servers) -> int:
     return total
 
 
+def cluster_of_three() -> tuple[Servers, list[Servers]]:
+    """Starts the cluster of tools/servers, and returns it as one node, and each of its masters."""
+    with connection(os.environ["REDLOCK_TEST_CLUSTER"]) as query:
+        url = query("URL plain") or sys.exit("benches/languages: a cluster needs version 7 of the server")
+    with connection(url) as query:
+        addresses = re.findall(r" (\S+:\d+)@", query("CLUSTER NODES"))
+    return Servers([url]), [Servers([f"redis://{master}"]) for master in addresses]
+
+
 def round_trip_ms(url: str) -> float:
     times = []
     with connection(url) as query:

@@ -92,6 +92,22 @@ def print_replicated(title: str, contest: Contest, table: dict[int, Results[floa
     print_table(title, ["callers", "`SET` and `WAIT` by hand, ms", *header], lines)
 
 
+def print_cluster(title: str, table: dict[Contest, dict[int, Results[Round]]], commands: dict[Contest, list[int]]) -> None:
+    """The first entry of each contest is compared with the others. `commands` has what each master ran for it."""
+    lines = []
+    for contest, cells in table.items():
+        ours, *others = contest.entries
+        times = [{entry: [one.elapsed for one in rounds] for entry, rounds in cell.items()} for cell in cells.values()]
+        for other in others:
+            ratios = [ratio(cell[ours], cell[other]) if other in cell else NOT_MEASURED for cell in times]
+            lines.append([contest.title, f"{statistics.median(times[0][ours]):.0f}", contest.name_of(other), *ratios])
+    columns = [count(callers, "caller") for callers in next(iter(table.values()))]
+    print_table(title, ["package", "µs per lock", "compared with", *columns], lines)
+    for contest, counts in commands.items():
+        shares = ", ".join(f"{100 * one / sum(counts):.0f} %" for one in counts)
+        print(f"\nWith {contest.title}, the masters ran these shares of the commands: {shares}.")
+
+
 def print_overruns(contests: list[Contest]) -> None:
     overruns = Counter(contest.name_of(entry) for contest in contests for entry in contest.overruns)
     if not overruns:

@@ -23,15 +23,17 @@ type holdFunc func(name string, work func())
 func main() {
 	log.SetFlags(0)
 	open := map[string]func() (string, holdFunc){
-		"do":              openRedlock,
-		"do-on-8-clients": openEightClients,
-		"redsync":         openRedsync,
-		"redislock":       openRedislock,
-		"rueidislock":     openRueidislock,
-		"set-and-wait":    openSetAndWait,
+		"do":                 func() (string, holdFunc) { return openRedlock() },
+		"do-with-tag":        func() (string, holdFunc) { return openRedlock(redlock.WithKeyPrefix("{locks}:")) },
+		"do-on-8-clients":    openEightClients,
+		"redsync":            openRedsync,
+		"redsync-on-cluster": openRedsyncOnCluster,
+		"redislock":          openRedislock,
+		"rueidislock":        openRueidislock,
+		"set-and-wait":       openSetAndWait,
 	}[os.Args[len(os.Args)-1]]
 	if open == nil {
-		log.Fatal("usage: bench-go do|do-on-8-clients|redsync|redislock|rueidislock|set-and-wait")
+		log.Fatal("usage: bench-go do|do-with-tag|do-on-8-clients|redsync|redsync-on-cluster|redislock|rueidislock|set-and-wait")
 	}
 	description, hold := open()
 	fmt.Println(description)
@@ -80,12 +82,12 @@ func contended(hold holdFunc, name string, pause, length time.Duration) (times [
 	return times
 }
 
-func openRedlock() (string, holdFunc) {
+func openRedlock(options ...redlock.Option) (string, holdFunc) {
 	// Without cgo and with an empty cache, the first rounds would measure the interpreter.
 	if err := redlock.Precompile(); err != nil {
 		log.Print(err)
 	}
-	client, err := redlock.New(nil)
+	client, err := redlock.New(nil, options...)
 	check(err)
 	return "libredlock", func(name string, work func()) {
 		check(client.Do(context.Background(), name, func(context.Context) error {

@@ -42,6 +42,17 @@ func openRedsync() (string, holdFunc) {
 	for url := range strings.SplitSeq(os.Getenv("REDLOCK_NODES"), ",") {
 		pools = append(pools, goredis.NewPool(openPool(url)))
 	}
+	return redsyncOn(pools...)
+}
+
+func openRedsyncOnCluster() (string, holdFunc) {
+	options, err := goredislib.ParseClusterURL(os.Getenv("REDLOCK_NODES"))
+	check(err)
+	options.PoolSize = mostCallers
+	return redsyncOn(goredis.NewPool(goredislib.NewClusterClient(options)))
+}
+
+func redsyncOn(pools ...redsyncredis.Pool) (string, holdFunc) {
 	locks := redsync.New(pools...)
 	options := []redsync.Option{redsync.WithExpiry(ttl)}
 	if delay := retryDelay(); delay > 0 {

@@ -28,6 +28,15 @@ def contestant(name: str, is_async: bool) -> Tuple[str, Locker]:
         from libredlock import AsyncClient, Client
 
         return "libredlock", (AsyncClient() if is_async else Client()).lock
+    if name == "lock-with-tag":
+        from libredlock import Client
+
+        return "libredlock", Client(key_prefix="{locks}:").lock
+    if name == "redis-py-on-cluster":
+        from redis import RedisCluster
+
+        [url] = urls
+        return f"redis-py {version('redis')} with hiredis", partial(RedisCluster.from_url(url).lock, timeout=TTL)
     if name == "compat":
         from redis import Redis
 
