@@ -168,6 +168,11 @@ impl Route {
         self.sentinels.is_none() && !self.has_met_cluster && self.place.is_none()
     }
 
+    /// Whether a cluster says where the node is.
+    pub(super) fn is_in_cluster(&self) -> bool {
+        self.sentinels.is_none() && !self.is_direct()
+    }
+
     /// Returns the login for the Sentinels if the current connection leads to a Sentinel, and otherwise `None`.
     pub(super) fn sentinel_login(&self) -> Option<&Login> {
         self.sentinels.as_ref().filter(|_| self.place.is_none())

@@ -13,6 +13,7 @@ use std::mem;
 use super::{Connection, Link, LinkEvent};
 use crate::core::request::{Fault, FaultKind};
 use crate::core::time::Now;
+use crate::redis::cluster::layout::Seek;
 use crate::redis::command::SentScripts;
 use crate::redis::handshake::{Greeting, Handshake};
 
@@ -91,7 +92,8 @@ impl Link {
                 second.begin_mono_ns = now.mono_ns;
                 let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
                 let handshake = Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
-                Box::new(handshake.seeking(self.dialer.seek.clone().filter(|seek| seek.is_routed())))
+                let seek = self.dialer.seek.clone().filter(Seek::is_routed);
+                Box::new(handshake.seeking(seek.map(|seek| Seek { is_member: true, ..seek })))
             }
             Step::Continue(handshake, commands) => {
                 connection.channel.outgoing.extend(commands);
