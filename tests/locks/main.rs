@@ -18,6 +18,7 @@ mod hostile_peers;
 mod in_memory;
 mod leaks;
 mod locking;
+mod masters;
 mod memory;
 mod permissions;
 mod persistence;

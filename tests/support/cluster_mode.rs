@@ -57,3 +57,45 @@ pub fn configured_members(count: u16, replicas: u16, arguments: impl Fn(usize) -
     assert!(wait_for(Duration::from_secs(30), || cluster.iter().all(knows_all)), "replicas are not known");
     Some(cluster)
 }
+
+/// Starts a master without slots, and returns when it and the members know each other.
+pub fn join(cluster: &Cluster) -> Node {
+    let bus = spawn::free_port().to_string();
+    let node = Node::start(&["--cluster-enabled", "yes", "--cluster-node-timeout", "60000", "--cluster-port", &bus]);
+    let id = node.cli(&["CLUSTER", "MYID"]);
+    for member in cluster.iter() {
+        assert_eq!(member.cli(&["CLUSTER", "MEET", "127.0.0.1", &node.port().to_string(), &bus]), "OK");
+    }
+    let is_known = || cluster.iter().all(|member| member.cli(&["CLUSTER", "NODES"]).contains(&id));
+    let has_joined = || is_known() && node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok");
+    assert!(wait_for(Duration::from_secs(30), has_joined), "the server does not join");
+    node
+}
+
+/// Moves the slot of `key` to another master, a few keys at a time, as `redis-cli --cluster reshard` does.
+pub fn move_slot(key: &str, old: &Node, new: &Node) {
+    const PATIENCE: Duration = Duration::from_secs(90);
+    let slot = old.cli(&["CLUSTER", "KEYSLOT", key]);
+    let [old_id, new_id] = [old, new].map(|server| server.cli(&["CLUSTER", "MYID"]));
+    // Each of them may not have heard yet that the other one is a master. And a master that has lost its last slot
+    // becomes a replica, which refuses the command.
+    let set_slot = |server: &Node, state: &str, id: &str| {
+        let is_set = || {
+            let reply = server.cli(&["CLUSTER", "SETSLOT", &slot, state, id]);
+            reply == "OK" || (state == "NODE" && reply.contains("only with masters"))
+        };
+        assert!(wait_for(PATIENCE, is_set), "slot {slot} does not change to {state}");
+    };
+    set_slot(new, "IMPORTING", &old_id);
+    set_slot(old, "MIGRATING", &new_id);
+    let port = new.port().to_string();
+    let has_moved_all = || {
+        std::thread::sleep(Duration::from_millis(100));
+        let keys = old.cli(&["CLUSTER", "GETKEYSINSLOT", &slot, "3"]);
+        let migrate = ["MIGRATE", "127.0.0.1", &port, "", "0", "5000", "KEYS"];
+        old.cli(&migrate.into_iter().chain(keys.lines()).collect::<Vec<_>>());
+        keys.is_empty()
+    };
+    assert!(wait_for(PATIENCE, has_moved_all), "the keys of slot {slot} do not move");
+    [new, old].into_iter().for_each(|server| set_slot(server, "NODE", &new_id));
+}
