@@ -9,7 +9,7 @@ use std::time::Duration;
 use redlock::engine::{Error, Lease, LockRequest, Options, Redlock};
 
 use crate::face::Face;
-use crate::plan::{self, CALM_WAIT_MS, Character, Defect, LIMIT, LIMITED, MAX_TTL_MS, RESOURCES, SLACK_MS};
+use crate::plan::{self, CALM_WAIT_MS, COMPANION, Character, Defect, LIMIT, LIMITED, MAX_TTL_MS, RESOURCES, SLACK_MS};
 use crate::record::{Entry, LeaseId, Log, now_ns};
 use crate::store::{Register, Store};
 use support::rng::Rng;
@@ -25,6 +25,7 @@ pub struct Orders {
     pub incarnation: u64,
     pub seed: u64,
     pub urls: Vec<String>,
+    pub key_prefix: String,
     pub store_port: u16,
     pub log: PathBuf,
     /// This file exists once the faults are over.
@@ -38,16 +39,19 @@ pub struct Orders {
 }
 
 const VARIABLE: &str = "REDLOCK_SOAK_CLIENT";
+/// The prefix has a variable of its own, because it may be empty.
+const PREFIX_VARIABLE: &str = "REDLOCK_SOAK_PREFIX";
 
 impl Orders {
-    /// The variable and its value. Clients in other languages read the first ten fields.
-    pub fn to_variable(&self) -> (&'static str, String) {
+    /// The variables and their values. Clients in other languages read the prefix and the first ten fields of the other.
+    pub fn to_variables(&self) -> [(&'static str, String); 2] {
         let (log, calm) = (self.log.to_string_lossy(), self.calm.to_string_lossy());
         let urls = self.urls.join(",");
         let (client, incarnation, seed, port) = (self.client, self.incarnation, self.seed, self.store_port);
         let ([read, write], patience_ms) = (&self.scripts, self.patience_ms);
         let common = format!("{client} {incarnation} {seed} {urls} {port} {log} {calm} {read} {write} {patience_ms}");
-        (VARIABLE, format!("{common} {} {}", self.defect.name(), self.is_guarded))
+        let fields = format!("{common} {} {}", self.defect.name(), self.is_guarded);
+        [(VARIABLE, fields), (PREFIX_VARIABLE, self.key_prefix.clone())]
     }
 
     /// `None` if this process is not a client.
@@ -60,6 +64,7 @@ impl Orders {
             incarnation: next().parse().expect("a number"),
             seed: next().parse().expect("a number"),
             urls: next().split(',').map(str::to_owned).collect(),
+            key_prefix: std::env::var(PREFIX_VARIABLE).expect("it is set with the other"),
             store_port: next().parse().expect("a number"),
             log: next().into(),
             calm: next().into(),
@@ -82,6 +87,7 @@ struct Client {
 /// Runs a client process from start to end.
 pub fn live(orders: Orders) {
     let mut character = plan::characters().remove(orders.client);
+    character.options.key_prefix = orders.key_prefix.clone().into();
     if !orders.is_guarded {
         character = character.without_faults();
     }
@@ -144,7 +150,7 @@ impl Client {
             tag: if cancels { rng.bits() | 1 } else { 0 },
             ..LockRequest::default()
         };
-        let request = if self.ignores_deadlines() { request } else { of_any_kind(rng, resource, request) };
+        let request = if self.ignores_deadlines() { request } else { self.of_any_kind(rng, resource, request) };
         let resource = if request.limit > 1 { LIMITED } else { resource };
         let cancel_ms = cancels.then(|| rng.below(1 + request.wait_ms as u64));
         let called_ns = now_ns();
@@ -159,8 +165,8 @@ impl Client {
             let (fence, valid_until_ns) = (hold.fence, self.valid_until_ns(&hold.lease));
             self.log.write(&Entry::Lease { id, resource, called_ns, ended_ns, valid_until_ns, fence });
             let LockRequest { ref more_resources, shared: is_shared, min_hold_ms, .. } = hold.request;
-            let others = (0..RESOURCES).filter(|&other| more_resources.contains(&name(other)));
-            let others = others.fold(0, |bits, other| bits | 1 << other);
+            let number = |other: &Vec<u8>| (0..RESOURCES).find(|&number| name(number) == *other).unwrap_or(COMPANION);
+            let others = more_resources.iter().fold(0, |bits, other| bits | 1 << number(other));
             self.log.write(&Entry::Terms { id, others, is_shared, min_hold_ms });
             if hold.request.shared || hold.request.limit > 1 {
                 // Others may be at work.
@@ -169,6 +175,26 @@ impl Client {
                 self.hold(rng, store, face, &hold);
             }
             self.give_back(rng, face, &hold);
+        }
+    }
+
+    /// Often leaves the request for a plain lock as it is. Otherwise it shall lock all resources, share one, be one of several
+    /// holders, or keep the lock for a while.
+    fn of_any_kind(&self, rng: &mut Rng, resource: usize, request: LockRequest) -> LockRequest {
+        match rng.below(16) {
+            // Without a tag in the prefix, the resources are in different slots.
+            0 if self.orders.key_prefix.is_empty() => {
+                LockRequest { more_resources: vec![format!("{{resource/{resource}}}:companion").into()], ..request }
+            }
+            // Only one in seven of these succeeds, because it needs all resources at once.
+            0 | 5 | 6 if !self.orders.key_prefix.is_empty() => {
+                let others = (0..RESOURCES).filter(|&other| other != resource);
+                LockRequest { more_resources: others.map(name).collect(), ..request }
+            }
+            1 | 2 => LockRequest { shared: true, fence: false, ..request },
+            3 => LockRequest { resource: name(LIMITED), limit: LIMIT, fence: false, ..request },
+            4 => LockRequest { min_hold_ms: rng.between(1, 300), ..request },
+            _ => request,
         }
     }
 
@@ -317,22 +343,6 @@ struct Hold {
     fence: u64,
     request: LockRequest,
     lease: Lease,
-}
-
-/// Often leaves the request for a plain lock as it is. Otherwise it shall lock all resources, share one, be one of several
-/// holders, or keep the lock for a while.
-fn of_any_kind(rng: &mut Rng, resource: usize, request: LockRequest) -> LockRequest {
-    match rng.below(16) {
-        // Only one in seven of these succeeds, because it needs all resources at once.
-        0 | 5 | 6 => {
-            let others = (0..RESOURCES).filter(|&other| other != resource);
-            LockRequest { more_resources: others.map(name).collect(), ..request }
-        }
-        1 | 2 => LockRequest { shared: true, fence: false, ..request },
-        3 => LockRequest { resource: name(LIMITED), limit: LIMIT, fence: false, ..request },
-        4 => LockRequest { min_hold_ms: rng.between(1, 300), ..request },
-        _ => request,
-    }
 }
 
 fn status<T, E: Borrow<Error>>(result: &Result<T, E>) -> String {

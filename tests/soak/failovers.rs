@@ -7,8 +7,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::nemesis::Fault;
-use crate::plan::{KEY_PREFIX, Topology};
-use support::cluster_mode::members_with;
+use crate::plan::{LIMITED, TAGGED_PREFIX, Topology};
+use support::cluster_mode::{members_with, move_slot};
 use support::rng::Rng;
 use support::{Cluster, Node, Sentinel, wait_for};
 
@@ -18,30 +18,41 @@ const SETTLING: Duration = Duration::from_secs(90);
 /// For so long a master that was replaced lives on beside its successor.
 const RIVALRY: Duration = Duration::from_secs(2);
 
+/// The end of the keys that test whether a server takes writes.
+pub const PROBE_SUFFIX: &str = ":probe";
+
 /// The servers of the node.
 pub struct Replicated {
     servers: Cluster,
     /// `None`: they are a cluster.
     sentinel: Option<Sentinel>,
+    /// A key in each slot that has locks.
+    probes: Vec<String>,
 }
 
 impl Replicated {
     /// Starts the servers, and returns when they grant locks. `None`: the topology has independent masters.
     pub fn start(topology: Topology) -> Option<Replicated> {
+        let probes: Vec<String> = match topology {
+            Topology::Cluster => (0..=LIMITED).map(|at| format!("{{resource/{at}}}{PROBE_SUFFIX}")).collect(),
+            _ => vec![format!("{TAGGED_PREFIX}{PROBE_SUFFIX}")],
+        };
         let replicated = match topology {
             Topology::Masters => return None,
-            Topology::Cluster => Replicated { servers: members_with(3, 3).expect("Redis 7 or later"), sentinel: None },
+            Topology::TaggedCluster | Topology::Cluster => {
+                Replicated { servers: members_with(3, 3).expect("Redis 7 or later"), sentinel: None, probes }
+            }
             Topology::Sentinel => {
                 let start = |more: &[&str]| Node::start(&[&["--repl-diskless-sync-delay", "0"], more].concat());
                 let master = start(&[]);
                 let replica = start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
                 // A Sentinel looks for new replicas only every ten seconds.
-                settle("the replica follows", || confirms(&master));
+                settle("the replica follows", || confirms(&master, &probes[0]));
                 let sentinel = Some(Sentinel::start(&master, ""));
-                Replicated { servers: Cluster::from_nodes(vec![master, replica]), sentinel }
+                Replicated { servers: Cluster::from_nodes(vec![master, replica]), sentinel, probes }
             }
         };
-        replicated.master();
+        replicated.masters();
         Some(replicated)
     }
 
@@ -53,11 +64,15 @@ impl Replicated {
         }
     }
 
-    /// Waits until a server has the keys of the locks and a replica that confirms its writes, and returns it.
-    pub fn master(&self) -> &Node {
+    /// Waits until every slot with locks has a master whose replica confirms its writes, and returns those masters.
+    pub fn masters(&self) -> Vec<&Node> {
+        self.probes.iter().map(|probe| self.master(probe)).collect()
+    }
+
+    fn master(&self, probe: &str) -> &Node {
         let mut master = None;
         settle("a master has its replica", || {
-            master = self.servers.iter().find(|server| confirms(server));
+            master = self.servers.iter().find(|server| confirms(server, probe));
             master.is_some()
         });
         master.expect("it was found")
@@ -70,7 +85,7 @@ impl Replicated {
         kinds.extend(self.sentinel.is_none().then_some(Fault::SlotMoved));
         let (mut injected, mut left) = (Vec::new(), Vec::new());
         loop {
-            self.master();
+            self.masters();
             sleep(Duration::from_millis(rng.between(2_000, 4_000)));
             if Instant::now() >= end {
                 return injected;
@@ -80,13 +95,14 @@ impl Replicated {
                 left.clone_from(&kinds);
             }
             let fault = left.swap_remove(rng.index(left.len()));
-            self.inject(fault);
+            self.inject(fault, &self.probes[rng.index(self.probes.len())]);
             injected.push(fault);
         }
     }
 
-    fn inject(&self, fault: Fault) {
-        let master = self.master();
+    /// Injects a fault at the master that has the slot of `probe`.
+    fn inject(&self, fault: Fault, probe: &str) {
+        let master = self.master(probe);
         let follows = |server: &&Node| replication(server).contains(&format!("master_port:{}\r", master.port()));
         let replica = self.servers.iter().find(follows).expect("it has just confirmed a write");
         let takes_over = || settle("the replica takes over", || replication(replica).contains("role:master"));
@@ -113,7 +129,7 @@ impl Replicated {
                 sleep(Duration::from_millis(700));
                 return replica.cont();
             }
-            _ => return self.move_slot(master),
+            _ => return move_slot(probe, master, self.other_master(master)),
         }
         if self.sentinel.is_some() {
             sleep(RIVALRY);
@@ -122,27 +138,9 @@ impl Replicated {
         }
     }
 
-    /// Moves the slot of the locks to another master, a few keys at a time, as `redis-cli --cluster reshard` does.
-    fn move_slot(&self, old: &Node) {
-        let is_other_master =
-            |server: &&Node| server.port() != old.port() && replication(server).contains("state=online");
-        let new = self.servers.iter().find(is_other_master).expect("three masters have replicas");
-        let slot = old.cli(&["CLUSTER", "KEYSLOT", KEY_PREFIX]);
-        let [old_id, new_id] = [old, new].map(|server| server.cli(&["CLUSTER", "MYID"]));
-        // Each of them may not have heard yet that the other one is a master.
-        let set_slot = |server: &Node, state: &str, id: &str| {
-            settle("the slot changes its state", || server.cli(&["CLUSTER", "SETSLOT", &slot, state, id]) == "OK");
-        };
-        set_slot(new, "IMPORTING", &old_id);
-        set_slot(old, "MIGRATING", &new_id);
-        let port = new.port().to_string();
-        settle("the keys have moved", || {
-            let keys = old.cli(&["CLUSTER", "GETKEYSINSLOT", &slot, "3"]);
-            let migrate = ["MIGRATE", "127.0.0.1", &port, "", "0", "5000", "KEYS"];
-            old.cli(&migrate.into_iter().chain(keys.lines()).collect::<Vec<_>>());
-            keys.is_empty()
-        });
-        [new, old].into_iter().for_each(|server| set_slot(server, "NODE", &new_id));
+    fn other_master(&self, master: &Node) -> &Node {
+        let is_other = |server: &&Node| server.port() != master.port() && replication(server).contains("state=online");
+        self.servers.iter().find(is_other).expect("three masters have replicas")
     }
 }
 
@@ -158,9 +156,9 @@ fn replication(server: &Node) -> String {
     server.try_cli(&["INFO", "replication"]).unwrap_or_default()
 }
 
-/// Whether the server takes a write to the slot of the locks, and a replica confirms it.
-fn confirms(server: &Node) -> bool {
-    let (mut conn, key) = (server.connect(), KEY_PREFIX.trim_end_matches(':'));
+/// Whether the server takes a write to this key, and a replica confirms it.
+fn confirms(server: &Node, key: &str) -> bool {
+    let mut conn = server.connect();
     let mut ask = |words: &[&[u8]]| conn.query(words).map(|reply| reply.text()).unwrap_or_default();
     ask(&[b"SET", key.as_bytes(), b"probe", b"PX", b"1"]) == "OK" && ask(&[b"WAIT", b"1", b"200"]) == "1"
 }

@@ -71,6 +71,7 @@ fn on_sentinel_one_client_holds_the_lock_and_no_fenced_update_is_lost() {
 fn on_cluster_one_client_holds_the_lock_and_no_fenced_update_is_lost() {
     // The members of an older cluster cannot use any free port.
     if support::server_version().major >= 7 {
+        soak(Topology::TaggedCluster);
         soak(Topology::Cluster);
     }
 }

@@ -11,7 +11,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use crate::packets::{self, Lost};
-use crate::plan::{KEY_PREFIX, MAX_TTL_MS, NODES, QUORUM, RESOURCES};
+use crate::plan::{MAX_TTL_MS, NODES, QUORUM, RESOURCES, TAGGED_PREFIX};
 use crate::record::now_ns;
 use crate::rig::Rig;
 use support::Reply;
@@ -285,7 +285,7 @@ impl Nemesis<'_> {
         if self.busy_servers.contains(&true) {
             return None;
         }
-        let key = format!("{KEY_PREFIX}resource/{}", self.rng.index(RESOURCES));
+        let key = format!("{TAGGED_PREFIX}resource/{}", self.rng.index(RESOURCES));
         let mut tokens = self.rig.cluster.iter().map(|node| node.get(&key));
         let token = tokens.next()??;
         if !tokens.all(|other| other.as_ref() == Some(&token)) {

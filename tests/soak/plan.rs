@@ -9,9 +9,11 @@ pub const QUORUM: usize = NODES / 2 + 1;
 pub const RESOURCES: usize = 3;
 /// The number of a lock that several clients may hold at once, after those of the other resources.
 pub const LIMITED: usize = RESOURCES;
+/// The number of every name that is only ever locked together with the resource in whose slot it is.
+pub const COMPANION: usize = LIMITED + 1;
 pub const LIMIT: u64 = 3;
 /// The hash tag puts all locks into one slot of a cluster.
-pub const KEY_PREFIX: &str = "{soak}:";
+pub const TAGGED_PREFIX: &str = "{soak}:";
 /// The suffix of the keys of fencing counters, which outlive the locks on purpose.
 pub const COUNTER_SUFFIX: &str = ":redlock-fence";
 /// The longest ttl of any client. All clients know it.
@@ -54,8 +56,16 @@ pub enum Topology {
     Masters,
     /// One node: a master, its replica and a Sentinel.
     Sentinel,
-    /// One node: a cluster of three masters with a replica each.
+    /// One node: a cluster of three masters with a replica each. A hash tag puts all locks on one of them.
+    TaggedCluster,
+    /// The same without a key prefix, so that each lock is on the master of its own slot.
     Cluster,
+}
+
+impl Topology {
+    pub fn key_prefix(self) -> &'static str {
+        if self == Topology::Cluster { "" } else { TAGGED_PREFIX }
+    }
 }
 
 /// The parameters of one run.
@@ -101,7 +111,6 @@ pub struct Character {
 /// All behaviours that a client of a run can have.
 pub fn characters() -> Vec<Character> {
     let options = Options {
-        key_prefix: KEY_PREFIX.into(),
         max_ttl_ms: Some(MAX_TTL_MS),
         restart_guard: RestartGuard::Strict,
         connect_timeout_ms: 300,

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use redlock::engine::Options;
 
 use crate::client::{Orders, patience_ms};
-use crate::failovers::Replicated;
+use crate::failovers::{PROBE_SUFFIX, Replicated};
 use crate::nemesis::{Counts, Nemesis};
-use crate::plan::{self, CALM_WAIT_MS, COUNTER_SUFFIX, KEY_PREFIX, MAX_TTL_MS, NODES, Plan, RESOURCES, Route};
+use crate::plan::{self, CALM_WAIT_MS, COUNTER_SUFFIX, MAX_TTL_MS, NODES, Plan, RESOURCES, Route};
 use crate::program::Program;
 use crate::record::{self, Entry, now_ns};
 use crate::stalls::Heartbeat;
@@ -104,6 +104,7 @@ impl Rig {
                 incarnation: 0,
                 seed: plan.seed,
                 urls,
+                key_prefix: plan.topology.key_prefix().into(),
                 store_port: store.port(),
                 log: PathBuf::new(),
                 calm: calm.clone(),
@@ -143,8 +144,7 @@ impl Rig {
         let incarnation = self.slots[client].incarnation;
         let orders = Orders { incarnation, log: self.log_of(client, incarnation), ..self.slots[client].orders.clone() };
         let mut command = self.slots[client].program.command();
-        let (name, value) = orders.to_variable();
-        command.env(name, value).stdin(Stdio::null()).stdout(Stdio::null());
+        command.envs(orders.to_variables()).stdin(Stdio::null()).stdout(Stdio::null());
         let errors = File::options().create(true).append(true).open(self.dir.path().join(format!("errors-{client}")));
         command.stderr(errors.expect("a writable directory"));
         self.slots[client].child = Some(spawn::spawn(command).expect("an executable program"));
@@ -217,9 +217,9 @@ impl Rig {
     /// Returns every lock key on every node, and every fencing counter that would never expire.
     fn keys(&self) -> Vec<String> {
         let mut left = Vec::new();
-        let master = self.replicated.as_deref().map(Replicated::master);
-        for (at, node) in self.cluster.iter().chain(master).enumerate() {
-            for key in node.cli(&["KEYS", &format!("*{KEY_PREFIX}*")]).lines() {
+        let masters = self.replicated.iter().flat_map(|replicated| replicated.masters());
+        for (at, node) in self.cluster.iter().chain(masters).enumerate() {
+            for key in node.cli(&["KEYS", "*"]).lines().filter(|key| !key.ends_with(PROBE_SUFFIX)) {
                 let pttl_ms = node.pttl_ms(key);
                 if pttl_ms == -1 || !key.ends_with(COUNTER_SUFFIX) {
                     left.push(format!("{key} on node {at} ({pttl_ms} ms)"));

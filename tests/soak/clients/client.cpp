@@ -147,6 +147,7 @@ bool work(const redlock::client &nodes, store &data, int resource, milliseconds 
 
 int main()
 {
+    const std::string prefix = std::getenv("REDLOCK_SOAK_PREFIX");
     std::istringstream(std::getenv("REDLOCK_SOAK_CLIENT")) >> number >> incarnation >> seed >> urls >> port >> log_path >>
         calm_path >> read_script >> write_script >> patience_ms;
     records.open(log_path, std::ios::app);
@@ -158,7 +159,7 @@ int main()
     for (std::string url; std::getline(list, url, ',');)
         all.push_back(url);
     const redlock::client nodes(
-        all, redlock::options().key_prefix("{soak}:").max_ttl(3s).restart_guard(REDLOCK_GUARD_STRICT));
+        all, redlock::options().key_prefix(prefix).max_ttl(3s).restart_guard(REDLOCK_GUARD_STRICT));
     store data;
     record("ready");
     while (access(calm_path.c_str(), F_OK) != 0) {

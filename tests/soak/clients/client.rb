@@ -11,6 +11,7 @@ require "socket"
 Redlock::FFI.logger = Logger.new(nil)
 
 NUMBER, INCARNATION, SEED, URLS, PORT, LOG, CALM, READ, WRITE, PATIENCE_MS = ENV.fetch("REDLOCK_SOAK_CLIENT").split
+PREFIX = ENV.fetch("REDLOCK_SOAK_PREFIX")
 
 def now = Process.clock_gettime(Process::CLOCK_BOOTTIME, :nanosecond)
 
@@ -20,7 +21,7 @@ class SoakClient
     @random = Random.new(SEED.to_i ^ NUMBER.to_i << 32 ^ INCARNATION.to_i)
     @log = File.open(LOG, "a").tap { |log| log.sync = true }
     @store = TCPSocket.new("127.0.0.1", PORT.to_i)
-    @client = Redlock::FFI::Client.new(URLS.split(","), key_prefix: "{soak}:", max_ttl: 3, restart_guard: :strict)
+    @client = Redlock::FFI::Client.new(URLS.split(","), key_prefix: PREFIX, max_ttl: 3, restart_guard: :strict)
     @id = NUMBER.to_i << 56 | INCARNATION.to_i << 32
   end
 

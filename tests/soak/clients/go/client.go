@@ -155,7 +155,8 @@ func main() {
 		&read, &write, &patienceMs))
 	log = must(os.OpenFile(logPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644))
 	// Anything on standard error fails the run, and warnings about the servers are expected. So there is no logger.
-	client = must(redlock.New(strings.Split(urls, ","), redlock.WithKeyPrefix("{soak}:"), redlock.WithMaxTTL(3*time.Second),
+	prefix := os.Getenv("REDLOCK_SOAK_PREFIX")
+	client = must(redlock.New(strings.Split(urls, ","), redlock.WithKeyPrefix(prefix), redlock.WithMaxTTL(3*time.Second),
 		redlock.WithRestartGuard(redlock.GuardStrict), redlock.WithLogger(nil)))
 	defer client.Close()
 	record("ready")
