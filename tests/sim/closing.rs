@@ -89,6 +89,9 @@ impl World {
         if self.clients[client].knobs.drops_releases() && !self.knobs.is_peaceful && !self.is_calm {
             self.stop_node(0, Remains::All);
         }
+        if !self.knobs.is_peaceful && !self.is_calm && self.lost_grant(client).is_some() {
+            (0..self.nodes.len()).for_each(|node| self.stop_node(node, Remains::All));
+        }
         self.attend(client);
         let of = &mut self.clients[client];
         (of.knobs.is_blocking, of.knobs.busy_ns, of.busy_until_ns, of.wake_ns) = (false, 0, 0, u64::MAX);
@@ -180,7 +183,7 @@ impl World {
         self.keepers(claim).count() > self.nodes.len() - self.quorum()
     }
 
-    /// The client sends a request, which may be an attempt with a minimum hold time.
+    /// The client sends a request, which may be an attempt with a minimum hold time. Its program may end before the reply.
     pub fn note_min_hold(&mut self, client: usize, request: &Request) {
         if let Request::Grant { claim, token, ttl_ms, how: How::Lock, .. } = request
             && claim.min_hold_ms() > 0
@@ -188,6 +191,10 @@ impl World {
             && fate.min_hold_until_ns == 0
         {
             fate.min_hold_until_ns = self.now + ttl_ms * NS_PER_MS;
+            if self.knobs.closes && !self.is_calm && self.rng.one_in(8) {
+                let at = self.now + self.rng.below(2 * self.knobs.delay_ns + 1);
+                self.at(at, Event::Close(client as u8));
+            }
         }
     }
 
