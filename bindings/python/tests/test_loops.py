@@ -265,6 +265,23 @@ def test_a_lock_extends_itself_while_its_loop_is_busy_but_not_when_that_has_ende
     until(lambda: not lock.locked())
 
 
+@pytest.mark.parametrize(("backend", "options"), [loop.values[0] for loop in LOOPS], ids=["asyncio", "uvloop", "trio"])
+def test_a_lock_that_outlives_its_loop_is_logged_and_its_loss_is_explained(urls, name, backend, options, caplog):
+    client = AsyncClient(urls, node_timeout_ms=2000)
+    left, fixed = client.lock(name, ttl=3, auto_extend=True), client.lock(f"{name}-fixed", ttl=30)
+
+    async def take():
+        async with client.lock(f"{name}-released"):
+            assert await left.acquire() and await fixed.acquire()
+
+    anyio.run(take, backend=backend, backend_options=options)
+    (warning,) = [message for message in caplog.messages if "event loop was closed" in message]
+    assert repr(name) in warning
+    until(lambda: not left.locked())
+    with pytest.raises(LockLostError, match="because its event loop had ended"):
+        anyio.run(left.release, backend=backend, backend_options=options)
+
+
 def test_loops_that_run_at_the_same_time_share_a_client(urls, name):
     client, both = AsyncClient(urls, node_timeout_ms=2000), threading.Barrier(2)
     lock, inside, turns = client.lock(name, ttl=30), [0], []
