@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::{Command, Output, Stdio};
 
-use crate::{code, is_held, stderr};
+use crate::{Running, await_waiter, code, is_held, stderr};
 use support::{Cluster, TempDir};
 
 const PAGE: &str = include_str!("../../../../docs/recipes.md");
@@ -51,23 +51,31 @@ impl Site {
         text.replace("/usr/local/bin", self.path("").trim_end_matches('/'))
     }
 
-    /// Runs a script with only the variables that cron or systemd would set.
-    fn shell(&self, script: &str) -> Output {
+    /// A shell for a script, with only the variables that cron or systemd would set.
+    fn command(&self, script: &str) -> Command {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-ec", &self.adapted(script)]).current_dir(self.directory.path()).stdin(Stdio::null());
         shell.env_clear().env("PATH", "/usr/bin:/bin").env("REDLOCK_CONFIG", self.path("redlock.toml"));
-        shell.output().unwrap()
+        shell
+    }
+
+    fn shell(&self, script: &str) -> Output {
+        self.command(script).output().unwrap()
     }
 
     /// Runs a script of a user who has installed the CLI and named the servers.
     fn prepared_shell(&self, script: &str) -> Output {
-        self.shell(&format!("export PATH=/usr/local/bin:$PATH REDLOCK_SERVERS='{SERVERS}'\n{script}"))
+        self.shell(&prepared(script))
     }
 
     /// Returns `job:lock` for each job that has run.
     fn runs(&self) -> Vec<String> {
         fs::read_to_string(self.path("runs")).unwrap_or_default().lines().map(str::to_owned).collect()
     }
+}
+
+fn prepared(script: &str) -> String {
+    format!("export PATH=/usr/local/bin:$PATH REDLOCK_SERVERS='{SERVERS}'\n{script}")
 }
 
 /// Converts a crontab to the script that cron runs.
@@ -155,16 +163,33 @@ fn systemd_accepts_every_unit() {
     assert!(code(&output) == 0 && !names.iter().any(|name| stderr(&output).contains(name)), "{output:?}");
 }
 
+/// Returns the scripts of the deployment's steps, with the variable that GitHub sets.
+fn deployment_steps() -> Vec<String> {
+    let workflow = blocks("Several steps of a deployment", "yaml")[0];
+    let steps = workflow.split("\n  - ").skip(1).map(|step| step.split_once("run: ").expect(step).1);
+    steps.map(|script| format!("RUNNER_TEMP=.\n{}", script.trim_start_matches('|'))).collect()
+}
+
 #[test]
 fn the_steps_of_the_deployment_share_one_lock() {
-    let (site, workflow) = (Site::new(), blocks("Several steps of a deployment", "yaml")[0]);
-    let steps = workflow.split("\n  - ").skip(1).map(|step| step.split_once("run: ").expect(step).1);
-    let steps: Vec<&str> = steps.map(|script| script.trim_start_matches('|')).collect();
-    fs::write(site.path("variables"), "").unwrap();
+    let (site, steps) = (Site::new(), deployment_steps());
     for (index, step) in steps.iter().enumerate() {
-        // GitHub passes the variables in that file to the later steps.
-        assert_success(&site.prepared_shell(&format!("GITHUB_ENV=./variables; . $GITHUB_ENV\n{step}")));
+        assert_success(&site.prepared_shell(step));
         assert_eq!(is_held(&site.cluster, "deploy"), index + 1 < steps.len(), "after {step}");
     }
     assert_eq!(site.runs(), ["migrate.sh:", "roll-out.sh:"]);
+}
+
+/// GitHub cancels a step with a signal to its shell alone.
+#[test]
+fn a_deployment_that_is_cancelled_while_it_waits_leaves_the_queue() {
+    let (site, steps) = (Site::new(), deployment_steps());
+    assert_success(&site.prepared_shell("redlock lock -t 10m deploy"));
+    let step = Running::start(site.command(&prepared(&steps[0])));
+    await_waiter(&site.cluster, "deploy");
+    step.signal(libc::SIGTERM);
+    let output = step.finish();
+    assert!(stderr(&output).contains("SIGTERM while waiting for the lock deploy"), "{output:?}");
+    assert_silent_success(&site.prepared_shell(steps.last().unwrap()));
+    assert!(is_held(&site.cluster, "deploy"), "the other run keeps its lock");
 }
