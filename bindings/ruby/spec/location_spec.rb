@@ -93,4 +93,14 @@ RSpec.describe "The library that the gem loads" do
     expect(run("app", *load_gem, LD_LIBRARY_PATH: work)).to include("Install Rust", "bundle pristine", "install libredlock", "libredlock.so.0")
     expect(run("app", *load_gem, REDLOCK_LIBRARY: "#{work}/none.so")).to include("Correct the variable REDLOCK_LIBRARY", "#{work}/none.so")
   end
+
+  it "may be missing from a vendored gem, and then the error names the platform instead of a build" do
+    FileUtils.mkdir_p(vendored = "#{work}/app/vendor/redlock-ffi")
+    FileUtils.cp_r("#{gem_folder}/lib", vendored)
+    File.write("#{work}/libredlock.so.0", "")
+    script = "begin; require 'redlock/ffi'; rescue LoadError; print $!.message; end"
+    message = run("app", RbConfig.ruby, "-I", "#{vendored}/lib", "-e", script, LD_LIBRARY_PATH: work)
+    expect(message).to include("#{RbConfig::CONFIG['host_cpu']}-linux-", "vendor the gem", "install libredlock")
+    expect(message).not_to include "pristine"
+  end
 end

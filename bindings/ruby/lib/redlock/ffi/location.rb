@@ -20,11 +20,26 @@ module Redlock
         def advice
           return "Correct the variable REDLOCK_LIBRARY, or unset it." if ENV["REDLOCK_LIBRARY"]
 
-          "Install Rust 1.88 or newer and build the library with `bundle pristine redlock-ffi` or `gem pristine redlock-ffi`. " \
+          "#{sources? ? advice_to_build : advice_to_replace} " \
             "Alternatively, install libredlock #{VERSION} or newer, or set REDLOCK_LIBRARY to the path of its shared library."
         end
 
         private
+
+        # Whether ext/extconf.rb can build the library. A gem for a specific platform has neither that file nor the sources.
+        def sources?
+          File.exist?("#{ROOT}/ext/extconf.rb") && %w[library ../..].any? { |folder| File.exist?("#{ROOT}/#{folder}/src/lib.rs") }
+        end
+
+        def advice_to_build
+          "Install Rust 1.88 or newer and build the library with `bundle pristine redlock-ffi` or `gem pristine redlock-ffi`."
+        end
+
+        def advice_to_replace
+          platform = "#{RbConfig::CONFIG['host_cpu']}-#{LIBC == 'darwin' ? LIBC : "linux-#{LIBC}"}"
+          "This copy of the gem has no library that works on #{platform}, and no sources to build one. Install or vendor " \
+            "the gem that `make dist` builds for this platform, or install Rust 1.88 or newer and take the gem from git."
+        end
 
         def library_in(folders)
           folders.map { |folder| "#{folder}/redlock/native/libredlock-#{LIBC}#{SUFFIX}" }.find { |file| File.exist?(file) }
