@@ -1,7 +1,8 @@
 /* Functions that most examples share: they read the list of nodes, print errors in full, and end a job.
  *
- * The nodes are the URLs on the command line. Without any, they come from REDLOCK_NODES, which `tools/servers` sets,
- * else from REDLOCK_SERVERS or REDIS_URL, and else they are three local ports. */
+ * The nodes are the URLs on the command line. Without any, they come from REDLOCK_SERVERS, REDIS_URL or
+ * REDLOCK_NODES, in this order, and else they are three local ports. Only the examples read REDLOCK_NODES, which
+ * `tools/servers` sets. */
 #ifndef EXAMPLE_H
 #define EXAMPLE_H
 
@@ -28,6 +29,13 @@ static inline void example_add_node(example_nodes_t *nodes, const char *url)
     nodes->urls[nodes->count++] = url;
 }
 
+static inline int example_is_set(const char *variable)
+{
+    const char *value = getenv(variable);
+
+    return value != NULL && *value != '\0';
+}
+
 /* `arguments` holds the URLs and ends with NULL, like argv. */
 static inline example_nodes_t example_nodes(char **arguments)
 {
@@ -37,9 +45,7 @@ static inline example_nodes_t example_nodes(char **arguments)
 
     for (; *arguments != NULL; arguments++)
         example_add_node(&nodes, *arguments);
-    if (nodes.count > 0)
-        return nodes;
-    if (list == NULL && (getenv("REDLOCK_SERVERS") != NULL || getenv("REDIS_URL") != NULL))
+    if (nodes.count > 0 || example_is_set("REDLOCK_SERVERS") || example_is_set("REDIS_URL"))
         return nodes;
     if (list == NULL)
         list = "redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003";

@@ -3,9 +3,8 @@
 # A job that several machines start at the same time. The first one runs it, and the others skip it.
 require "redlock/ffi"
 
-# Without URLs, the client finds its server in REDIS_URL.
-urls = ENV["REDLOCK_NODES"]&.split(",")
-client = urls ? Redlock::FFI::Client.new(urls) : Redlock::FFI::Client.new
+# The client finds its servers in REDLOCK_SERVERS or REDIS_URL.
+client = Redlock::FFI::Client.new
 ran = client.lock("jobs/nightly", auto_extend: true, wait: 5, min_hold: 50, max_hold: 3600) do |lease|
   puts "job runs with token #{lease.token[0, 8]}..."
   true

@@ -4,9 +4,8 @@
 # Work that reads must store its fencing token first, or a late write can come between its read and its write.
 require "redlock/ffi"
 
-# Without URLs, the client finds its server in REDIS_URL.
-urls = ENV["REDLOCK_NODES"]&.split(",")
-client = urls ? Redlock::FFI::Client.new(urls) : Redlock::FFI::Client.new
+# The client finds its servers in REDLOCK_SERVERS or REDIS_URL.
+client = Redlock::FFI::Client.new
 client.lock!("reports/2024", ttl: 3, auto_extend: true, max_hold: 60, fence: true) do |lease|
   lease.on_lost { warn "lost: stop" }
   5.times do |step|

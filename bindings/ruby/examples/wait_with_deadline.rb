@@ -3,9 +3,8 @@
 # Waits for a lock for a limited time, and reports the reason for a failure.
 require "redlock/ffi"
 
-# Without URLs, the client finds its server in REDIS_URL.
-urls = ENV["REDLOCK_NODES"]&.split(",")
-client = urls ? Redlock::FFI::Client.new(urls) : Redlock::FFI::Client.new
+# The client finds its servers in REDLOCK_SERVERS or REDIS_URL.
+client = Redlock::FFI::Client.new
 client.lock!("orders/42", ttl: 10) do
   waiter = Thread.new do
     client.lock!("orders/42", ttl: 10, wait: 1) { puts "never reached" }
