@@ -1,6 +1,6 @@
 //! What the CLI needs to know about a handle in order to examine its servers, and to finish its releases. This is not part of the stable API.
 
-use super::connection::Contacts;
+use super::connection::{ClusterView, Contacts};
 use super::error::Error;
 use super::handle::Redlock;
 use crate::core::machine::closing::Closing;
@@ -11,6 +11,12 @@ impl Redlock {
     /// Returns where the connections to each node have led.
     pub fn contacts(&self) -> Result<Vec<Contacts>, Error> {
         self.shared.contacts()
+    }
+
+    /// Interprets an answer to `CLUSTER NODES` from the cluster of the handle's first node. The contacts have that node's
+    /// TLS settings and login. The handle's own routing does not change.
+    pub fn cluster_view(&self, answer: &str) -> Result<ClusterView, Error> {
+        self.shared.cluster_view(answer)
     }
 
     /// Whether the handle still has work to finish, such as a release that the nodes or their replicas have not confirmed.

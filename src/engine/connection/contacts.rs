@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::core::slot::HashSlot;
 use crate::net::stream::Endpoint;
 use crate::redis::handshake::Login;
 
@@ -16,9 +17,11 @@ pub struct Contacts {
     /// If the node is a cluster whose locks are spread over its masters: each master that has slots, whether or not the
     /// handle has connected to it. Otherwise empty.
     pub masters: Vec<MasterContact>,
+    /// The server is the only master of a cluster, and the locks would spread to any master that is added.
+    pub is_lone_master: bool,
 }
 
-/// One master of a cluster.
+/// One master of a cluster, or a replica that may become one.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct MasterContact {
@@ -26,6 +29,30 @@ pub struct MasterContact {
     pub address: String,
     /// How to connect to it.
     pub contact: Contact,
+}
+
+/// What one member of a cluster says about the masters, in its answer to `CLUSTER NODES`.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ClusterView {
+    /// The id of the member that has answered.
+    pub own_id: String,
+    /// The masters that have slots.
+    pub masters: Vec<ListedMaster>,
+    /// If the member is a master: its replicas, including those that have failed.
+    pub replicas: Vec<MasterContact>,
+}
+
+/// A master in a [`ClusterView`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ListedMaster {
+    /// Its id in the cluster.
+    pub id: String,
+    /// `None` if the member does not know its address.
+    pub contact: Option<MasterContact>,
+    /// Its hash slots, in ascending order.
+    pub slots: Vec<HashSlot>,
 }
 
 /// How to connect to a server as the library does.
@@ -60,6 +87,7 @@ impl Answered {
             server: contact(&self.server, login),
             sentinel: sentinel_login.and_then(|login| contact(&self.sentinel, login)),
             masters: Vec::new(),
+            is_lone_master: false,
         }
     }
 }
