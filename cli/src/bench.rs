@@ -10,8 +10,9 @@ use serde_json::json;
 
 use crate::args::{Bench, Connection};
 use crate::exit::{Failure, Outcome};
+use crate::masters;
 use crate::nodes;
-use crate::probe::Probe;
+use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
 
 const TTL_MS: u64 = 10_000;
@@ -54,11 +55,19 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     });
     let took = begun.elapsed();
     let samples = Samples::new(workers.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
+    let masters = masters::survey_once(&redlock, masters::known(&redlock)?);
     let _ = redlock.close();
-    let pings =
-        servers.into_iter().map(|server| Probe::open(&server?.contact, redlock.timeouts())?.pings(PINGS).map(Samples));
+    let ping = |probe: Answer<Probe>| probe?.pings(PINGS).map(Samples);
+    let masters: Vec<_> = masters.into_iter().map(|(master, probe)| (master.address, ping(probe))).collect();
+    let pings: Vec<_> = if masters.is_empty() {
+        servers.into_iter().map(|server| ping(Probe::open(&server?.contact, redlock.timeouts()))).collect()
+    } else {
+        // As a node, a cluster has the round trips of all its masters.
+        let all = masters::all_answers(masters.iter().map(|(address, samples)| (address.as_str(), samples)));
+        vec![all.map(|all| Samples::new(all.iter().flat_map(|samples| &samples.0).copied().collect()))]
+    };
     let nodes: Vec<_> = redlock.urls().into_iter().zip(pings).collect();
-    print(connection.json, options, took, &samples, &nodes).map_err(Failure::from)?;
+    print(connection.json, options, took, &samples, &nodes, &masters).map_err(Failure::from)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -80,6 +89,7 @@ fn print(
     took: Duration,
     samples: &Samples,
     nodes: &[(String, Result<Samples, String>)],
+    masters: &[(String, Result<Samples, String>)],
 ) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let rate = if took.is_zero() { 0.0 } else { samples.0.len() as f64 / took.as_secs_f64() };
@@ -89,13 +99,15 @@ fn print(
                 "p999": micros(samples, 99.9) })
     };
     if as_json {
-        let nodes: Vec<_> = nodes
-            .iter()
-            .map(|(url, result)| match result {
-                Ok(samples) => json!({ "url": url, "round_trip_us": percentiles(samples) }),
-                Err(error) => json!({ "url": url, "error": error }),
-            })
-            .collect();
+        let fields = |samples: &Samples| json!({ "round_trip_us": percentiles(samples) });
+        let mut nodes: Vec<_> =
+            nodes.iter().map(|(url, result)| masters::to_json(("url", url), result, fields)).collect();
+        if !masters.is_empty() {
+            nodes[0]["masters"] = masters
+                .iter()
+                .map(|(address, result)| masters::to_json(("address", address), result, fields))
+                .collect();
+        }
         let result = json!({
             "threads": options.threads, "pairs": samples.0.len(), "pairs_per_second": rate,
             "pair_us": percentiles(samples), "nodes": nodes,
@@ -109,21 +121,21 @@ fn print(
         let value = samples.percentile(percent);
         writeln!(out, "  p{percent:<5}{:>10.1} us  {}", micros(samples, percent), bar(value, most))?;
     }
-    let answered = nodes.iter().filter_map(|(_, result)| result.as_ref().ok());
+    let answered = nodes.iter().chain(masters).filter_map(|(_, result)| result.as_ref().ok());
     let slowest =
         answered.map(|samples| samples.percentile(99.0)).max().unwrap_or_default().max(Duration::from_nanos(1));
     writeln!(out, "round trip of each node, up to {PINGS} PINGs: p50, p99")?;
-    for (number, (url, result)) in nodes.iter().enumerate() {
+    let nodes = nodes.iter().enumerate().map(|(number, (url, result))| (format!("node {} {url}", number + 1), result));
+    for (name, result) in nodes.chain(masters.iter().map(|(address, result)| (format!("  master {address}"), result))) {
         match result {
             Ok(samples) => writeln!(
                 out,
-                "  node {} {url}: {:.1} us, {:.1} us  {}",
-                number + 1,
+                "  {name}: {:.1} us, {:.1} us  {}",
                 micros(samples, 50.0),
                 micros(samples, 99.0),
                 bar(samples.percentile(50.0), slowest)
             )?,
-            Err(error) => writeln!(out, "  node {} {url}: {error}", number + 1)?,
+            Err(error) => writeln!(out, "  {name}: {error}")?,
         }
     }
     Ok(())

@@ -1,19 +1,22 @@
 //! `redlock status` without a name: lists the locks that are held.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use redlock::core::report::Status;
-use redlock::engine::{Event, Inspection, Value};
+use redlock::core::report::{Outcome as NodeOutcome, Status};
+use redlock::core::slot;
+use redlock::engine::{Error, Event, Inspection, Value};
 use serde_json::json;
 
 use crate::args::Connection;
+use crate::client::Client;
 use crate::exit::{self, Failure, Outcome};
 use crate::holders::{State, is_blocked, rows, state, to_json};
+use crate::masters::{self, Master};
 use crate::nodes;
 use crate::probe::is_refusal;
-use crate::search::{Budget, Mode, PERMISSIONS, Search, without_braces};
+use crate::search::{Budget, CLUSTER_PERMISSIONS, Mode, PERMISSIONS, Search, without_braces};
 use crate::session::{Session, Wake};
 use crate::settings::Settings;
 
@@ -22,7 +25,7 @@ const BATCH: usize = 64;
 
 /// The inspections of the held locks, by name.
 type Locks = BTreeMap<Vec<u8>, Inspection>;
-/// Why nodes could not be searched, by their index.
+/// Why nodes, or the masters of a cluster, could not be searched, by their index.
 type Errors = BTreeMap<usize, String>;
 
 pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome {
@@ -33,26 +36,25 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
     // The list prints values as owner tokens, and scripts release what it lists.
     let mode = if any_token && !prefix.is_empty() { Mode::Lenient } else { Mode::Strict };
     let mut search = Search::new(urls.len(), prefix, mode);
-    search.advance(&redlock, nodes::await_quorum(&redlock)?, Budget { keys: keys_max, until: None });
-    let errors = errors(&search)?;
-    let locks = held(&mut Session::new(redlock)?, &search)?;
+    let names = find_names(&mut search, &redlock, keys_max)?;
+    let mut errors = errors(&search)?;
+    let locks = held(&mut Session::new(redlock)?, &names, prefix, &search.masters, &mut errors)?;
     let left_out = search.left_out();
+    let gap = gap(&search.masters, &errors);
+    let is_complete = search.has_seen_all_keys && gap.is_none();
     let mut out = io::stdout().lock();
     if connection.json {
         let locks: Vec<_> = locks.iter().map(|(name, seen)| to_json(&String::from_utf8_lossy(name), seen)).collect();
-        let node =
-            |(node, url)| json!({ "url": url, "answered": !errors.contains_key(&node), "error": errors.get(&node) });
-        let nodes: Vec<_> = urls.iter().enumerate().map(node).collect();
-        let list =
-            json!({ "locks": locks, "complete": search.is_complete(), "keys_left_out": left_out, "nodes": nodes });
+        let nodes = nodes_to_json(&urls, &search.masters, &errors);
+        let list = json!({ "locks": locks, "complete": is_complete, "keys_left_out": left_out, "nodes": nodes });
         writeln!(out, "{list}")?;
     } else if !locks.is_empty() {
         draw(&mut out, &locks)?;
-    } else if !connection.quiet && search.is_complete() && left_out == 0 {
+    } else if !connection.quiet && is_complete && left_out == 0 {
         writeln!(out, "no locks are held")?;
     }
     if !connection.quiet {
-        for (&node, error) in &errors {
+        for (&node, error) in errors.iter().filter(|_| search.masters.is_empty()) {
             exit::tell(format_args!("node {} {} could not be searched: {error}", node + 1, urls[node]));
         }
         if left_out > 0 {
@@ -63,37 +65,101 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
             ));
         }
     }
-    if !search.is_complete() {
+    if !search.has_seen_all_keys {
         exit::tell(format_args!(
             "the list may be incomplete, because the search stopped after about {keys_max} keys: raise --max-keys"
         ));
     }
-    Ok(ExitCode::SUCCESS)
+    gap.map_or(Ok(ExitCode::SUCCESS), Err)
 }
 
-/// Fails unless a quorum was searched, and lets the user inspect the locks.
+/// Runs the search, and returns the names that may be locked.
+fn find_names(search: &mut Search, client: &Client, keys_max: u64) -> Result<BTreeSet<Vec<u8>>, Error> {
+    let budget = || Budget { keys: keys_max, until: None };
+    search.advance(client, nodes::await_quorum, budget)?;
+    let mut names: BTreeSet<_> = search.names().into_iter().map(<[u8]>::to_vec).collect();
+    // A key that moves during one of two rounds stays where it is during the other.
+    if search.has_met_moves && search.has_seen_all_keys && search.has_enough_answers() {
+        search.advance(client, nodes::await_quorum, budget)?;
+        names.extend(search.names().into_iter().map(<[u8]>::to_vec));
+    }
+    Ok(names)
+}
+
+/// Fails unless a quorum, or any master of a cluster, was searched, and lets the user inspect the locks.
 fn errors(search: &Search) -> Result<Errors, Failure> {
     let nodes = search.nodes.iter().enumerate();
     let errors: Errors =
         nodes.filter_map(|(at, node)| Some((at, node.values.as_ref().err().or(node.refusal())?.clone()))).collect();
-    if search.nodes.len() - errors.len() > search.nodes.len() / 2 {
+    if search.nodes.len() - errors.len() >= search.quorum() {
         return Ok(errors);
     }
-    let reasons: Vec<String> = errors.iter().map(|(node, error)| format!("node {}: {error}", node + 1)).collect();
+    Err(failure("cannot list the locks", &search.masters, &errors))
+}
+
+/// Says which part of a cluster the list lacks, if any.
+fn gap(masters: &[Master], errors: &Errors) -> Option<Failure> {
+    if !masters.is_empty() && !errors.is_empty() {
+        return Some(failure("the list is incomplete, because not every master could be searched", masters, errors));
+    }
+    let slot = masters::slot_out_of_sight(masters)?;
+    let reason = format!("the list may be incomplete, because slot {slot} is moving to a new master: try again");
+    Some(Failure::new(exit::NO_QUORUM, reason))
+}
+
+/// Names the nodes or masters that could not be searched.
+fn reasons(masters: &[Master], errors: &Errors) -> String {
+    let reason = |(&at, error): (&usize, &String)| match masters.get(at) {
+        Some(master) => format!("master {}: {error}", master.address),
+        None => format!("node {}: {error}", at + 1),
+    };
+    errors.iter().map(reason).collect::<Vec<_>>().join("; ")
+}
+
+fn failure(what: &str, masters: &[Master], errors: &Errors) -> Failure {
     let (code, advice) = match errors.values().any(|error| is_refusal(error)) {
+        true if !masters.is_empty() => {
+            (exit::CONFIG, format!("; the user needs {PERMISSIONS}, and in a cluster {CLUSTER_PERMISSIONS}"))
+        }
         true => (exit::CONFIG, format!("; the user needs {PERMISSIONS}")),
         false => (exit::NO_QUORUM, String::new()),
     };
-    Err(Failure::new(code, format!("cannot list the locks: {}{advice}", reasons.join("; "))))
+    Failure::new(code, format!("{what}: {}{advice}", reasons(masters, errors)))
 }
 
-/// Inspects the locks that were found, and returns those that may be held, or are blocked.
-fn held(session: &mut Session, search: &Search) -> Result<Locks, Failure> {
+/// A cluster is one node, which has answered if all of its masters have.
+fn nodes_to_json(urls: &[String], masters: &[Master], errors: &Errors) -> Vec<serde_json::Value> {
+    let entry = |field: &str, name: &str, error: Option<&String>| json!({ field: name, "answered": error.is_none(), "error": error });
+    if masters.is_empty() {
+        return urls.iter().enumerate().map(|(node, url)| entry("url", url, errors.get(&node))).collect();
+    }
+    let mut node = entry("url", &urls[0], (!errors.is_empty()).then(|| reasons(masters, errors)).as_ref());
+    node["masters"] =
+        masters.iter().enumerate().map(|(at, master)| entry("address", &master.address, errors.get(&at))).collect();
+    vec![node]
+}
+
+/// Inspects the locks that were found, and returns those that may be held, or are blocked. One of a cluster's `masters`
+/// that fails is added to the `errors`, and is not asked again.
+fn held(
+    session: &mut Session,
+    names: &BTreeSet<Vec<u8>>,
+    prefix: &[u8],
+    masters: &[Master],
+    errors: &mut Errors,
+) -> Result<Locks, Failure> {
     let mut locks = Locks::new();
-    let names = Vec::from_iter(search.names());
+    let names = Vec::from_iter(names.iter().map(Vec::as_slice));
+    let master_of = |name: &[u8]| {
+        let slot = slot::of(&[prefix, name].concat());
+        masters.iter().position(|master| master.share.owns(slot))
+    };
     for batch in names.chunks(BATCH) {
         let mut asked = BTreeMap::new();
         for (tag, &name) in (0..).zip(batch) {
+            if master_of(name).is_some_and(|master| errors.contains_key(&master)) {
+                continue;
+            }
             match session.redlock.submit_inspect(name, tag) {
                 Ok(()) => asked.insert(tag, name),
                 // No lock can have this name.
@@ -104,10 +170,14 @@ fn held(session: &mut Session, search: &Search) -> Result<Locks, Failure> {
         while !asked.is_empty() {
             match session.next(None)? {
                 Wake::Event(Event::Done { tag, result, .. }) => {
-                    if let (Some(name), Value::Inspection(seen)) = (asked.remove(&tag), result?)
-                        && (state(&seen) != State::Free || is_blocked(&seen))
-                    {
-                        locks.insert(name.to_vec(), seen);
+                    let Some(name) = asked.remove(&tag) else { continue };
+                    match (result, master_of(name)) {
+                        (Ok(Value::Inspection(seen)), _) if state(&seen) != State::Free || is_blocked(&seen) => {
+                            locks.insert(name.to_vec(), seen);
+                        }
+                        (Ok(_), _) => {}
+                        (Err(error), Some(master)) => drop(errors.insert(master, cause(&error, &masters[master]))),
+                        (Err(error), None) => return Err(error.into()),
                     }
                 }
                 Wake::Signal(signal) if session.is_ended_by(signal) => return Err(Failure::signalled(signal, "")),
@@ -127,6 +197,14 @@ fn held(session: &mut Session, search: &Search) -> Result<Locks, Failure> {
         .collect();
     locks.retain(|name, _| !aliases.contains(name));
     Ok(locks)
+}
+
+/// Why an inspection on this master has failed, without the master's address.
+fn cause(error: &Error, master: &Master) -> String {
+    let Some(NodeOutcome::Failed(fault)) = error.nodes.first().map(|node| &node.outcome) else {
+        return error.to_string();
+    };
+    fault.text.strip_prefix(&format!("master {}: ", master.address)).unwrap_or(&fault.text).to_owned()
 }
 
 fn draw(out: &mut impl io::Write, locks: &Locks) -> io::Result<()> {

@@ -36,14 +36,22 @@ pub fn servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
 }
 
 /// Waits until a quorum is connected: for as long as one attempt to lock would, and then for another connect timeout,
-/// in which the library finds out why a port stays silent. Returns the [`servers`].
+/// in which the library finds out why a port stays silent. Returns the [`servers`]. Of a cluster with several
+/// masters, it is enough to know their addresses.
 pub fn await_quorum(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
     let found = servers(client)?;
-    if found.iter().flatten().count() > found.len() / 2 {
+    if found.iter().flatten().count() > found.len() / 2 || is_spread(client)? {
         return Ok(found);
     }
-    client.wait_ready(i64::try_from(client.timeouts().dial_ms).unwrap_or(i64::MAX), None)?;
-    servers(client)
+    match client.wait_ready(i64::try_from(client.timeouts().dial_ms).unwrap_or(i64::MAX), None) {
+        Err(error) if !is_spread(client)? => Err(error),
+        _ => servers(client),
+    }
+}
+
+/// Whether the locks are spread over the masters of a cluster. `masters.rs` then finds the servers to examine.
+pub fn is_spread(client: &Client) -> Result<bool, Error> {
+    Ok(client.contacts()?.iter().any(|node| !node.masters.is_empty()))
 }
 
 /// Does the work for all nodes at the same time, or in turn if the system allows no more threads.

@@ -3,13 +3,20 @@
 //! Locks share the database with the application's keys, which may be millions. So each round scans only a bounded
 //! number of keys, from where the last one stopped. It then reads all known keys of locks on every node, because the
 //! nodes list their keys in different orders.
+//!
+//! The masters of a cluster are searched like nodes. But they have different keys, so the search needs all of them.
 
 mod keys;
 mod scanner;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use redlock::core::report::Status;
+use redlock::core::slot;
+use redlock::engine::{Error, MasterContact};
+
 use crate::client::Client;
+use crate::masters::{self, Master};
 use crate::nodes;
 use crate::probe::{Answer, Probe};
 use keys::{Key, UNREAD, token_in};
@@ -21,12 +28,19 @@ use scanner::{Scanner, Values};
 pub const KEYS_MAX: u64 = 100_000;
 /// The permissions that a search needs.
 pub const PERMISSIONS: &str = "+scan and +getrange as well as +pttl";
+/// The further permissions that it needs on the masters of a cluster.
+pub const CLUSTER_PERMISSIONS: &str = "+cluster|nodes and +asking";
 
 /// A search, and the result of its last round.
 pub struct Search {
     prefix: Vec<u8>,
     mode: Mode,
+    /// The search on each node, or on each of the `masters` if there are any.
     pub nodes: Vec<Node>,
+    /// Empty unless the locks are spread over the masters of a cluster.
+    pub masters: Vec<Master>,
+    /// Slots have moved between these masters during the round, so it may have missed a key on both sides.
+    pub has_met_moves: bool,
     /// The round has examined all keys of the nodes that could be searched.
     pub has_seen_all_keys: bool,
 }
@@ -49,16 +63,91 @@ pub struct Usage {
 
 impl Search {
     pub fn new(node_count: usize, prefix: &[u8], mode: Mode) -> Search {
-        let nodes = (0..node_count).map(|_| Node { scanner: None, reconnects: 0, values: Ok(Values::new()) });
-        Search { prefix: prefix.to_vec(), mode, nodes: nodes.collect(), has_seen_all_keys: false }
+        let nodes = (0..node_count).map(|_| Node::new());
+        let (prefix, nodes) = (prefix.to_vec(), nodes.collect());
+        Search { prefix, mode, nodes, masters: Vec::new(), has_met_moves: false, has_seen_all_keys: false }
     }
 
-    /// Runs one round. `servers` says where the nodes are now.
-    pub fn advance(&mut self, client: &Client, servers: Vec<Answer<nodes::Server>>, budget: Budget) {
-        let mut keys: BTreeSet<Vec<u8>> = self.keys().into_iter().cloned().collect();
+    /// Runs one round. `locate` lets the library find out where the nodes are now, and `budget` is called when the scan
+    /// begins.
+    pub fn advance(
+        &mut self,
+        client: &Client,
+        locate: fn(&Client) -> Result<Vec<Answer<nodes::Server>>, Error>,
+        budget: impl FnOnce() -> Budget,
+    ) -> Result<(), Error> {
+        let keys = self.keys().into_iter().cloned().collect();
+        let (mut servers, mut known) = (Vec::new(), Vec::new());
+        // While any master of a cluster answers, it knows the others better than the library does.
+        if self.masters.is_empty() || self.nodes.iter().all(|node| !node.is_connected()) {
+            servers = locate(client)?;
+            known = masters::known(client)?;
+        }
+        if known.is_empty() && self.masters.is_empty() {
+            return self.search_nodes(client, keys, servers, budget());
+        }
+        let scanners = self.follow_masters(client, known);
+        self.search_masters(client, keys, scanners, budget());
+        Ok(())
+    }
+
+    fn search_nodes(
+        &mut self,
+        client: &Client,
+        keys: BTreeSet<Vec<u8>>,
+        servers: Vec<Answer<nodes::Server>>,
+        budget: Budget,
+    ) -> Result<(), Error> {
+        let (mode, was_connected) = (self.mode, self.nodes[0].is_connected());
+        self.scan(keys, servers, |node, server, prefix| node.follow(client, server, mode)?.scan(prefix, budget));
+        if let ([only], false) = (&mut self.nodes[..], was_connected)
+            && only.probe().is_some_and(|probe| masters::are_hidden(probe, &self.prefix))
+        {
+            let reason = format!("cannot find the masters of the cluster: the user needs {CLUSTER_PERMISSIONS}");
+            return Err(Error::plain(Status::Config, reason));
+        }
+        Ok(())
+    }
+
+    /// Afterwards, each master is asked whether it still has the same slots.
+    fn search_masters(
+        &mut self,
+        client: &Client,
+        keys: BTreeSet<Vec<u8>>,
+        scanners: Vec<Answer<Scanner>>,
+        budget: Budget,
+    ) {
+        self.scan(keys, scanners, |node, scanner, prefix| node.scanner.insert(scanner?).scan(prefix, budget));
+        let has_moves = nodes::in_parallel(self.nodes.iter_mut().zip(&self.masters), |(node, master)| {
+            let Some(scanner) = node.scanner.as_mut().filter(|_| node.values.is_ok()) else { return false };
+            let report = masters::ask(client, &mut scanner.probe).inspect_err(|error| node.values = Err(error.clone()));
+            master.share.is_moving() || report.is_ok_and(|report| report.share != master.share)
+        });
+        self.has_met_moves = has_moves.contains(&true);
+    }
+
+    /// Replaces the masters by today's, and returns a scanner for each. One that is still a master continues its scan.
+    fn follow_masters(&mut self, client: &Client, known: Vec<MasterContact>) -> Vec<Answer<Scanner>> {
+        let former = self.masters.iter().zip(&mut self.nodes);
+        let former = former.filter_map(|(master, node)| Some((master.contact.clone()?, node.scanner.take())));
+        let (known, mode) = (known.into_iter().map(|master| (master, None)).chain(former).collect(), self.mode);
+        let scanners;
+        (self.masters, scanners) =
+            masters::survey(client, known, |probe| Scanner::among_masters(probe, mode)).into_iter().unzip();
+        self.nodes = self.masters.iter().map(|_| Node::new()).collect();
+        scanners
+    }
+
+    /// Lets `scan` continue on each node with its entry of `inputs`, and then reads what it has found and the known `keys`.
+    fn scan<T: Send>(
+        &mut self,
+        mut keys: BTreeSet<Vec<u8>>,
+        inputs: Vec<T>,
+        scan: impl Fn(&mut Node, T, &[u8]) -> Answer<(Vec<Vec<u8>>, bool)> + Sync,
+    ) {
         let (prefix, mode) = (&self.prefix[..], self.mode);
-        let scans = nodes::in_parallel(self.nodes.iter_mut().zip(servers), |(node, server)| {
-            let scan = node.follow(client, server, mode).and_then(|scanner| scanner.scan(prefix, budget));
+        let scans = nodes::in_parallel(self.nodes.iter_mut().zip(inputs), |(node, input)| {
+            let scan = scan(node, input, prefix);
             let unread = |found: &[Vec<u8>]| found.iter().map(|key| (key.clone(), UNREAD.to_vec())).collect();
             node.values = scan.as_ref().map(|(found, _)| unread(found)).map_err(String::clone);
             scan.ok()
@@ -75,18 +164,36 @@ impl Search {
                 || awaited.contains(key)
                 || Key::parse(key, prefix).is_some_and(|key| key.is_waiter)
         };
-        nodes::in_parallel(&mut self.nodes, |node| {
+        let slots: Vec<_> = keys.iter().map(|key| slot::of(key)).collect();
+        nodes::in_parallel(self.nodes.iter_mut().enumerate(), |(at, node)| {
+            let of_master: Option<Vec<_>> = self.masters.get(at).map(|master| {
+                let here = keys.iter().zip(&slots).filter(|&(_, &slot)| master.share.includes(slot));
+                here.map(|(key, _)| key.clone()).collect()
+            });
+            let keys = of_master.as_ref().unwrap_or(&keys);
             if let (Some(scanner), Ok(_)) = (&mut node.scanner, &node.values)
                 && scanner.can_check_keys()
             {
-                node.values = scanner.read(&keys, prefix).map(|values| values.into_iter().filter(is_of_lock).collect());
+                node.values = scanner.read(keys, prefix).map(|values| values.into_iter().filter(is_of_lock).collect());
             }
         });
     }
 
-    /// Whether the round has found every held lock. A quorum is enough, because it shares a node with that of each lock.
+    /// Whether the round has found every held lock.
     pub fn is_complete(&self) -> bool {
-        self.has_seen_all_keys && self.nodes.iter().filter(|node| node.values.is_ok()).count() > self.nodes.len() / 2
+        self.has_seen_all_keys && self.has_enough_answers() && !self.has_met_moves
+    }
+
+    /// Whether enough nodes could be searched. A quorum is enough, because it shares a node with that of each lock. Of a
+    /// cluster, every master is needed.
+    pub fn has_enough_answers(&self) -> bool {
+        let needed = if self.masters.is_empty() { self.quorum() } else { self.masters.len() };
+        self.nodes.iter().filter(|node| node.values.is_ok()).count() >= needed
+    }
+
+    /// On how many nodes or masters a held lock has its key.
+    pub fn quorum(&self) -> usize {
+        if self.masters.is_empty() { self.nodes.len() / 2 + 1 } else { 1 }
     }
 
     /// The keys of holders and waiters that any node has.
@@ -127,7 +234,7 @@ impl Search {
             }
         }
         let mut usage: BTreeMap<&[u8], Usage> = BTreeMap::new();
-        for ((name, _), _) in holders.into_iter().filter(|(_, nodes)| nodes.len() > self.nodes.len() / 2) {
+        for ((name, _), _) in holders.into_iter().filter(|(_, nodes)| nodes.len() >= self.quorum()) {
             usage.entry(name).or_default().held += 1;
         }
         for (name, _) in waiters {
@@ -138,6 +245,14 @@ impl Search {
 }
 
 impl Node {
+    fn new() -> Node {
+        Node { scanner: None, reconnects: 0, values: Ok(Values::new()) }
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.scanner.is_some()
+    }
+
     /// The connection to the node, if there is one.
     pub fn probe(&mut self) -> Option<&mut Probe> {
         self.scanner.as_mut().map(|scanner| &mut scanner.probe)

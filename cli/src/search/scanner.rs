@@ -32,6 +32,8 @@ pub struct Budget {
 pub struct Scanner {
     pub probe: Probe,
     mode: Mode,
+    /// The server is one of several masters, so a key may be on its way from or to another one.
+    is_among_masters: bool,
     cursor: u64,
     page_keys: u64,
     /// The server has not refused `CLIENT NO-TOUCH`, which exists since Redis 7.2.
@@ -49,6 +51,7 @@ impl Scanner {
         Scanner {
             probe,
             mode,
+            is_among_masters: false,
             cursor: 0,
             page_keys: PAGE_KEYS,
             has_no_touch: true,
@@ -56,6 +59,11 @@ impl Scanner {
             getrange_refusal: None,
             left_out: BTreeSet::new(),
         }
+    }
+
+    /// Returns a scanner for one of a cluster's masters.
+    pub fn among_masters(probe: Probe, mode: Mode) -> Scanner {
+        Scanner { is_among_masters: true, ..Scanner::new(probe, mode) }
     }
 
     /// Continues the scan. Returns the keys of holders and waiters, and whether this call has examined all keys.
@@ -130,7 +138,8 @@ impl Scanner {
             self.has_no_touch = self.has_no_touch && self.probe.ask::<Value>(&["CLIENT", "NO-TOUCH", "ON"]).is_ok();
             let mut batch = Vec::from_iter(batch);
             let queries: Vec<_> = batch.iter().map(|key| [b"PTTL", &key[..]]).collect();
-            if let Some(expiries) = if_permitted::<i64, 2>(&mut self.probe, &mut self.pttl_refusal, &queries)? {
+            let ask = || ask_about_keys::<i64, 2>(&mut self.probe, &queries, self.is_among_masters);
+            if let Some(expiries) = if_permitted(&mut self.pttl_refusal, ask)? {
                 for (key, left_ms) in std::mem::take(&mut batch).into_iter().zip(expiries) {
                     match left_ms {
                         Some(NO_EXPIRY) if !self.mode.accepts_any_key(prefix) => self.leave_out(key, prefix),
@@ -141,7 +150,8 @@ impl Scanner {
             }
             let queries: Vec<_> = batch.iter().map(|key| [b"GETRANGE", &key[..], b"0", last_byte.as_bytes()]).collect();
             let keys = batch.into_iter().cloned();
-            match if_permitted::<Vec<u8>, 4>(&mut self.probe, &mut self.getrange_refusal, &queries)? {
+            let ask = || ask_about_keys::<Vec<u8>, 4>(&mut self.probe, &queries, self.is_among_masters);
+            match if_permitted(&mut self.getrange_refusal, ask)? {
                 Some(read) => values
                     .extend(keys.zip(read).filter_map(|(key, value)| Some((key, value.filter(|it| !it.is_empty())?)))),
                 None => values.extend(keys.map(|key| (key, UNREAD.to_vec()))),
@@ -154,16 +164,40 @@ impl Scanner {
     }
 }
 
-/// Asks one command about several keys. Returns `None` if the user may not call it, which `refusal` remembers.
-fn if_permitted<T: FromRedisValue, const WORDS: usize>(
+impl AsMut<Probe> for Scanner {
+    fn as_mut(&mut self) -> &mut Probe {
+        &mut self.probe
+    }
+}
+
+/// Asks one command about several keys. One of several masters answers MOVED for a key that it is importing, unless the
+/// query says that it knows this. If it still does, the key's slot has left it.
+fn ask_about_keys<T: FromRedisValue, const WORDS: usize>(
     probe: &mut Probe,
-    refusal: &mut Option<String>,
     queries: &[[&[u8]; WORDS]],
+    is_among_masters: bool,
+) -> Answer<Vec<Answer<Option<T>>>> {
+    let is_moved = |answer: &Answer<Option<T>>| answer.as_ref().is_err_and(|error| code(error) == "MOVED");
+    let mut answers: Vec<_> = probe.ask_all(queries)?.into_iter().map(if_readable).collect();
+    let moved: Vec<usize> = (0..answers.len()).filter(|&at| is_among_masters && is_moved(&answers[at])).collect();
+    if !moved.is_empty() {
+        let again = probe.ask_importer(&Vec::from_iter(moved.iter().map(|&at| queries[at])))?;
+        for (at, answer) in moved.into_iter().zip(again.into_iter().map(if_readable)) {
+            answers[at] = if is_moved(&answer) { Ok(None) } else { answer };
+        }
+    }
+    Ok(answers)
+}
+
+/// Returns the answers of `ask`, or `None` if the user may not call its command, which `refusal` remembers.
+fn if_permitted<T>(
+    refusal: &mut Option<String>,
+    ask: impl FnOnce() -> Answer<Vec<Answer<Option<T>>>>,
 ) -> Answer<Option<Vec<Option<T>>>> {
     if refusal.is_some() {
         return Ok(None);
     }
-    match probe.ask_all(queries)?.into_iter().map(if_readable).collect::<Answer<_>>() {
+    match ask()?.into_iter().collect::<Answer<_>>() {
         Err(error) if is_refusal(&error) => {
             *refusal = Some(error);
             Ok(None)

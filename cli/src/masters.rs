@@ -1,0 +1,197 @@
+//! Finds the masters of a cluster whose locks are spread over all of them.
+//!
+//! The library learns of a change only when a lock runs into it, so its list is just the starting point. Each master is
+//! asked for its own slots. One that does not answer counts if another lists it with a slot that nobody else claims.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use redlock::core::slot::{self, HASH_SLOTS, HashSlot};
+use redlock::engine::{ClusterView, Error, ListedMaster, MasterContact};
+use serde_json::{Value, json};
+
+use crate::client::Client;
+use crate::nodes;
+use crate::probe::{Answer, Probe, code, is_refusal};
+
+/// How often a survey goes on to masters that the previous ones have named. A failover or a new master needs one such step.
+const STEPS_MAX: usize = 3;
+/// How many keys [`are_hidden`] tries. They are in different slots, so some belong to any master with a fair share.
+const SAMPLES: usize = 32;
+
+/// A master that has slots.
+pub struct Master {
+    /// Its host and port, or its id if the cluster does not know them.
+    pub address: String,
+    pub contact: Option<MasterContact>,
+    /// Empty if it has not answered.
+    pub replicas: Vec<MasterContact>,
+    pub share: Share,
+    id: String,
+}
+
+/// The slots whose keys a master may have.
+#[derive(Default, PartialEq, Eq)]
+pub struct Share {
+    /// Its own slots, in ascending order.
+    pub slots: Vec<HashSlot>,
+    /// The slots that it is importing or giving away, each with the id of the other master.
+    moving: BTreeMap<HashSlot, String>,
+}
+
+/// A server's answer to `CLUSTER NODES`.
+pub struct Report {
+    pub view: ClusterView,
+    pub share: Share,
+}
+
+/// The masters that the library knows. There are none unless it spreads the locks over a cluster.
+pub fn known(client: &Client) -> Result<Vec<MasterContact>, Error> {
+    Ok(client.contacts()?.pop().unwrap_or_default().masters)
+}
+
+/// Whether this master shares the locks with others that the library cannot know, because the user may not call
+/// `CLUSTER NODES`. Only redirections show that.
+pub fn are_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
+    if slot::tag(prefix).is_some() {
+        return false;
+    }
+    let keys: Vec<_> = (0..SAMPLES).map(|number| [prefix, format!("redlock:{number}").as_bytes()].concat()).collect();
+    let answers = probe.ask_all::<i64, 2>(&Vec::from_iter(keys.iter().map(|key| [b"PTTL", &key[..]])));
+    answers.iter().flatten().any(|answer| answer.as_ref().is_err_and(|error| code(error) == "MOVED"))
+        && probe.ask::<String>(&["CLUSTER", "NODES"]).is_err_and(|error| is_refusal(&error))
+}
+
+/// Like [`survey`], for a command that visits the masters only once.
+pub fn survey_once(client: &Client, known: Vec<MasterContact>) -> Vec<(Master, Answer<Probe>)> {
+    survey(client, known.into_iter().map(|master| (master, None)).collect(), |probe| probe)
+}
+
+/// Returns today's masters, sorted by address, each with a connection or the reason why it has none. The survey begins
+/// with the `known` servers, and keeps their connections. `wrap` makes a new connection from a probe.
+pub fn survey<C: AsMut<Probe> + Send>(
+    client: &Client,
+    mut known: Vec<(MasterContact, Option<C>)>,
+    wrap: impl Fn(Probe) -> C + Sync,
+) -> Vec<(Master, Answer<C>)> {
+    let visit = |(server, connection): (MasterContact, Option<C>)| {
+        let open = || Probe::open(&server.contact, client.timeouts()).map(&wrap);
+        let connection = connection.map_or_else(open, Ok);
+        let answer = connection.and_then(|mut connection| Ok((ask(client, connection.as_mut())?, connection)));
+        (server, answer)
+    };
+    let (mut answered, mut failed, mut missing) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let mut visited = BTreeSet::new();
+    for _ in 0..=STEPS_MAX {
+        known.retain(|(server, _)| visited.insert(server.address.clone()));
+        if known.is_empty() {
+            break;
+        }
+        for (server, answer) in nodes::in_parallel(known, visit) {
+            match answer {
+                Ok((report, connection)) => answered.push((server, report, connection)),
+                Err(error) => drop(failed.insert(server.address.clone(), (server, error))),
+            }
+        }
+        missing = missing_masters(&Vec::from_iter(answered.iter().map(|(_, report, _)| report)));
+        known = missing.iter().filter_map(|master| Some((master.contact.clone()?, None))).collect();
+    }
+
+    let mut masters: Vec<(Master, Answer<C>)> = Vec::new();
+    for (server, Report { view, share }, connection) in answered {
+        if share == Share::default() {
+            failed.insert(server.address.clone(), (server, "has no slots".to_owned()));
+        } else if masters.iter().all(|(master, _)| master.id != view.own_id) {
+            // Otherwise the server is known under two addresses.
+            let master = Master { replicas: view.replicas, share, ..Master::at(Some(server), view.own_id) };
+            masters.push((master, Ok(connection)));
+        }
+    }
+    for ListedMaster { id, contact, slots, .. } in missing {
+        let master = Master { share: Share { slots, ..Share::default() }, ..Master::at(contact, id) };
+        let error = failed.get(&master.address).map_or("the cluster does not know where it is", |(_, error)| error);
+        masters.push((master, Err(error.to_owned())));
+    }
+    if masters.is_empty() {
+        // Nobody has said who the masters are, so any of these servers may be one.
+        let unheard = |(server, error)| (Master::at(Some(server), String::new()), Err(error));
+        masters.extend(failed.into_values().map(unheard));
+    }
+    masters.sort_by_cached_key(|(master, _)| (master.address.len(), master.address.clone()));
+    masters
+}
+
+/// The masters that have not answered, and that are listed with a slot which none of the answering ones has.
+fn missing_masters(reports: &[&Report]) -> Vec<ListedMaster> {
+    let mut is_claimed = vec![false; HASH_SLOTS.into()];
+    for &slot in reports.iter().flat_map(|report| &report.share.slots) {
+        is_claimed[usize::from(slot)] = true;
+    }
+    let mut seen: BTreeSet<&str> = reports.iter().map(|report| report.view.own_id.as_str()).collect();
+    let listed = reports.iter().flat_map(|report| &report.view.masters);
+    let needed = listed.filter(|master| master.slots.iter().any(|&slot| !is_claimed[usize::from(slot)]));
+    needed.filter(|master| seen.insert(&master.id)).cloned().collect()
+}
+
+/// Asks a member of the client's cluster what it knows now.
+pub fn ask(client: &Client, probe: &mut Probe) -> Answer<Report> {
+    let answer: String = probe.ask(&["CLUSTER", "NODES"])?;
+    let view = client.cluster_view(&answer).map_err(|error| error.message.clone())?;
+    let own = view.masters.iter().find(|master| master.id == view.own_id);
+    let slots = own.map(|master| master.slots.clone()).unwrap_or_default();
+    Ok(Report { view, share: Share { slots, moving: answer.split_whitespace().filter_map(moving_slot).collect() } })
+}
+
+/// Parses `[93->-ID]` or `[93-<-ID]`, which a server lists only for itself.
+fn moving_slot(word: &str) -> Option<(HashSlot, String)> {
+    let inner = word.strip_prefix('[')?.strip_suffix(']')?;
+    let (slot, id) = inner.split_once("->-").or_else(|| inner.split_once("-<-"))?;
+    Some((slot.parse().ok()?, id.to_owned()))
+}
+
+impl Master {
+    fn at(contact: Option<MasterContact>, id: String) -> Master {
+        let address = contact.as_ref().map_or(&id, |contact| &contact.address).clone();
+        Master { address, contact, replicas: Vec::new(), share: Share::default(), id }
+    }
+}
+
+impl Share {
+    pub fn owns(&self, slot: HashSlot) -> bool {
+        self.slots.binary_search(&slot).is_ok()
+    }
+
+    /// Whether the master may have keys of this slot.
+    pub fn includes(&self, slot: HashSlot) -> bool {
+        self.owns(slot) || self.moving.contains_key(&slot)
+    }
+
+    pub fn is_moving(&self) -> bool {
+        !self.moving.is_empty()
+    }
+}
+
+/// Returns a slot that is on its way to a master which is not among `masters`, because it has no slots yet.
+pub fn slot_out_of_sight(masters: &[Master]) -> Option<HashSlot> {
+    let mut leaving =
+        masters.iter().flat_map(|master| master.share.moving.iter().filter(|&(&slot, _)| master.share.owns(slot)));
+    leaving.find(|(_, id)| masters.iter().all(|master| master.id != **id)).map(|(&slot, _)| slot)
+}
+
+/// The answer of the cluster as a node: the answers of all masters, or else the errors with their masters' addresses.
+pub fn all_answers<'a, T>(answers: impl IntoIterator<Item = (&'a str, &'a Answer<T>)>) -> Answer<Vec<&'a T>> {
+    let (mut values, mut errors) = (Vec::new(), Vec::new());
+    for (address, answer) in answers {
+        match answer {
+            Ok(value) => values.push(value),
+            Err(error) => errors.push(format!("master {address}: {error}")),
+        }
+    }
+    if errors.is_empty() { Ok(values) } else { Err(errors.join("; ")) }
+}
+
+/// Describes a node or a master in JSON: the field that names it, and then its `fields` or its error.
+pub fn to_json<T>((field, name): (&str, &str), answer: &Answer<T>, fields: impl Fn(&T) -> Value) -> Value {
+    let mut object = answer.as_ref().map_or_else(|error| json!({ "error": error }), fields);
+    object[field] = name.into();
+    object
+}
