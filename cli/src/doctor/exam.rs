@@ -7,7 +7,9 @@ use redis::Value;
 use redlock::core::timeouts::Timeouts;
 use redlock::engine::Contact;
 use redlock::redis::url;
+use serde_json::json;
 
+use crate::masters;
 use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
 
@@ -40,6 +42,8 @@ pub struct Exam {
     pub persistence: Option<Persistence>,
     /// How many masters share the keys; 0 if the server is not in cluster mode.
     pub cluster_size: u32,
+    /// The only node is a cluster of several masters, and the user may not ask for them.
+    pub hides_masters: bool,
     /// The default user may do everything once it is enabled; `None` if this cannot be read.
     pub default_user_is_able: Option<bool>,
     /// How long a master that was replaced goes on if it needs replicas for writes, in seconds; `None` if this cannot be read.
@@ -101,20 +105,37 @@ impl Exam {
     pub fn field(&self, name: &str) -> &str {
         self.info.get(name).map_or("", String::as_str)
     }
+
+    pub fn to_json(&self) -> serde_json::Value {
+        json!({ "server": self.server(), "round_trip_us": self.round_trip.as_micros() })
+    }
+}
+
+/// Describes a server in one line.
+pub fn summary(exam: &Answer<Exam>) -> String {
+    match exam {
+        Ok(exam) => format!("{}, round trip {:.2} ms", exam.server(), exam.round_trip.as_secs_f64() * 1_000.0),
+        Err(error) => error.clone(),
+    }
 }
 
 /// What shared locks need.
 const SHARING: &str = "eval +exists +pexpireat +zadd +zrange +zrem +zremrangebyscore +zrevrange +zscore";
 
+/// The key on which an examination tries the commands of locks.
+pub fn trial_key(settings: &Settings) -> String {
+    format!("{}redlock-doctor:{}", String::from_utf8_lossy(&settings.options.key_prefix), std::process::id())
+}
+
 /// Runs all queries, and leaves no keys behind.
 pub fn examine(
     url: &str,
+    key: &str,
     server: &Contact,
     sentinel: Option<&Contact>,
     settings: &Settings,
     timeouts: Timeouts,
 ) -> Answer<Exam> {
-    let Settings { options, extra, .. } = settings;
     let mut probe = Probe::open(server, timeouts)?;
     let pings = probe.pings(PINGS)?;
     let info = probe.ask::<String>(&["INFO"]).map(|text| parse_info(&text));
@@ -123,10 +144,9 @@ pub fn examine(
     if let Err(message) = &clock {
         refused.push(("time", message.clone()));
     }
-    let prefix = String::from_utf8_lossy(&options.key_prefix).into_owned();
-    refused.extend(try_commands(&mut probe, &format!("{prefix}redlock-doctor:{}", std::process::id())));
+    refused.extend(try_commands(&mut probe, key));
     let node = url::parse(url)?;
-    let min_replicas = node.min_replicas.unwrap_or(extra.min_replicas);
+    let min_replicas = node.min_replicas.unwrap_or(settings.extra.min_replicas);
     let timeout_ms = if timeouts.is_exact() { timeouts.node_ms.div_ceil(2).min(WAIT_MAX_MS) } else { DEFAULT_WAIT_MS };
     let confirmations =
         (min_replicas > 0).then(|| probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms.to_string()]));
@@ -163,6 +183,7 @@ pub fn examine(
         tracks,
         persistence: persistence.or(by_info),
         cluster_size: parse_info(&cluster).get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0),
+        hides_masters: settings.servers.len() == 1 && masters::are_hidden(&mut probe, &settings.options.key_prefix),
         default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
         replica_lag_s: setting(&mut probe, "min-replicas-max-lag").and_then(|lag| lag.parse().ok()),
         failure_detection: down_after_ms(sentinel, timeouts).map(|time_ms| (DOWN_AFTER, time_ms)).or(of_cluster),

@@ -1,5 +1,9 @@
 //! A misconfiguration, and what fixes it.
 
+use std::io;
+
+use serde_json::json;
+
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -27,7 +31,7 @@ pub struct Finding {
     pub severity: Severity,
     /// An identifier for programs.
     pub check: &'static str,
-    /// The affected nodes, counted from 0; empty if it concerns the set as a whole.
+    /// The affected nodes, counted from 0; empty if it concerns the set as a whole. In `cluster.rs`, they are its members.
     pub nodes: Vec<usize>,
     pub message: String,
     /// The command or action that fixes it.
@@ -43,4 +47,32 @@ impl Finding {
         self.cure = Some(cure.into());
         self
     }
+
+    pub fn to_json(&self) -> serde_json::Value {
+        json!({
+            "severity": self.severity.text(), "check": self.check,
+            "nodes": self.nodes.iter().map(|node| node + 1).collect::<Vec<_>>(),
+            "message": self.message, "cure": self.cure,
+        })
+    }
+}
+
+/// Prints the findings with their cures. `subject` returns the words before a message, which say whom it concerns.
+pub fn print_all(
+    out: &mut impl io::Write,
+    found: &[Finding],
+    is_quiet: bool,
+    subject: impl Fn(&Finding) -> String,
+) -> io::Result<()> {
+    for finding in found {
+        writeln!(out, "{}: {}{}", finding.severity.text(), subject(finding), finding.message)?;
+        if let Some(cure) = &finding.cure {
+            let is_command = ["ACL ", "CONFIG ", "REPLICAOF "].iter().any(|word| cure.starts_with(word));
+            writeln!(out, "    {}{cure}", if is_command { "in redis-cli: " } else { "" })?;
+        }
+    }
+    if found.is_empty() && !is_quiet {
+        writeln!(out, "no problems found")?;
+    }
+    Ok(())
 }

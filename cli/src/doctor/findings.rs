@@ -36,20 +36,10 @@ pub fn findings(
             // It has other commands, and no keys.
             Ok(exam) if exam.mode() == "sentinel" => found.push(sentinel(node)),
             Ok(exam) => {
-                let first = found.len();
                 found.extend(role(node, exam, options));
-                found.extend(replicas(node, exam));
-                found.extend(failover_ttl(node, exam, ttl));
-                found.extend(memory(node, exam));
-                found.extend(data(node, exam, options));
-                found.extend(unguarded(node, exam, options));
-                found.extend(replay(node, exam));
-                found.extend(permissions(node, exam, options));
-                found.extend(refusals(node, exam));
-                found.extend(io_threads(node, exam).or_else(|| version(node, exam)));
+                found.extend(of_master(node, exam, ttl, options));
                 found.extend(speed(node, exam, ttl, node_timeout_ms));
                 found.extend(proxy(node, exam, options));
-                extend_acl_cures(exam, &mut found[first..]);
             }
         }
     }
@@ -58,6 +48,31 @@ pub fn findings(
     found.extend(number_of_nodes(exams.len()));
     let mut found = together(found);
     found.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    found
+}
+
+/// The findings about the settings of a server that grants locks.
+pub fn of_master(node: usize, exam: &Exam, ttl: Milliseconds, options: &Options) -> Vec<Finding> {
+    let mut found = replicas(node, exam);
+    found.extend(failover_ttl(node, exam, ttl));
+    found.extend(memory(node, exam));
+    found.extend(data(node, exam, options));
+    found.extend(unguarded(node, exam, options));
+    found.extend(replay(node, exam));
+    found.extend(permissions(node, exam, options));
+    found.extend(refusals(node, exam));
+    found.extend(io_threads(node, exam).or_else(|| version(node, exam)));
+    extend_acl_cures(exam, &mut found);
+    found
+}
+
+/// The findings about the settings that a replica would keep as a master.
+pub fn of_replica(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
+    let mut found = Vec::from_iter(memory(node, exam));
+    found.extend(data(node, exam, options));
+    found.extend(replay(node, exam));
+    found.extend(permissions(node, exam, options));
+    found.extend(io_threads(node, exam).or_else(|| version(node, exam)));
     found
 }
 
@@ -93,7 +108,13 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
                 .cure("active-replica no in its configuration file, then restart it; or use an independent master"),
         );
     }
-    if exam.cluster_size > 1 && !has_hash_tag(options) {
+    if exam.hides_masters && found.is_empty() {
+        let user = exam.user.as_deref().unwrap_or("default");
+        let message =
+            format!("does not permit {user} the command CLUSTER NODES, which finds the other masters (NOPERM)");
+        let cure = format!("ACL SETUSER {user} +cluster|nodes +asking; also on every other member of the cluster");
+        found.push(Finding::new(Severity::Error, "permission", vec![node], message).cure(cure));
+    } else if exam.cluster_size > 1 && !has_hash_tag(options) {
         let message = format!("is one of {} masters of a cluster, which keep different locks", exam.cluster_size);
         found.push(Finding::new(Severity::Error, "cluster", vec![node], message).cure(USE_HASH_TAG));
     }
@@ -254,7 +275,7 @@ fn is_slow(exam: &Exam, node_timeout_ms: u64) -> bool {
     exam.round_trip.as_millis() * 2 > u128::from(node_timeout_ms)
 }
 
-fn speed(node: usize, exam: &Exam, ttl: Milliseconds, node_timeout_ms: u64) -> Vec<Finding> {
+pub fn speed(node: usize, exam: &Exam, ttl: Milliseconds, node_timeout_ms: u64) -> Vec<Finding> {
     let mut found = Vec::new();
     let round_trip = exam.round_trip;
     if is_slow(exam, node_timeout_ms) {
@@ -301,7 +322,7 @@ fn twins(exams: &[Result<Exam, String>]) -> Vec<Finding> {
         .collect()
 }
 
-fn clocks(exams: &[Result<Exam, String>], options: &Options) -> Vec<Finding> {
+pub fn clocks(exams: &[Result<Exam, String>], options: &Options) -> Vec<Finding> {
     let mut found = Vec::new();
     let clock =
         |(node, exam): (usize, &Result<Exam, String>)| Some((node, exam.as_ref().ok()?.clock.as_ref()?.offset_us));
@@ -377,6 +398,7 @@ mod tests {
             tracks: true,
             persistence: Some(Persistence::All),
             cluster_size: 0,
+            hides_masters: false,
             default_user_is_able: Some(true),
             replica_lag_s: Some(10),
             failure_detection: None,

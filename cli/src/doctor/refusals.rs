@@ -7,7 +7,7 @@ use super::finding::{Finding, Severity};
 use crate::probe::code;
 
 /// What helps against an error that contains one of the words. The first line that fits counts.
-const CURES: [(&[&str], &str); 13] = [
+const CURES: [(&[&str], &str); 14] = [
     (&["NOAUTH"], "set REDLOCK_PASSWORD, or use --password-file"),
     (
         &["login failed", "authentication failed", "WRONGPASS"],
@@ -18,6 +18,7 @@ const CURES: [(&[&str], &str); 13] = [
         "set a password on the node, or protected-mode no if only trusted hosts can reach it",
     ),
     (&["max number of clients"], "CLIENT LIST shows who is connected; CONFIG SET maxclients NUMBER"),
+    (&["to run the 'cluster"], "ACL SETUSER USER +cluster|nodes +asking"),
     (&["LOADING"], "wait until the server has read its data"),
     (&["tls_ca_file"], "--tls-ca FILE"),
     (&["tls_cert_file", "client certificate"], "--tls-cert FILE --tls-key FILE"),

@@ -1,5 +1,6 @@
 //! The command as a shell meets it: real servers, real jobs, exit statuses, signals.
 
+mod clusters;
 mod descendants;
 mod doctor;
 mod environment;

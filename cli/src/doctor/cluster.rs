@@ -1,0 +1,241 @@
+//! Checks each master of a cluster whose locks are spread over all of them, and each of their replicas.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
+
+use redis::Value;
+use redlock::core::slot::{self, HASH_SLOTS};
+use redlock::core::timeouts::Timeouts;
+use redlock::engine::{Contact, Error, Options};
+use serde_json::json;
+
+use super::exam::{Exam, examine, summary, trial_key};
+use super::finding::{Finding, Severity, print_all};
+use super::findings::{clocks, of_master, of_replica, speed};
+use super::refusals::unreachable;
+use super::replicas::extend_acl_cures;
+use crate::args::Connection;
+use crate::client::Client;
+use crate::duration::Milliseconds;
+use crate::masters::{self, Share};
+use crate::nodes;
+use crate::probe::{Answer, is_refusal};
+use crate::settings::Settings;
+
+/// How many keys are tried to find one in a master's slots. Even for a master with one slot, that takes 16,384 on average.
+const KEY_TRIES_MAX: u32 = 1 << 20;
+
+/// The replies of all members. The `nodes` of its findings are indexes of `members`.
+pub struct Cluster {
+    /// Each master, followed by its replicas.
+    members: Vec<Member>,
+    /// One for each member.
+    exams: Vec<Answer<Exam>>,
+    /// How many slots have no master.
+    orphans: usize,
+}
+
+struct Member {
+    address: String,
+    /// For a replica, the index of its master.
+    master: Option<usize>,
+    /// The user may not call ASKING. Only masters are checked.
+    refuses_asking: bool,
+}
+
+impl Cluster {
+    /// Examines all members at the same time.
+    pub fn examine(url: &str, client: &Client, settings: &Settings) -> Result<Cluster, Error> {
+        let (mut members, mut visits, mut served) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for (master, mut probe) in masters::survey_once(client, masters::known(client)?) {
+            let (at, key) = (members.len(), key_in(&master.share, &trial_key(settings)));
+            let asking = probe.as_mut().ok().map(|probe| probe.ask::<Value>(&["ASKING"]));
+            let refuses_asking = asking.is_some_and(|answer| answer.is_err_and(|error| is_refusal(&error)));
+            members.push(Member { address: master.address, master: None, refuses_asking });
+            visits.push((probe.map(|probe| probe.contact().clone()), key.clone()));
+            for replica in master.replicas {
+                members.push(Member { address: replica.address.clone(), master: Some(at), refuses_asking: false });
+                visits.push((Ok(replica.contact), key.clone()));
+            }
+            served.extend(master.share.slots);
+        }
+        let exams = nodes::in_parallel(visits, |(server, key): (Answer<Contact>, String)| {
+            examine(url, &key, &server?, None, settings, client.timeouts())
+        });
+        // If no master has answered, nothing is known about the slots.
+        let orphans = if served.is_empty() { 0 } else { usize::from(HASH_SLOTS) - served.len() };
+        Ok(Cluster { members, exams, orphans })
+    }
+
+    /// Returns all findings, most severe first.
+    pub fn findings(&self, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
+        let mut found = Vec::new();
+        for (at, _) in self.with_master(None) {
+            found.extend(self.of_master(at, ttl, options, timeouts));
+        }
+        for (at, _) in self.members.iter().enumerate().filter(|(_, member)| member.master.is_some()) {
+            found.extend(self.of_replica(at, options));
+        }
+        found.extend(clocks(&self.exams, options));
+        // A replica grants no locks, so the guarantee holds until it takes over.
+        for finding in &mut found {
+            if finding.nodes.iter().all(|&at| self.members[at].master.is_some()) {
+                finding.severity = finding.severity.min(Severity::Warning);
+            }
+        }
+        if self.orphans > 0 {
+            let message =
+                format!("no master has {} of the {HASH_SLOTS} slots: their names cannot be locked", self.orphans);
+            found.push(
+                Finding::new(Severity::Error, "slots", vec![], message).cure("redis-cli --cluster fix HOST:PORT"),
+            );
+        }
+        let mut found = together(found);
+        found.sort_by_key(|finding| Reverse(finding.severity));
+        found
+    }
+
+    fn of_master(&self, at: usize, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
+        let exam = match &self.exams[at] {
+            Ok(exam) => exam,
+            Err(error) => return vec![unreachable(at, error)],
+        };
+        let mut found = of_master(at, exam, ttl, options);
+        // Each master is needed for its names, so it gets the longer timeout. What helps the slowest one helps all.
+        let masters = self.with_master(None).filter_map(|(at, _)| self.exams[at].as_ref().ok());
+        let slowest = masters.max_by_key(|exam| exam.round_trip).unwrap_or(exam);
+        let own = speed(at, exam, ttl, timeouts.query_ms());
+        let is_own = |finding: &Finding| own.iter().any(|other| other.check == finding.check);
+        found.extend(speed(at, slowest, ttl, timeouts.query_ms()).into_iter().filter(is_own));
+        if self.members[at].refuses_asking {
+            let user = exam.user.as_deref().unwrap_or("default");
+            let message =
+                format!("does not permit {user} the command ASKING: locks fail while their slot moves (NOPERM)");
+            let mut finding = [Finding::new(Severity::Warning, "permission", vec![at], message)
+                .cure(format!("ACL SETUSER {user} +asking"))];
+            extend_acl_cures(exam, &mut finding);
+            found.extend(finding);
+        }
+        if self.with_master(Some(at)).next().is_none() {
+            let message = "has no replica: nobody can lock its names while it is down, and by default the cluster then \
+                           refuses all other names too";
+            let cure = "add replicas with redis-cli --cluster add-node; with cluster-require-full-coverage no, the other \
+                        masters keep working";
+            found.push(Finding::new(Severity::Note, "no-replica", vec![at], message).cure(cure));
+        }
+        found
+    }
+
+    fn of_replica(&self, at: usize, options: &Options) -> Vec<Finding> {
+        let exam = match &self.exams[at] {
+            Ok(exam) => exam,
+            Err(error) => return vec![unreachable(at, error)],
+        };
+        let mut found = of_replica(at, exam, options);
+        if exam.field("master_link_status") == "down" {
+            let message = "is not connected to its master, so it lacks the latest locks";
+            let cure =
+                "wait if it is still copying the data; otherwise see its log, and check masteruser and masterauth";
+            found.push(Finding::new(Severity::Warning, "replica-link", vec![at], message).cure(cure));
+        }
+        found
+    }
+
+    /// The replicas of a master with their indexes, or the masters for `None`.
+    fn with_master(&self, master: Option<usize>) -> impl Iterator<Item = (usize, &Member)> {
+        self.members.iter().enumerate().filter(move |(_, member)| member.master == master)
+    }
+
+    pub fn print(&self, connection: &Connection, url: &str, found: &[Finding]) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        if connection.json {
+            return writeln!(out, "{}", self.to_json(url, found));
+        }
+        if !connection.quiet {
+            writeln!(out, "node 1 {url}: a cluster")?;
+            for (member, exam) in self.members.iter().zip(&self.exams) {
+                let indent = if member.master.is_some() { "    " } else { "  " };
+                writeln!(out, "{indent}{}: {}", member.name(), summary(exam))?;
+            }
+        }
+        print_all(&mut out, found, connection.quiet, |finding| self.subject(&finding.nodes))
+    }
+
+    /// Says whom a finding concerns: `each master: `, or `master 10.0.0.1:6379: `.
+    fn subject(&self, concerned: &[usize]) -> String {
+        let mut words = Vec::new();
+        for (is_replica, all) in [(false, "each master"), (true, "each replica")] {
+            let is_of_kind = |at: &usize| self.members[*at].master.is_some() == is_replica;
+            let some: Vec<usize> = concerned.iter().copied().filter(is_of_kind).collect();
+            if some.len() > 1 && some.len() == (0..self.members.len()).filter(is_of_kind).count() {
+                words.push(all.to_owned());
+            } else {
+                words.extend(some.into_iter().map(|at| self.members[at].name()));
+            }
+        }
+        if words.is_empty() { String::new() } else { format!("{}: ", words.join(", ")) }
+    }
+
+    /// The cluster is node 1, and is described by its slowest master.
+    fn to_json(&self, url: &str, found: &[Finding]) -> serde_json::Value {
+        let exams = self.with_master(None).map(|(at, master)| (master.address.as_str(), &self.exams[at]));
+        let slowest = |exams: &Vec<&Exam>| exams.iter().max_by_key(|exam| exam.round_trip).map(|exam| exam.to_json());
+        let mut node =
+            masters::to_json(("url", url), &masters::all_answers(exams), |all| slowest(all).unwrap_or_default());
+        let member = |(at, member): (usize, &Member)| {
+            masters::to_json(("address", &member.address), &self.exams[at], Exam::to_json)
+        };
+        let master = |(at, master)| {
+            let mut master = member((at, master));
+            master["replicas"] = self.with_master(Some(at)).map(member).collect();
+            master
+        };
+        node["masters"] = self.with_master(None).map(master).collect();
+        let finding = |finding: &Finding| {
+            let mut object = finding.to_json();
+            object["nodes"] = json!([1]);
+            object["addresses"] = finding.nodes.iter().map(|&at| self.members[at].address.as_str()).collect();
+            object
+        };
+        json!({ "nodes": [node], "findings": found.iter().map(finding).collect::<Vec<_>>() })
+    }
+}
+
+impl Member {
+    fn name(&self) -> String {
+        format!("{} {}", if self.master.is_some() { "replica" } else { "master" }, self.address)
+    }
+}
+
+/// Returns a variation of `key` that is in one of the master's slots. Any other key would only be redirected, which hides
+/// refusals such as that of a full server.
+fn key_in(share: &Share, key: &str) -> String {
+    let mut keys = (0..KEY_TRIES_MAX).take_while(|_| !share.slots.is_empty()).map(|number| format!("{key}:{number}"));
+    keys.find(|key| share.owns(slot::of(key.as_bytes()))).unwrap_or_else(|| key.to_owned())
+}
+
+/// Merges the findings that say the same about several members. A cure may say more for a master with replicas, so it is
+/// enough that one of them includes the other.
+fn together(found: Vec<Finding>) -> Vec<Finding> {
+    fn words(finding: &Finding) -> BTreeSet<&str> {
+        finding.cure.iter().flat_map(|cure| cure.split([' ', ',', ';', '.'])).collect()
+    }
+    let mut merged: Vec<Finding> = Vec::new();
+    for finding in found {
+        let is_same = |other: &&mut Finding| {
+            let (one, another) = (words(&finding), words(other));
+            // Both cures for a lack of persistence end with the same settings.
+            let has_same_cure = one.is_subset(&another) || one.is_superset(&another) || finding.check == "persistence";
+            (other.check, &other.message) == (finding.check, &finding.message) && has_same_cure
+        };
+        let Some(other) = merged.iter_mut().find(is_same) else {
+            merged.push(finding);
+            continue;
+        };
+        other.nodes.extend(finding.nodes);
+        other.severity = other.severity.max(finding.severity);
+        other.cure = [finding.cure, other.cure.take()].into_iter().flatten().max_by_key(String::len);
+    }
+    merged
+}
