@@ -27,8 +27,8 @@ pub struct Arguments {
 #[command(next_help_heading = "Options of all commands")]
 pub struct Connection {
     /// URL of a node: redis://host:port, rediss:// for TLS, or unix:///path. A node is one independent Redis or Valkey
-    /// server. For several nodes, repeat the option or separate the URLs with commas. All clients must use the same
-    /// list [default: $REDLOCK_SERVERS, the configuration file, or $REDIS_URL]
+    /// server, or a whole cluster, for which the URL of any member is enough. For several nodes, repeat the option or
+    /// separate the URLs with commas. All clients must use the same list [default: $REDLOCK_SERVERS, the configuration file, or $REDIS_URL]
     #[arg(short = 'S', long = "server", value_name = "URL", global = true)]
     pub servers: Vec<String>,
     /// Configuration file in TOML [default: $REDLOCK_CONFIG, ~/.config/redlock.toml, or /etc/redlock.toml]
@@ -37,6 +37,9 @@ pub struct Connection {
     /// Text to put before each lock name to form its Redis key
     ///
     /// All clients of a lock need the same prefix. While a deployment changes it, each lock can have two holders.
+    ///
+    /// A cluster needs no prefix, unless it is one of several nodes. But if your clients have one, such as {locks}:,
+    /// always pass it. Without it, this command would lock another key and be a second holder.
     #[arg(short = 'k', long, value_name = "TEXT", global = true)]
     pub prefix: Option<String>,
     /// User name for nodes whose URL has neither a user name nor a password
@@ -115,15 +118,23 @@ pub enum Command {
     /// Without a name, the nodes are searched with SCAN. A key counts as a lock if it expires and contains an owner
     /// token of this library, which is a version 4 UUID without dashes, or 16 bytes in Base64 for redsync. Plain locks
     /// whose caller chose the token are listed only while somebody waits for them, or with --any-token.
+    ///
+    /// In a cluster, every master is searched. If one does not answer, the locks of the others are listed, and the exit
+    /// status is 69.
     Status(Status),
     /// Wait until nobody holds a lock, without acquiring it
     Wait(Wait),
     /// Check the nodes for settings that make locks unsafe, and print the fixes
     ///
+    /// In a cluster, every master and every replica is checked, unless the prefix has a hash tag.
+    ///
     /// The exit status is 0 if there are only notes, 1 if there are warnings, and 78 if there are errors.
     Doctor(Doctor),
     /// Show a live view of the nodes, their latency and the locks. WATCHED is the number of keys that a node tracks in
     /// order to notify waiters and holders
+    ///
+    /// Each master of a cluster has a row of its own. With --count, the exit status is 69 if one of them has not answered
+    /// in the last update.
     Top(Top),
     /// Measure the time of a lock/unlock cycle, and the round trip to each node
     Bench(Bench),
@@ -219,7 +230,8 @@ impl Run {
 /// What distinguishes a lock from a plain one.
 #[derive(Debug, Default, Args)]
 pub struct Kind {
-    /// Multi-lock: also lock this name, and get either all names or none. Repeat the option for more names
+    /// Multi-lock: also lock this name, and get either all names or none. Repeat the option for more names. In a
+    /// cluster, all names need the same hash tag, such as {stock}:a and {stock}:b
     #[arg(short = 'a', long = "and", value_name = "NAME")]
     pub and: Vec<String>,
     /// Read lock: share the lock with other readers, and exclude only clients that do not use this option
@@ -303,7 +315,7 @@ pub struct Extend {
 /// `redlock status`.
 #[derive(Debug, Args)]
 pub struct Status {
-    /// Stop the search for locks after about this many keys on each node
+    /// Stop the search for locks after about this many keys on each node, or on each master of a cluster
     #[arg(long, value_name = "NUMBER", default_value_t = crate::search::KEYS_MAX, conflicts_with = "name")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub max_keys: u64,
@@ -388,7 +400,7 @@ pub const STATUSES: [(&str, &str); 13] = [
     ("0", "Success"),
     ("1", "Another client holds the lock (see -E), status found it free, or doctor has warnings"),
     ("64", "The command line is wrong"),
-    ("69", "Too few nodes answered to form a quorum"),
+    ("69", "Too few nodes answered to form a quorum, or a needed master of a cluster did not answer"),
     ("70", "A bug in redlock"),
     ("71", "The system could not provide a process, a file descriptor or a file"),
     ("74", "The output could not be written"),
