@@ -102,6 +102,13 @@ impl Cluster {
             Err(error) => return vec![unreachable(at, error)],
         };
         let mut found = of_master(at, exam, ttl, options);
+        // These refusals have one cause, and it is usually another master.
+        if found.extract_if(.., |finding| finding.message.contains("CLUSTERDOWN")).count() > 0 {
+            let message = "refuses all locks, because the cluster is down (CLUSTERDOWN)";
+            let cure = "start the master that has failed, or let its replica take over; redis-cli --cluster check HOST:PORT \
+                        shows which slots are not served";
+            found.push(Finding::new(Severity::Error, "refusal", vec![at], message).cure(cure));
+        }
         // Each master is needed for its names, so it gets the longer timeout. What helps the slowest one helps all.
         let masters = self.with_master(None).filter_map(|(at, _)| self.exams[at].as_ref().ok());
         let slowest = masters.max_by_key(|exam| exam.round_trip).unwrap_or(exam);

@@ -229,6 +229,16 @@ fn a_master_that_hangs_or_is_dead_is_named_and_the_rest_is_shown() {
     check(&url);
     failed.kill();
     check(&format!("{},{}", failed.url(), address(&cluster[1])));
+
+    // By default, the other masters stop too.
+    for master in cluster.iter().take(2) {
+        set(master, "CONFIG SET cluster-require-full-coverage yes");
+    }
+    let is_down = |master: &Node| master.cli(&["CLUSTER", "INFO"]).contains("cluster_state:fail");
+    assert!(wait_for(SOON, || cluster.iter().take(2).all(is_down)));
+    let status = run(&url, "status");
+    assert!(code(&status) == 69 && is_named(&status) && stderr(&status).contains("CLUSTERDOWN"), "{status:?}");
+    assert_eq!(found(&run(&url, "--json doctor"), "refusal"), one("error", cluster.iter().take(2)));
 }
 
 #[test]
