@@ -30,7 +30,9 @@ impl Key<'_> {
                 if !is_waiter && !ticket.starts_with(b"slot-") {
                     return None;
                 }
-                ([without_braces(lock), Some(lock.strip_suffix(queue::SUFFIX).unwrap_or(lock))], is_waiter)
+                // `{a}{b}` is a name of its own, because braces around `a}{b` would not make that a hash tag.
+                let inner = without_braces(lock).filter(|inner| !inner.contains(&b'}'));
+                ([inner, Some(lock.strip_suffix(queue::SUFFIX).unwrap_or(lock))], is_waiter)
             }
         };
         let names: Vec<_> = locks.into_iter().filter_map(|lock| lock?.strip_prefix(prefix)).collect();
@@ -92,4 +94,18 @@ fn is_generated(token: &[u8]) -> bool {
 fn is_of_redsync(token: &[u8]) -> bool {
     let [digits @ .., b'A' | b'Q' | b'g' | b'w', b'=', b'='] = token else { return false };
     digits.len() == 21 && digits.iter().all(|digit| digit.is_ascii_alphanumeric() || b"+/".contains(digit))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_braces_that_form_the_hash_tag_may_have_been_added_to_a_name() {
+        for (lock, names) in [("{a}", &["a", "{a}"][..]), ("{a}{b}", &["{a}{b}"]), ("{a}b", &["{a}b"])] {
+            let key = [lock.as_bytes(), queue::SUFFIX, b":", &[b'0'; TICKET_BYTES]].concat();
+            let parsed = Key::parse(&key, b"").expect("a waiter");
+            assert_eq!(parsed.names, Vec::from_iter(names.iter().map(|name| name.as_bytes())), "{lock}");
+        }
+    }
 }
