@@ -136,8 +136,10 @@ fn every_command_works_for_a_name_on_any_master() {
     assert!(cluster.iter().all(|master| entry_of(&bench, master)["round_trip_us"]["p50"].is_number()), "{bench}");
     assert!(bench["nodes"][0]["round_trip_us"]["p50"].is_number(), "{bench}");
 
+    // By default, a cluster that lacks one slot refuses all keys.
     cluster.iter().for_each(|master| set(master, "CLUSTER DELSLOTS 0"));
-    assert_eq!(found(&run(&url, "--json doctor"), "slots"), one("error", []));
+    let doctor = run(&url, "--json doctor");
+    assert_eq!((found(&doctor, "slots"), found(&doctor, "refusal")), (one("error", []), one("error", cluster.iter())));
 }
 
 #[test]
@@ -171,7 +173,9 @@ fn the_locks_of_all_masters_are_listed_whatever_braces_their_names_have() {
     assert!(names.into_iter().all(has_row), "{table}");
 
     // In the middle of a migration, the key is on a master that does not have its slot yet.
-    let slot = begin_move("a", &cluster[2], &cluster[0]);
+    let at = cluster.iter().position(|master| master.cli(&["EXISTS", "a}b"]) == "1").expect("it is held");
+    let (from, to) = (&cluster[at], &cluster[(at + 1) % 3]);
+    let slot = begin_move("a}b", from, to);
     for is_finished in [false, true] {
         let status = run(&url, "--json status");
         assert_eq!(each(&json(&status)["locks"], "name"), names);
@@ -179,10 +183,7 @@ fn the_locks_of_all_masters_are_listed_whatever_braces_their_names_have() {
         let top = json(&run(&url, "--json top -c 1"));
         assert!(top["locks"]["*"] == 12 && top["complete"] == is_finished, "{top}");
         if !is_finished {
-            for key in cluster[2].cli(&["EVAL", "return table.concat(redis.call('keys','{a}*'),' ')", "0"]).split(' ') {
-                set(&cluster[2], &format!("MIGRATE 127.0.0.1 {} {key} 0 30000", cluster[0].port()));
-            }
-            finish_move(&slot, &cluster[2], &cluster[0]);
+            finish_move(&slot, from, to);
         }
     }
 
@@ -229,16 +230,6 @@ fn a_master_that_hangs_or_is_dead_is_named_and_the_rest_is_shown() {
     check(&url);
     failed.kill();
     check(&format!("{},{}", failed.url(), address(&cluster[1])));
-
-    // By default, the other masters stop too.
-    for master in cluster.iter().take(2) {
-        set(master, "CONFIG SET cluster-require-full-coverage yes");
-    }
-    let is_down = |master: &Node| master.cli(&["CLUSTER", "INFO"]).contains("cluster_state:fail");
-    assert!(wait_for(SOON, || cluster.iter().take(2).all(is_down)));
-    let status = run(&url, "status");
-    assert!(code(&status) == 69 && is_named(&status) && stderr(&status).contains("CLUSTERDOWN"), "{status:?}");
-    assert_eq!(found(&run(&url, "--json doctor"), "refusal"), one("error", cluster.iter().take(2)));
 }
 
 #[test]
