@@ -144,7 +144,8 @@ pub unsafe extern "C" fn redlock_stats_node_url(stats: *const redlock_stats_t, n
 }
 
 /// Returns 1 if a node is connected and answers in time. Returns 0 if not, or if stats is NULL or
-/// has no such node. Since 0.1.0.
+/// has no such node. A Redis Cluster is down while any master that the handle has used is; the
+/// node's note names that master. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_is_up(stats: *const redlock_stats_t, node: usize) -> i32 {
     // SAFETY: live counters or NULL.
