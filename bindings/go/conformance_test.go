@@ -53,6 +53,7 @@ func runScenarios(t *testing.T, isInMemory bool) {
 			OwnServer    bool          `json:"own_server"`
 			CloseTimeout time.Duration `json:"close_timeout_ms"`
 			InMemory     string        `json:"in_memory"`
+			Cluster      string
 		}
 	}
 	readTable(t, "scenarios.json", &table)
@@ -78,6 +79,9 @@ func runScenarios(t *testing.T, isInMemory bool) {
 			s.url, s.closeTimeout = nodes()[0], scenario.CloseTimeout*time.Millisecond
 			if isInMemory {
 				s.url = newNodeInMemory()
+			}
+			if scenario.Cluster != "" {
+				s.useCluster(scenario.Cluster)
 			}
 			if scenario.OwnServer {
 				s.startServer()
@@ -129,6 +133,7 @@ type stage struct {
 	language     map[string]any
 	patience     time.Duration
 	url          string
+	keysURL      string // answers commands with a key, if url does not
 	closeTimeout time.Duration
 	order        func(line string) // nil without a server of its own
 	proxyPort    string
@@ -187,7 +192,7 @@ func (s *stage) connect(mode redlock.TestMode) {
 		Lost:     func(name string, _ error) { hear("lost", name) },
 	}), redlock.WithOnNotAcquired(func(name string, _ time.Duration, _ error) { hear("not_acquired", name) }), warningsTo(&s.log))
 	if !strings.HasPrefix(s.url, memoryURL) {
-		s.t.Cleanup(func() { commandTo(s.t, nodes()[0], "DEL", s.name) })
+		s.t.Cleanup(func() { commandTo(s.t, cmp.Or(s.keysURL, nodes()[0]), "DEL", s.name) })
 	}
 }
 
@@ -208,12 +213,20 @@ func (s *stage) startServer() {
 	}
 }
 
+// useCluster moves the scenario to the cluster that all scenarios share.
+func (s *stage) useCluster(kind string) {
+	s.keysURL = os.Getenv("REDLOCK_TEST_CLUSTER")
+	if s.url = strings.TrimPrefix(commandTo(s.t, s.keysURL, "URL", kind), "+"); s.url == "" {
+		s.t.Skip("the server cannot form such a cluster")
+	}
+}
+
 // ask sends a command with a key, and returns the number in the reply.
 func (s *stage) ask(command, key string) float64 {
 	if strings.HasPrefix(s.url, memoryURL) {
 		return askInMemory(s.t, s.other, command, key)
 	}
-	number, err := strconv.ParseFloat(commandTo(s.t, s.url, command, key)[1:], 64)
+	number, err := strconv.ParseFloat(commandTo(s.t, cmp.Or(s.keysURL, s.url), command, key)[1:], 64)
 	is(s.t, err, nil)
 	return number
 }
@@ -375,7 +388,8 @@ func (s *stage) run(step step) {
 	case "result":
 		s.await(func() bool { return c.hasEnded })
 		want, isKnown := map[string]error{"value": nil, "thrown": errOfBlock, "skipped": redlock.ErrNotAcquired,
-			"not_acquired": redlock.ErrNotAcquired, "lost": redlock.ErrLost, "closed": redlock.ErrClosed, "invalid": redlock.ErrInvalid}[step.Is]
+			"not_acquired": redlock.ErrNotAcquired, "lost": redlock.ErrLost, "closed": redlock.ErrClosed, "invalid": redlock.ErrInvalid,
+			"config": redlock.ErrConfig}[step.Is]
 		s.require(isKnown && errors.Is(c.err, want) && (want != errOfBlock || c.err == want), c.err)
 		s.require(step.Message == "" || strings.Contains(c.err.Error(), step.Message), c.err)
 	case "elapsed":

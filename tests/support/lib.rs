@@ -28,6 +28,7 @@ pub mod rng;
 pub mod scratch;
 pub mod selection;
 pub mod sentinel;
+pub mod shards;
 pub mod spawn;
 pub mod tls;
 pub mod toxiproxy;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use std::{env, io, panic};
 
-use support::{Node, network, spawn, wait_for};
+use support::{Node, network, shards, spawn, wait_for};
 
 /// How long the command may take to end after a signal.
 const GRACE: Duration = Duration::from_secs(5);
@@ -79,6 +79,8 @@ fn run(nodes: &[Node], command: &[OsString], variables: &[(&str, &str)]) -> Exit
     running.env("REDLOCK_NODES", &urls).env("REDLOCK_TEST_NODES", &urls).env("REDLOCK_TEST_PIDS", pids);
     running.env("REDLOCK_TEST_FREE_PORT", spawn::free_port().to_string());
     running.env("REDLOCK_TEST_NETWORK", network::serve(nodes[0].port()));
+    let cluster = shards::Service::start(variables.iter().any(|&(name, _)| name == "REDLOCK_MIN_REPLICAS"));
+    running.env("REDLOCK_TEST_CLUSTER", &cluster.url);
     let mut child = match spawn::spawn(running) {
         Ok(child) => child,
         Err(error) => {

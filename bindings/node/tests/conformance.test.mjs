@@ -8,6 +8,7 @@ import { Client, LockError, testing } from "libredlock";
 
 import { newProxy } from "./network.mjs";
 import { newServer } from "./own-server.mjs";
+import { clusterUrl, masters } from "./shards.mjs";
 import { newName, patient, sharedTable, until, urls } from "./support.mjs";
 
 /** @typedef {Record<string, any>} Step */
@@ -19,6 +20,7 @@ import { newName, patient, sharedTable, until, urls } from "./support.mjs";
  * @property {string} [url_query]
  * @property {number} [retry_count]
  * @property {boolean} [own_server]
+ * @property {string} [cluster]
  * @property {number} [close_timeout_ms]
  * @property {string} [in_memory]
  * @property {Step[]} steps
@@ -93,15 +95,16 @@ class Adapter {
    * @param {Awaited<ReturnType<typeof newServer>> | undefined} server
    * @param {Scenario} scenario
    * @param {boolean} isInMemory
+   * @param {string | undefined} cluster its URL
    */
-  constructor(name, proxy, server, { url_query = "", retry_count, close_timeout_ms }, isInMemory) {
+  constructor(name, proxy, server, { url_query = "", retry_count, close_timeout_ms }, isInMemory, cluster) {
     const record = (/** @type {string} */ event) => (/** @type {string} */ lock) => {
       this.#observed.push([event, lock]);
       assert.ok(!this.#isObserverBroken, "the observer is broken on purpose");
     };
     const observer = { acquired: record("acquired"), notAcquired: record("not_acquired"), released: record("released"), lost: record("lost") };
     const link = proxy ?? server;
-    const node = isInMemory ? `memory://per-process/${name}` : urls[0];
+    const node = isInMemory ? `memory://per-process/${name}` : (cluster ?? urls[0]);
     const [url, timeouts] = link ? [link.url, {}] : [node + url_query, { ...patient, retryCount: retry_count }];
     this.#name = name;
     this.#url = url;
@@ -112,7 +115,8 @@ class Adapter {
       main: new Client(url, { ...timeouts, observer }),
       other: new Client(url, { ...timeouts, label: "web-3:812" }),
     };
-    this.#admin = isInMemory ? inMemory(this.#client("other")) : new Redis(server?.url ?? String(urls[0]), { lazyConnect: true });
+    const standIn = isInMemory ? inMemory(this.#client("other")) : cluster === undefined ? undefined : masters;
+    this.#admin = standIn ?? new Redis(server?.url ?? String(urls[0]), { lazyConnect: true });
   }
 
   #client(name = "main") {
@@ -302,12 +306,18 @@ class Adapter {
   /**
    * @param {Scenario} scenario
    * @param {boolean} isInMemory
+   * @param {import("node:test").TestContext} context
    */
-  static async run(scenario, isInMemory) {
+  static async run(scenario, isInMemory, context) {
+    const cluster = scenario.cluster && (await clusterUrl(scenario.cluster));
+    if (cluster === "") {
+      return context.skip("the server cannot form such a cluster");
+    }
     const { id, round_trip_ms, own_server, steps } = scenario;
     const name = `${newName()}-${id}`;
     const server = own_server ? await newServer() : undefined;
-    const adapter = new Adapter(name, round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms), server, scenario, isInMemory);
+    const proxy = round_trip_ms === undefined ? undefined : await newProxy(round_trip_ms);
+    const adapter = new Adapter(name, proxy, server, scenario, isInMemory, cluster);
     try {
       // This connects in advance. On a busy machine, that could use up the time for which a step expects a key to last.
       if (round_trip_ms !== undefined) {
@@ -347,7 +357,7 @@ function describeAll(scenarios, isInMemory) {
   for (const isAlone of [false, true]) {
     describe((isAlone ? "alone" : "together") + suffix, { concurrency: isAlone ? 1 : 8 }, () => {
       for (const scenario of scenarios.filter(({ steps }) => steps.some(concernsAll) === isAlone)) {
-        test(scenario.id + suffix, () => Adapter.run(scenario, isInMemory));
+        test(scenario.id + suffix, (context) => Adapter.run(scenario, isInMemory, context));
       }
     });
   }

@@ -14,11 +14,22 @@ from typing import Any, Callable
 
 import pytest
 import redis
+from cluster import Cluster
 from conftest import ROOT, own_server
 from network import Proxy
 from patient import sitecustomize
 
-from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostError, NotAcquiredError, Observer, testing
+from libredlock import (
+    AsyncClient,
+    Client,
+    ClosedError,
+    ConfigError,
+    InvalidError,
+    LockLostError,
+    NotAcquiredError,
+    Observer,
+    testing,
+)
 
 TABLE = json.loads((ROOT / "tests/conformance/scenarios.json").read_text())
 LANGUAGE, PATIENCE = TABLE["languages"]["python"], TABLE["patience_ms"] / 1000
@@ -38,6 +49,7 @@ ERRORS = {
     "not_acquired": NotAcquiredError,
     "lost": LockLostError,
     "closed": ClosedError,
+    "config": ConfigError,
     "invalid": InvalidError,
 }
 
@@ -227,7 +239,11 @@ class Adapter:
         self, api: Threads | Tasks, url: str, link: Any, name: str, stack: contextlib.ExitStack, log: Any, scenario: Any
     ) -> None:
         self.api, self.name, self.stack, self.observer, self.log = api, name, stack, Recorder(), log
-        server = None if url.startswith("memory:") else stack.enter_context(redis.Redis.from_url(url))
+        if "cluster" in scenario:
+            server: Any = Cluster(scenario["cluster"])
+            url = server.url
+        else:
+            server = None if url.startswith("memory:") else stack.enter_context(redis.Redis.from_url(url))
         #: The scenario's Proxy or OwnServer, if it has one.
         self.link = link
         self.close_options = {"timeout": scenario["close_timeout_ms"] / 1000} if "close_timeout_ms" in scenario else {}

@@ -13,7 +13,7 @@ class Scenario
   TABLE = JSON.parse(File.read("#{FOLDER}/scenarios.json"), symbolize_names: true)
   LANGUAGE = TABLE.dig(:languages, :ruby)
   RESULTS = { Redlock::FFI::NotAcquiredError => "not_acquired", Redlock::FFI::LostError => "lost", Redlock::FFI::ClosedError => "closed",
-              Redlock::FFI::InvalidError => "invalid", ArgumentError => "invalid" }.freeze
+              Redlock::FFI::ConfigError => "config", Redlock::FFI::InvalidError => "invalid", ArgumentError => "invalid" }.freeze
 
   Thrown = Class.new(StandardError)
   # entered_with: the lease or term of each time that the block was entered. orders: how the block is to end.
@@ -210,11 +210,32 @@ class ScenarioInMemory < Scenario
   end
 end
 
+class ScenarioOnCluster < Scenario
+  def self.ask(command)
+    address = URI(ENV.fetch("REDLOCK_TEST_CLUSTER"))
+    TCPSocket.open(address.host, address.port) do |socket|
+      socket.puts(command)
+      socket.gets.chomp
+    end
+  end
+
+  private
+
+  def ask(command, name = @name) = Integer(self.class.ask("#{command} #{name}").delete_prefix(":"))
+end
+
 RSpec.describe "The shared scenario" do
   Scenario::TABLE.fetch(:scenarios).each do |scenario|
     next unless scenario.fetch(:when, {}) <= Scenario::LANGUAGE
 
-    it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario).run } unless scenario[:in_memory] == "only"
+    if scenario[:cluster]
+      it "#{scenario[:id]}: #{scenario[:about]}" do
+        url = ScenarioOnCluster.ask("URL #{scenario[:cluster]}").delete_prefix("+")
+        url.empty? ? skip("the server cannot form such a cluster") : ScenarioOnCluster.new(scenario, url).run
+      end
+    elsif scenario[:in_memory] != "only"
+      it("#{scenario[:id]}: #{scenario[:about]}") { Scenario.new(scenario).run }
+    end
     it("#{scenario[:id]}, in memory") { ScenarioInMemory.new(scenario).run } if ScenarioInMemory.runs?(scenario)
   end
 end

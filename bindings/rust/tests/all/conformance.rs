@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use libredlock::{Client, ClientBuilder, Error, ErrorKind, Guard, Lease, Lock, Observer, TestMode};
 use serde_json::Value;
+use support::shards::Shards;
 use support::{Cluster, Node, Proxy};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -28,12 +29,15 @@ async fn the_crate_passes_the_shared_scenarios() {
     let has_replica = std::env::var("REDLOCK_MIN_REPLICAS").is_ok();
     let cluster = if has_replica { Cluster::given_or_start(1) } else { Cluster::start(1) };
     let (language, node) = (&table["languages"]["rust"], &cluster[0]);
+    let shards = Shards::start(has_replica);
     #[cfg(feature = "tracing")]
     crate::logging::listen();
     let applies = |scenario: &&Value| {
         let needs_log = list(&scenario["steps"]).iter().any(|step| step["do"] == "logged");
         fields(&scenario["when"]).all(|(field, value)| language[field] == *value)
             && (cfg!(feature = "tracing") || !needs_log)
+            && (cfg!(any(feature = "ring", feature = "aws-lc-rs")) || scenario["cluster"] != "tls")
+            && scenario["cluster"].as_str().is_none_or(|kind| shards.as_ref().and_then(|it| it.url(kind)).is_some())
     };
     let scenarios: Vec<_> = list(&table["scenarios"]).iter().filter(applies).collect();
     assert!(scenarios.len() >= 30, "only {} scenarios apply", scenarios.len());
@@ -45,7 +49,7 @@ async fn the_crate_passes_the_shared_scenarios() {
     for (scenario, node) in on_server.chain(again_in_memory.into_iter().map(|scenario| (scenario, None))) {
         let mut server = (scenario["own_server"] == true).then(OwnServer::start);
         let own_node = server.as_mut().map(|server| Node::given(&server.read_line()));
-        let mut stage = Stage::new(scenario, own_node.as_ref().or(node), language);
+        let mut stage = Stage::new(scenario, own_node.as_ref().or(node), shards.as_ref(), language);
         for step in steps(scenario) {
             println!("{} on {}: {step}", stage.name, stage.url);
             match &mut server {
@@ -248,6 +252,7 @@ fn result_of(error: &Error) -> &'static str {
         ErrorKind::NotAcquired => "not_acquired",
         ErrorKind::Lost => "lost",
         ErrorKind::Closed => "closed",
+        ErrorKind::Config => "config",
         ErrorKind::Invalid => "invalid",
         ErrorKind::Unknown => "unknown",
         _ => "another error",
@@ -272,6 +277,8 @@ struct Stage<'a> {
     name: &'a str,
     /// `None`: the scenario runs in memory.
     node: Option<&'a Node>,
+    /// Takes the place of `node` if the scenario runs on a cluster.
+    shards: Option<&'a Shards>,
     url: String,
     proxy: Option<Proxy>,
     language: &'a Value,
@@ -287,9 +294,13 @@ struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    fn new(scenario: &'a Value, node: Option<&'a Node>, language: &'a Value) -> Stage<'a> {
+    fn new(scenario: &'a Value, node: Option<&'a Node>, shards: Option<&'a Shards>, language: &'a Value) -> Stage<'a> {
         let (name, recorder) = (text(&scenario["id"]), Recorder::default());
-        let url = node.map_or_else(|| format!("memory://per-process/{name}"), Node::url);
+        let shards = shards.filter(|_| !scenario["cluster"].is_null());
+        let url = match shards {
+            Some(shards) => shards.url(text(&scenario["cluster"])).expect("the scenario applies"),
+            None => node.map_or_else(|| format!("memory://per-process/{name}"), Node::url),
+        };
         let proxy = scenario["round_trip_ms"].as_u64().map(|round_trip_ms| {
             let proxy = Proxy::to(node.expect("a server").port());
             proxy.delay(round_trip_ms / 2);
@@ -307,6 +318,7 @@ impl<'a> Stage<'a> {
         Stage {
             name,
             node,
+            shards,
             url,
             proxy,
             language,
@@ -343,14 +355,18 @@ impl<'a> Stage<'a> {
         })
     }
 
+    fn server_of(&self, key: &str) -> Option<&Node> {
+        self.shards.map(|shards| shards.master_of(key)).or(self.node)
+    }
+
     /// The remaining time of a key, if it exists. A node in memory takes no commands, so the other client stands in.
     async fn left_ms(&self, key: &str) -> Option<i64> {
-        let Some(node) = self.node else { return left_ms(&self.other, key).await };
+        let Some(node) = self.server_of(key) else { return left_ms(&self.other, key).await };
         Some(node.pttl_ms(key)).filter(|&left_ms| left_ms != -2)
     }
 
     async fn delete(&self, key: &str) {
-        if let Some(node) = self.node {
+        if let Some(node) = self.server_of(key) {
             return assert_eq!(node.cli(&["DEL", key]), "1");
         }
         let found = self.other.inspect(key).await.expect("an answer");
