@@ -92,12 +92,15 @@ const libraries = {
 const NAMES = { address_map: /natMap|nodeAddressMap/, role: /role/ };
 
 /** @param {any} theirs @param {Settings} expect */
-async function locksOn(theirs, { server, db = 0, key_prefix = "" }) {
-  const [client, name] = [new Client(theirs, patient), newName()];
+async function locksOn(theirs, { server, masters = { "": server }, db = 0, key_prefix = "" }) {
+  const client = new Client(theirs, patient);
   const login = server === "open" ? [] : ["--no-auth-warning", "-a", values.password];
-  const words = ["-s", values[`${server}.control`], ...login, "-n", String(db), "exists", key_prefix + name];
   try {
-    assert.equal(await client.using(name, { wait: 20_000 }, () => execFileSync("redis-cli", words).toString()), "1\n");
+    for (const [tag, master] of Object.entries(masters)) {
+      const name = tag + newName();
+      const words = ["-s", values[`${master}.control`], ...login, "-n", String(db), "exists", key_prefix + name];
+      assert.equal(await client.using(name, { wait: 20_000 }, () => execFileSync("redis-cli", words).toString()), "1\n");
+    }
   } finally {
     await client.close();
   }

@@ -112,21 +112,26 @@ def test_a_setting_is_honoured_or_refused_by_name(values: Any, name: str, caplog
     async def hold_in_loop() -> None:
         if is_used:
             await theirs.ping()
-        async with AsyncClient(theirs, node_timeout=5, connect_timeout=5) as client, client.lock(name, wait=wait):
-            assert exists(values, expect, name)
-        async with AsyncLock(theirs, name, blocking_timeout=wait):
-            assert exists(values, expect, name)
+        async with AsyncClient(theirs, node_timeout=5, connect_timeout=5) as client:
+            for key, place in places.items():
+                async with client.lock(key, wait=wait):
+                    assert exists(values, place, key)
+                async with AsyncLock(theirs, key, blocking_timeout=wait):
+                    assert exists(values, place, key)
 
     def hold() -> None:
         if package is redis.asyncio:
             return asyncio.run(hold_in_loop())
         if is_used:
             theirs.ping()
-        with Client(theirs, node_timeout=5, connect_timeout=5) as client, client.lock(name, wait=wait):
-            assert exists(values, expect, name)
-        with Lock(theirs, name, blocking_timeout=wait):
-            assert exists(values, expect, name)
+        with Client(theirs, node_timeout=5, connect_timeout=5) as client:
+            for key, place in places.items():
+                with client.lock(key, wait=wait):
+                    assert exists(values, place, key)
+                with Lock(theirs, key, blocking_timeout=wait):
+                    assert exists(values, place, key)
 
+    places = {tag + name: {"server": server} for tag, server in expect.get("masters", {}).items()} or {name: expect}
     wait, is_used = 60 if expect["result"] == "locks" else 1, False
     if expect["result"] == "fails":
         kind = TypeError if case["settings"].get("kind") == "double" else RedlockError

@@ -119,8 +119,10 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
 
   def expect_lock(server, expected, **options)
     client = connect(server, **options)
-    key = "#{expected[:key_prefix]}#{name}"
-    client.synchronize(name, wait: 20) { expect(exists?(expected[:server], key, expected.fetch(:db, 0))).to be true }
+    expected.fetch(:masters, { "" => expected[:server] }).each do |tag, master|
+      key = "#{expected[:key_prefix]}#{tag}#{name}"
+      client.synchronize("#{tag}#{name}", wait: 20) { expect(exists?(master, key, expected.fetch(:db, 0))).to be true }
+    end
     client.close(timeout: nil)
   end
 

@@ -80,6 +80,7 @@ type settings struct {
 type expectation struct {
 	Result, Server, Warning, Setting, Mentions string
 	DB                                         int
+	Masters                                    map[string]string
 }
 
 // names are those that go-redis has for the settings of the table.
@@ -99,7 +100,7 @@ func TestTheSettingsOfAllPackages(t *testing.T) {
 			Name        string
 			Settings    json.RawMessage
 			Expect      expectation
-			Differences map[string]struct{ Expect expectation }
+			Differences map[string]struct{ Expect *expectation }
 		}
 	}
 	must(0, json.Unmarshal(fill(must(os.ReadFile(conformance+"clients.json"))), &table))
@@ -112,7 +113,7 @@ func TestTheSettingsOfAllPackages(t *testing.T) {
 			if s.Prefix != "" || s.KeyPassword != "" || s.Kind == "double" {
 				t.Skip("go-redis has no such setting")
 			}
-			want := cmp.Or(c.Differences["go"].Expect, c.Expect)
+			want := *cmp.Or(c.Differences["go"].Expect, &c.Expect)
 			want.Setting, want.Warning = names[want.Setting], names[want.Warning]
 			for _, given := range s.forms(t) {
 				check(t, given, want)
@@ -209,14 +210,19 @@ func check(t *testing.T, given any, want expectation, options ...redlock.Option)
 	if warned := log.String(); (warned == "") != (want.Warning == "") || !strings.Contains(warned, want.Warning) {
 		t.Errorf("%T: the log has %q", given, warned)
 	}
-	err = client.Do(t.Context(), t.Name(), func(ctx context.Context) error {
-		if want.Result == "locks" && must(control(t, want.Server, want.DB).Exists(ctx, t.Name()).Result()) != 1 {
-			t.Errorf("%T: the key is somewhere else", given)
+	if want.Masters == nil {
+		want.Masters = map[string]string{"": want.Server}
+	}
+	for tag, server := range want.Masters {
+		err = client.Do(t.Context(), tag+t.Name(), func(ctx context.Context) error {
+			if want.Result == "locks" && must(control(t, server, want.DB).Exists(ctx, tag+t.Name()).Result()) != 1 {
+				t.Errorf("%T: the key is somewhere else", given)
+			}
+			return nil
+		}, redlock.WithWait(20*time.Second))
+		if (err == nil) != (want.Result == "locks") || strings.Contains(fmt.Sprint(err), "not-the-secret") {
+			t.Errorf("%T: %v", given, err)
 		}
-		return nil
-	}, redlock.WithWait(20*time.Second))
-	if (err == nil) != (want.Result == "locks") || strings.Contains(fmt.Sprint(err), "not-the-secret") {
-		t.Errorf("%T: %v", given, err)
 	}
 }
 
