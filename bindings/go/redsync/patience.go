@@ -76,7 +76,7 @@ func (p patience) after(err error) time.Duration {
 			limits = append(limits, p.reply)
 		case isDown(node) && hasTimedOut(node):
 			limits = append(limits, min(p.reply, p.connect))
-		case isDown(node) || strings.HasPrefix(node.Text, "LOADING"):
+		case isDown(node) || strings.Contains(node.Text, "LOADING"):
 			limits = append(limits, p.down)
 		case node.Outcome != redlock.OutcomeDone && node.Outcome != redlock.OutcomeNotAwaited:
 			limits = append(limits, 0)

@@ -38,7 +38,7 @@ export function patienceAfter(error: unknown, servers: Server[], retries: Retrie
 }
 
 function limitOf(server: Server, { outcome, text }: NodeOutcome, { retryCount, retryDelay }: Retries): number {
-  if (outcome !== "TIMEOUT" && outcome !== "UNREACHABLE" && !text.startsWith("LOADING")) {
+  if (outcome !== "TIMEOUT" && outcome !== "UNREACHABLE" && !text.includes("LOADING")) {
     return 0;
   }
   // Only its text tells a connection that has timed out from one that was refused.

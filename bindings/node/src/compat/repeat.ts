@@ -60,7 +60,7 @@ export class Call {
   }
 
   /** Waits until another attempt is due, or returns false. An attempt without connections would take a whole connect timeout, and
-   * hold up `quit()` for as long. */
+   * hold up `quit()` for as long. A cluster is ready while any master is, so there the last attempt can still take that long. */
   async #wait(error: unknown): Promise<boolean> {
     while (this.#timeLeft(error) > DELAY) {
       await sleep(DELAY);

@@ -38,7 +38,7 @@ class Patience(NamedTuple):
     def _limit(self, node: NodeOutcome) -> float:
         if node.outcome == Outcome.TIMEOUT:
             return self.reply
-        if node.outcome != Outcome.UNREACHABLE and not node.text.startswith("LOADING"):
+        if node.outcome != Outcome.UNREACHABLE and "LOADING" not in node.text:
             return 0
         # Only its text tells a connection that has timed out from one that was refused.
         has_timed_out = "(see connect_timeout)" in node.text or "timed out" in node.text

@@ -28,7 +28,8 @@ class Call:
     """One call of the program, which goes on for as long as too few servers answer.
 
     A further attempt starts only when the servers are connected. Otherwise it would wait for a whole connect timeout, which
-    neither the end of the lease nor Ctrl-C could shorten.
+    neither the end of the lease nor Ctrl-C could shorten. A cluster counts as connected while any master is, so there the last
+    attempt can still take that long.
 
     :param patience: is called only after a failure.
     :param lease_end: when to stop at the latest, on the clock of ``lease_time``; None if that is unknown or does not matter.
