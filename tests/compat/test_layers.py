@@ -1,12 +1,15 @@
-"""Plays each situation of situations.toml to each compatibility layer and to its original, on a server of its own."""
+"""Plays each situation of situations.toml to each compatibility layer and to its original, on a server or cluster of its own."""
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
+import runpy
 import select
 import subprocess
 import sys
+import tempfile
 import time
 import tomllib
 from collections.abc import Iterator
@@ -15,13 +18,15 @@ from typing import Any
 
 import pytest
 import redis
+import redis.crc
 
 HERE = Path(__file__).parent
 BUILT = Path(os.environ["COMPAT"])
 SITUATIONS = tomllib.loads((HERE / "situations.toml").read_text())
+FIXTURE = runpy.run_path(f"{HERE}/../conformance/client-servers")
 PATIENCE_S = 120
 PASSWORD = "secret"
-#: A driver's arguments are the library, "original" or "layer", and the server's URL.
+#: A driver's arguments are the library, "original" or "layer", the server's URL, and "server" or "cluster".
 DRIVERS = {
     "redis-py": [sys.executable, f"{HERE}/drivers/driver.py"],
     "redis-py-async": [sys.executable, f"{HERE}/drivers/driver.py"],
@@ -53,42 +58,103 @@ class Program:
         return line.decode().strip()
 
 
-def play(step: str, driver: Program, servers: Program, server: Any) -> Iterator[str]:
-    """Performs one step, and yields its answer if it has one."""
-    match step.split():
-        case ["kill" | "restart"]:
-            servers.tell(f"{step} 0")
-            servers.hear()
-        case ["sleep", seconds]:
-            time.sleep(float(seconds))
-        case ["key"]:
-            yield {None: "no key", b"other": "their key"}.get(server.get("job"), "our key")
-        case ["connections"]:
-            yield "few" if len(server.client_list()) < 20 else "many"
-        case [*call, "&"]:
-            driver.tell(" ".join(call))
-        case ["answer"]:
-            yield driver.hear()
-        case words if words[0].isupper():
-            server.execute_command(*words)
-        case _:
-            driver.tell(step)
-            yield driver.hear()
+class Stage:
+    """The servers and drivers of one situation, which end when the stack is closed."""
 
-
-def answers(steps: list[str], library: str, side: str) -> str:
-    with contextlib.ExitStack() as stack:
-        servers = Program(f"{HERE}/../../tools/servers", "serve", "1")
-        stack.enter_context(servers.process)
-        address = f"127.0.0.1:{servers.hear().split()[0]}"
-        server = stack.enter_context(redis.Redis.from_url(f"redis://{address}"))
+    def __init__(self, stack: contextlib.ExitStack, library: str, side: str, is_cluster: bool) -> None:
+        self.stack, self.library, self.names = stack, library, ["job"]
+        self.kind = "cluster" if is_cluster else "server"
+        ports = self.start_cluster() if is_cluster else self.start_server()
+        self.masters = [stack.enter_context(redis.Redis.from_url(f"redis://127.0.0.1:{port}")) for port in ports]
         # The default user accepts any password, until a situation gives it one.
-        url = f"redis://default:{PASSWORD}@{address}"
-        driver = Program(*(word.replace("<side>", side) for word in DRIVERS[library]), library, side, url)
-        stack.enter_context(driver.process)
-        stack.callback(driver.process.kill)
+        self.url = f"redis://default:{PASSWORD}@127.0.0.1:{ports[0]}"
+        self.driver, self.side = self.start_driver(side), side
+
+    def start_server(self) -> list[str]:
+        self.servers = Program(f"{HERE}/../../tools/servers", "serve", "1")
+        self.stack.enter_context(self.servers.process)
+        return self.servers.hear().split()[:1]
+
+    def start_cluster(self) -> list[str]:
+        home = Path(self.stack.enter_context(tempfile.TemporaryDirectory(prefix="redlock-")))
+        FIXTURE["make_certificates"](home)
+        masters = FIXTURE["start_masters"](self.stack, home, "enable-debug-command yes")
+        FIXTURE["await_cluster"](home, *masters)
+        return [master["port"] for master in masters.values()]
+
+    def start_driver(self, side: str) -> Program:
+        driver = Program(*(word.replace("<side>", side) for word in DRIVERS[self.library]), self.library, side, self.url, self.kind)
+        self.stack.enter_context(driver.process)
+        self.stack.callback(driver.process.kill)
         assert driver.hear() == "ready"
-        return ", ".join(answer for step in steps for answer in play(step, driver, servers, server))
+        return driver
+
+    @functools.cached_property
+    def peer(self) -> Program:
+        return self.start_driver("original" if self.side == "layer" else "layer")
+
+    @property
+    def server(self) -> Any:
+        """The server that has the lock's first name."""
+        if self.kind == "server":
+            return self.masters[0]
+        return self.masters[redis.crc.key_slot(self.names[0].encode()) * len(self.masters) // redis.crc.REDIS_CLUSTER_HASH_SLOTS]
+
+    def load(self) -> None:
+        """Makes the server load its data slowly, and returns when it has begun."""
+        self.await_loading(False)
+        self.server.execute_command("DEBUG", "POPULATE", 3000, "filler", 1024)
+        # The server answers once for each key.
+        self.server.config_set("rdbcompression", "no", "loading-process-events-interval-bytes", 1024, "key-load-delay", 10_000)
+        self.server.connection_pool.get_connection().send_command("DEBUG", "RELOAD")
+        self.await_loading(True)
+
+    def await_loading(self, is_loading: bool) -> None:
+        deadline = time.monotonic() + PATIENCE_S
+        while bool(self.server.info("persistence")["loading"]) != is_loading:
+            assert time.monotonic() < deadline, "the server does not begin or end loading"
+            time.sleep(0.01)
+
+    def play(self, step: str) -> Iterator[str]:
+        """Performs one step, and yields its answer if it has one."""
+        match step.split():
+            case ["kill" | "restart"]:
+                self.servers.tell(f"{step} 0")
+                self.servers.hear()
+            case ["shutdown"]:
+                self.server.shutdown(nosave=True)
+            case ["load"]:
+                self.load()
+            case ["sleep", seconds]:
+                time.sleep(float(seconds))
+            case ["names", *names]:
+                self.names = names
+                self.driver.tell(step)
+                assert self.driver.hear() == "ok"
+            case ["key"]:
+                yield {None: "no key", b"other": "their key"}.get(self.server.get(self.names[0]), "our key")
+            case ["connections"]:
+                yield "few" if len(self.server.client_list()) < 20 else "many"
+            case ["peer", *call]:
+                self.peer.tell(" ".join(["names", *self.names]))
+                assert self.peer.hear() == "ok"
+                self.peer.tell(" ".join(call))
+                yield self.peer.hear()
+            case [*call, "&"]:
+                self.driver.tell(" ".join(call))
+            case ["answer"]:
+                yield self.driver.hear()
+            case words if words[0].isupper():
+                self.server.execute_command(*words)
+            case _:
+                self.driver.tell(step)
+                yield self.driver.hear()
+
+
+def answers(situation: dict[str, Any], library: str, side: str) -> str:
+    with contextlib.ExitStack() as stack:
+        stage = Stage(stack, library, side, situation.get("cluster", False))
+        return ", ".join(answer for step in situation["steps"] for answer in stage.play(step))
 
 
 def rows() -> Iterator[Any]:
@@ -99,10 +165,10 @@ def rows() -> Iterator[Any]:
             for side in ["layer"] if library == "redlock-rb" else ["original", "layer"]:
                 expected = row[side] if isinstance(row, dict) else row
                 if expected != "n/a":
-                    yield pytest.param(situation["steps"], library, side, expected, id=f"{title}/{library}/{side}")
+                    yield pytest.param(situation, library, side, expected, id=f"{title}/{library}/{side}")
 
 
-@pytest.mark.parametrize(("steps", "library", "side", "expected"), list(rows()))
-def test_a_library_answers_as_the_table_says(steps: list[str], library: str, side: str, expected: str) -> None:
-    found = answers(steps, library, side)
+@pytest.mark.parametrize(("situation", "library", "side", "expected"), list(rows()))
+def test_a_library_answers_as_the_table_says(situation: dict[str, Any], library: str, side: str, expected: str) -> None:
+    found = answers(situation, library, side)
     assert found == expected, f"it answered: {found}"

@@ -3,7 +3,7 @@ const { createInterface } = require("node:readline");
 
 const Redis = require("ioredis");
 
-const [library, side, url] = process.argv.slice(2);
+const [library, side, url, kind] = process.argv.slice(2);
 const isOld = library === "node-redlock-4";
 const loaded = require(`${side === "layer" ? "libredlock/compat/" : ""}redlock${isOld ? "4" : ""}`);
 const Redlock = loaded.default ?? loaded;
@@ -12,13 +12,15 @@ const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 /** Without this limit, ioredis needs ten seconds and more to give up on each command. */
 const connect = () => new Redis(url, { lazyConnect: true, maxRetriesPerRequest: 1 }).on("error", () => undefined);
 
-let client = connect();
+let client = kind === "cluster" ? new Redis.Cluster([url]).on("error", () => undefined) : connect();
+let names = ["job"];
 let held;
+let lastError;
 
 /** @type {Record<string, (...numbers: number[]) => Promise<string | void>>} */
 const calls = {
   async lock(ttl = 60_000, retryCount = 0, retryDelay = 200) {
-    held = await new Redlock([client], { retryCount, retryDelay }).acquire(["job"], ttl);
+    held = await new Redlock([client], { retryCount, retryDelay }).acquire(names, ttl);
   },
   async check() {
     return held.expiration > Date.now() ? "ok" : "false";
@@ -29,6 +31,9 @@ const calls = {
   async release() {
     await (isOld ? held.unlock() : held.release());
   },
+  async reason() {
+    return String(lastError).includes("the same hash tag") ? "hash tag" : "none";
+  },
   async defaults() {
     client = new Redis(url).on("error", () => undefined);
   },
@@ -36,7 +41,7 @@ const calls = {
     client = new Proxy(client, {});
   },
   async enter() {
-    await new Redlock([client], { retryCount: 0 }).using(["job"], 60_000, async () => {
+    await new Redlock([client], { retryCount: 0 }).using(names, 60_000, async () => {
       console.log("inside");
       await lines.next();
     });
@@ -54,6 +59,7 @@ const calls = {
 /** Version 5 tells a busy lock from a fault only by the servers' votes. @returns {Promise<string>} */
 async function nameOf(error) {
   console.error(error);
+  lastError = error;
   const votes = Array.isArray(error.attempts) ? (await error.attempts.at(-1))?.votesAgainst : undefined;
   const [vote] = votes?.values() ?? [];
   return error.name + (vote ? `(${vote.name === "ResourceLockedError" ? "locked" : "fault"})` : "");
@@ -62,8 +68,13 @@ async function nameOf(error) {
 async function main() {
   console.log("ready");
   for await (const line of lines) {
-    const [name, ...numbers] = line.split(" ");
-    console.log((await calls[name](...numbers.map(Number)).catch(nameOf)) ?? "ok");
+    const [name, ...words] = line.split(" ");
+    if (name === "names") {
+      names = words;
+      console.log("ok");
+    } else {
+      console.log((await calls[name](...words.map(Number)).catch(nameOf)) ?? "ok");
+    }
   }
 }
 

@@ -7,23 +7,26 @@ require "redlock/compat"
 
 # Each method is one call.
 class Application
-  def initialize(url)
+  def initialize(url, kind)
     @url = url
-    @client = Redis.new(url: url)
+    @name = "job"
+    @client = kind == "cluster" ? cluster_client : Redis.new(url: url)
   end
+
+  def names(name) = @name = name
 
   def lock(ttl = 60_000, retries = 0, delay = 200)
     @manager = Redlock::Client.new([@client], retry_count: retries, retry_delay: delay)
-    @held = @manager.lock("job", ttl)
+    @held = @manager.lock(@name, ttl)
   end
 
   def check = @manager.valid_lock?(@held)
-  def extend = @manager.lock("job", 60_000, extend: @held, extend_only_if_locked: true)
+  def extend = @manager.lock(@name, 60_000, extend: @held, extend_only_if_locked: true)
   def release = @manager.unlock(@held)
   def wrap = @client = SimpleDelegator.new(@client)
 
   def enter
-    Redlock::Client.new([@client]).lock!("job", 60_000) do
+    Redlock::Client.new([@client]).lock!(@name, 60_000) do
       puts "inside"
       $stdin.gets
     end
@@ -32,18 +35,27 @@ class Application
   def jobs(count)
     count.times do
       client = Redis.new(url: @url)
-      Redlock::Client.new([client]).lock!("job", 60_000) { nil }
+      Redlock::Client.new([client]).lock!(@name, 60_000) { nil }
       client.close
     end
+  end
+
+  private
+
+  def cluster_client
+    return Redis.new(cluster: [@url]) if Redis::VERSION.to_i < 5
+
+    require "redis/cluster"
+    Redis::Cluster.new(nodes: [@url])
   end
 end
 
 $stdout.sync = true
-application = Application.new(ARGV.last)
+application = Application.new(*ARGV.last(2))
 puts "ready"
 $stdin.each_line do |line|
-  name, *numbers = line.split
-  puts false.equal?(application.public_send(name, *numbers.map { |number| Integer(number) })) ? "false" : "ok"
+  name, *words = line.split
+  puts false.equal?(application.public_send(name, *words.map { |word| Integer(word, exception: false) || word })) ? "false" : "ok"
 rescue StandardError => e
   warn e.inspect
   puts e.class.name.delete_prefix("Redlock::")

@@ -20,6 +20,7 @@ type wrapper struct{ redis.UniversalClient }
 
 type application struct {
 	client redis.UniversalClient
+	name   string
 	mutex  *redsync.Mutex
 }
 
@@ -28,15 +29,21 @@ func connect() *application {
 	if err != nil {
 		log.Fatal(err)
 	}
-	return &application{client: redis.NewClient(options)}
+	if os.Args[4] == "cluster" {
+		return &application{client: redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{options.Addr}}), name: "job"}
+	}
+	return &application{client: redis.NewClient(options), name: "job"}
 }
 
 func (a *application) call(line string) (bool, error) {
 	name, number, retries, delayMs := "", 60_000, 0, 200
 	_, _ = fmt.Sscan(line, &name, &number, &retries, &delayMs) // The numbers are optional.
 	switch name {
+	case "names":
+		a.name = strings.Fields(line)[1]
+		return true, nil
 	case "lock":
-		a.mutex = redsync.New(goredis.NewPool(a.client)).NewMutex("job", redsync.WithExpiry(time.Duration(number)*time.Millisecond),
+		a.mutex = redsync.New(goredis.NewPool(a.client)).NewMutex(a.name, redsync.WithExpiry(time.Duration(number)*time.Millisecond),
 			redsync.WithTries(retries+1), redsync.WithRetryDelay(time.Duration(delayMs)*time.Millisecond))
 		return true, a.mutex.Lock()
 	case "check":
