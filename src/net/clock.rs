@@ -60,7 +60,9 @@ impl LeaseClock {
     pub fn now(&self) -> Now {
         let (real_ns, boot_ns) = (sys::realtime_ns(), sys::boottime_ns());
         let reference = self.reference();
-        if reference.is_confirmed_by(difference(real_ns, boot_ns)) { reference.at(boot_ns) } else { self.follow_step() }
+        // Without the saturation of `difference`, which matters only after the year 2262, and then in `follow_step`.
+        let difference_ns = real_ns.wrapping_sub(boot_ns) as i64;
+        if reference.is_confirmed_by(difference_ns) { reference.at(boot_ns) } else { self.follow_step() }
     }
 
     /// The wall clock may have been set, or this thread was preempted between the two readings.
@@ -102,7 +104,7 @@ impl Reference {
 
     /// Whether realtime − boottime is about the same as before.
     fn is_confirmed_by(self, difference_ns: i64) -> bool {
-        let above_ns = difference_ns.saturating_sub(self.reference_ns);
+        let above_ns = difference_ns.wrapping_sub(self.reference_ns);
         (-BACKWARD_NS..=NOISE_NS).contains(&above_ns)
     }
 
