@@ -11,7 +11,7 @@ use crate::core::request::{FAULT_TEXT_MAX, Fault, FaultKind, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::stream::Endpoint;
 use crate::net::tls::TlsContext;
-use crate::redis::cluster::ServerAddress;
+use crate::redis::cluster::{MEMBERS_MAX, ServerAddress};
 use crate::redis::handshake::Login;
 use crate::redis::url::SEVERAL;
 
@@ -141,6 +141,17 @@ impl Route {
     pub(super) fn know_of(&mut self, members: Vec<ServerAddress>) {
         if self.seeds.len() == self.names.len() {
             self.remember(members);
+        }
+    }
+
+    /// Makes `master` the first of the members to ask, unless it is among them. Those that the route has learned may all have
+    /// left the cluster since.
+    pub(super) fn hear_of(&mut self, master: ServerAddress) {
+        let ((host, port), own) = (self.address_of(master), self.names.len());
+        if !self.seeds.iter().any(|seed| seed.host == host && seed.port == port) {
+            let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
+            self.seeds.insert(own, Seed { host, port, endpoint });
+            self.seeds.truncate(own + MEMBERS_MAX);
         }
     }
 

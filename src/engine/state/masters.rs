@@ -18,6 +18,9 @@ use crate::redis::cluster::layout::{Disowned, Layout, Shard};
 
 use super::State;
 
+/// A link without a connection is told of this many masters that have one.
+const INFORMANTS_MAX: usize = 2;
+
 impl State {
     /// Handles what a handshake has found, before the link's machine learns how the attempt ends. The server that `info`
     /// describes may be the link's master, or another member of the cluster that has sent the client on.
@@ -80,8 +83,16 @@ impl State {
     /// Prepares the next attempt of a link without a connection. If its master has no slots left, it makes none.
     #[cold]
     pub(super) fn aim_or_retire(&mut self, now: Now, link: LinkId) {
-        if !self.links[link].is_dormant() && !self.aim(link) {
-            self.retire(now, link);
+        if self.links[link].is_dormant() {
+            return;
+        }
+        if !self.aim(link) {
+            return self.retire(now, link);
+        }
+        // The link knows the members as of its last handshake, or of its creation.
+        let connected = self.links.iter().filter(|other| other.is_ready()).filter_map(|other| other.home().cloned());
+        for master in connected.take(INFORMANTS_MAX).collect::<Vec<_>>() {
+            self.links[link].hear_of(master);
         }
     }
 

@@ -42,6 +42,10 @@ impl Dialer {
         self.route.home = home;
     }
 
+    pub(in crate::engine) fn hear_of(&mut self, master: ServerAddress) {
+        self.route.hear_of(master);
+    }
+
     pub(in crate::engine) fn master_contact(&self) -> Option<MasterContact> {
         let (address, endpoint) = self.route.home_endpoint()?;
         Some(MasterContact { address, contact: Contact { endpoint, login: self.login.clone() } })

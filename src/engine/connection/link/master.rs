@@ -112,6 +112,16 @@ impl Link {
         self.dialer.home().is_some_and(|home| home.is_named_by(named))
     }
 
+    /// Where the cluster last said that the link's master is.
+    pub(crate) fn home(&self) -> Option<&ServerAddress> {
+        self.dialer.home()
+    }
+
+    /// Tells the link of another master, which it can ask if its own does not answer.
+    pub(crate) fn hear_of(&mut self, master: ServerAddress) {
+        self.dialer.hear_of(master);
+    }
+
     /// Fills in the host of an address that the link's master has named. It leaves out its own.
     pub(crate) fn complete(&self, named: &mut ServerAddress) {
         if let Some(home) = self.dialer.home().filter(|_| named.host.is_empty()) {
