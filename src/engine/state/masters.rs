@@ -54,6 +54,9 @@ impl State {
         }
         if self.router.is_unused(link) {
             self.retire(now, link);
+        } else if self.router.at(link).0.awaited(0).is_some() && self.router.last_slot(link).is_none() {
+            // Nothing else would make the link retire once its last requests are answered.
+            self.survey(now, link, true);
         }
     }
 
@@ -75,7 +78,13 @@ impl State {
         let redirection = Redirection { slot, to, is_partial: matches!(reply, Reply::Unclear(_)), text: disowned.text };
         self.router.redirected(&mut Context { now, entropy: self.entropy.at(now) }, link, redirection);
         self.settle(now);
-        if to.is_some() && self.links[link].survey(now) {
+        if to.is_some() {
+            self.survey(now, link, false);
+        }
+    }
+
+    fn survey(&mut self, now: Now, link: LinkId, is_urgent: bool) {
+        if self.links[link].survey(now, is_urgent) {
             self.router.begin_survey(link);
         }
     }

@@ -181,12 +181,14 @@ impl Link {
         self.membership.disowned.take()
     }
 
-    /// Asks the master for its slots, behind the requests in flight, unless it was asked recently. Returns whether it did.
-    pub(crate) fn survey(&mut self, now: Now) -> bool {
+    /// Asks the master for its slots, behind the requests in flight, unless it was asked recently and the question is not
+    /// urgent. Returns whether it did.
+    pub(crate) fn survey(&mut self, now: Now, is_urgent: bool) -> bool {
         let Some(Connection { channel, relogin, second_handshake: None, .. }) = &mut self.connection else {
             return false;
         };
-        let is_asked = self.membership.next_survey_mono_ns <= now.mono_ns && relogin.survey(&mut channel.outgoing);
+        let is_due = is_urgent || self.membership.next_survey_mono_ns <= now.mono_ns;
+        let is_asked = is_due && relogin.survey(&mut channel.outgoing);
         if is_asked {
             self.membership.next_survey_mono_ns = now.mono_after_ms(SURVEY_INTERVAL_MS);
         }
