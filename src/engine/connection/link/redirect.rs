@@ -229,7 +229,12 @@ impl AskRedirect {
         self.log_in(now, registration)?;
         if let Stage::Failed(fault) = &self.stage {
             // The redirected command was never sent to the importing server, so it has certainly not been executed.
-            let answer = Incoming::Reply(Reply::Refused(fault.clone()));
+            let (mut fault, importer) = (fault.clone(), self.importer_address());
+            if is_routed && !fault.text.contains(&importer) {
+                // The router would blame the master that has answered ASK.
+                fault.text = format!("importer {importer}: {}", fault.text).into();
+            }
+            let answer = Incoming::Reply(Reply::Refused(fault));
             return Ok(Some(self.end(registration, answer)));
         }
         let Some(Other { channel: Some(channel), .. }) = &mut self.other else { return Ok(None) };
