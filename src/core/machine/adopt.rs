@@ -85,11 +85,19 @@ impl Machine {
 
     /// Whether the machine must connect to its master, if it has not done so yet.
     fn needs_server_for(&self, parcel: &Parcel) -> bool {
-        // These guards protect only against the restarts that the handle notices, or count from its first connection.
-        let must_watch = matches!(self.config.restart_guard, RestartGuard::Seen | RestartGuard::Strict);
         let Parcel { leases, releases, answered_releases, calls, others, .. } = parcel;
         let work = leases.len() + releases.len() + answered_releases.unfinished() + calls.len();
-        must_watch || work + others.left_places.len() > 0
+        self.must_watch() || work + others.left_places.len() > 0
+    }
+
+    /// Whether the guard protects only against the restarts that the handle notices, or counts from its first connection.
+    fn must_watch(&self) -> bool {
+        matches!(self.config.restart_guard, RestartGuard::Seen | RestartGuard::Strict)
+    }
+
+    /// Whether the first connection for such a guard is being made. It must be completed although no call waits for it.
+    pub(crate) fn begins_to_watch(&self) -> bool {
+        self.must_watch() && self.nodes[0].connections == 0 && self.is_connecting()
     }
 
     /// Enters a lease. If it is held, its key counts as doubtful until this master has renewed it.

@@ -79,7 +79,13 @@ impl Router {
     #[inline(always)]
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
-        self.any(Machine::has_unfinished_work)
+        match &self.0 {
+            Machines::One(machine) => machine.has_unfinished_work(),
+            Machines::Cluster(cluster) => {
+                let is_meeting = |master: &Master| master.machine.begins_to_watch();
+                cluster.any(&Machine::has_unfinished_work) || cluster.masters.iter().any(is_meeting)
+            }
+        }
     }
 
     pub fn has_leases_that_extend(&mut self) -> bool {
