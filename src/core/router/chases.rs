@@ -85,6 +85,11 @@ impl Chases {
         self.answered(now, None);
     }
 
+    /// A slot that the masters keep redirecting.
+    pub(super) fn in_circle(&self) -> Option<HashSlot> {
+        self.0.iter().find(|(_, chase)| chase.since_mono_ns.is_some()).map(|(slot, _)| *slot)
+    }
+
     /// Whether no slot but this one is waiting.
     pub(super) fn waits_alone(&self, slot: HashSlot) -> bool {
         self.0.iter().all(|(its, chase)| *its == slot || chase.pause.is_none())

@@ -12,6 +12,7 @@ use crate::core::machine::leftovers::Leftovers;
 use crate::core::machine::notes::Flaw;
 use crate::core::operation::{LeaseId, OpId};
 use crate::core::request::NodeId;
+use crate::core::slot::HashSlot;
 use crate::core::stats::Stats;
 use crate::core::time::Now;
 
@@ -209,6 +210,13 @@ impl Router {
             |machine: &Machine| machine.leftovers(now) != Leftovers::default() || machine.dropped_releases(now) > 0;
         let masters = self.all().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
         masters.map(|(_, _, address)| address).collect()
+    }
+
+    /// A slot that the masters of a cluster redirect in a circle.
+    #[must_use]
+    pub fn slot_in_circle(&self) -> Option<HashSlot> {
+        let Machines::Cluster(cluster) = &self.0 else { return None };
+        cluster.chases.in_circle()
     }
 
     /// Whether a close should keep waiting, for any master.
