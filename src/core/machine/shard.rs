@@ -10,7 +10,7 @@ use crate::core::slot;
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::state::node::Node;
 use crate::core::state::ops::{ExtendOp, Op};
-use crate::core::state::pending::{Parked, ReplyTo};
+use crate::core::state::pending::{Parked, Pending, ReplyTo};
 use crate::core::time::Now;
 use crate::core::timeouts::Timeouts;
 
@@ -126,6 +126,29 @@ impl Machine {
             | ReplyTo::Nobody => None,
         };
         key.map(|key| slot::of(key))
+    }
+
+    /// The attempt whose vote is the master's next reply. It may have ended.
+    pub(crate) fn awaited_attempt(&self) -> Option<LeaseId> {
+        let ReplyTo::Vote { lease, .. } = *self.next_recipient()? else { return None };
+        Some(lease)
+    }
+
+    /// The attempts in `slot` that have a key only if their unanswered vote sets one, with their generated tokens.
+    pub(crate) fn attempts_in_flight(&self, slot: slot::HashSlot) -> Vec<(LeaseId, Bytes)> {
+        let attempt = |sent: &Pending| {
+            let ReplyTo::Vote { lease: id, .. } = sent.reply_to else { return None };
+            let lease = self.leases.get(id).filter(|lease| slot::of(lease.claim.key()) == slot)?;
+            let is_open = matches!(lease.stage, Stage::Attempt(_)) && lease.granted.is_empty();
+            (is_open && !lease.is_callers_token).then(|| (id, lease.token.clone()))
+        };
+        self.nodes[0].connection.in_flight.iter().filter_map(attempt).collect()
+    }
+
+    /// Drops the unsent releases with this token, because it has no key.
+    pub(crate) fn forget_release(&mut self, token: &Bytes) {
+        self.nodes[0].releases.take_those(|release| release.token == *token);
+        self.nodes[0].parked.retain(|parked| parked.reply_to.release().is_none_or(|release| release.token != *token));
     }
 
     /// Records that the master's next reply is MOVED. It may answer the connection's dummy write, which then has not counted.

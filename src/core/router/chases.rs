@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::calls::LinkId;
-use crate::core::request::Fault;
+use crate::core::operation::LeaseId;
+use crate::core::request::{Bytes, Fault};
 use crate::core::slot::HashSlot;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::core::timeouts::Timeouts;
@@ -28,6 +29,8 @@ struct Chase {
     expiry_mono_ns: u64,
     /// While the slot waits: until when, and what is tried next.
     pause: Option<(u64, Lead)>,
+    /// The attempts that were in flight when the pause began: their master, their ids there, and their tokens.
+    attempts: (LinkId, Vec<(LeaseId, Bytes)>),
 }
 
 /// Where a redirected slot is tried next.
@@ -83,6 +86,17 @@ impl Chases {
 
     fn forget_old(&mut self, now: Now) {
         self.answered(now, None);
+    }
+
+    /// Records the attempts that the slot's pause abandons.
+    pub(super) fn abandon(&mut self, slot: HashSlot, master: LinkId, attempts: Vec<(LeaseId, Bytes)>) {
+        self.0.entry(slot).or_default().attempts = (master, attempts);
+    }
+
+    /// The token of such an attempt.
+    pub(super) fn abandoned(&self, slot: HashSlot, master: LinkId, attempt: LeaseId) -> Option<&Bytes> {
+        let (_, attempts) = self.0.get(&slot).map(|chase| &chase.attempts).filter(|(its, _)| *its == master)?;
+        attempts.iter().find(|(id, _)| *id == attempt).map(|(_, token)| token)
     }
 
     /// A slot that the masters keep redirecting.

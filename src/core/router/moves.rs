@@ -45,6 +45,12 @@ impl Cluster {
         let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
         self.machine(from).note_redirection();
         if self.owner(slot) != from {
+            if let Some(attempt) = self.masters[from].machine.awaited_attempt().filter(|_| !is_partial)
+                && let Some(token) = self.chases.abandoned(slot, from, attempt)
+            {
+                // The attempt has set no key. Otherwise every round of a circle would add a release to all later rounds.
+                self.room.machine.forget_release(token);
+            }
             // The slot was handed over before. This collects what has arisen since, such as a repeated release.
             self.forward(cx, from, self.owner(slot), &[slot], Some(&reply));
         } else if self.masters[from].machine.awaited_slot() == Some(slot) {
@@ -89,6 +95,7 @@ impl Cluster {
         let address = &self.masters[from].address;
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
         let fault = Fault::new(FaultKind::Refused, text);
+        self.chases.abandon(slot, from, self.masters[from].machine.attempts_in_flight(slot));
         self.room.machine.hold_requests(fault.clone());
         self.move_slots(cx, from, ROOM, &[slot], true, reply);
         if pursuit == Pursuit::Fail && self.chases.waits_alone(slot) {
