@@ -76,6 +76,18 @@ impl Deref for Digits {
     }
 }
 
+/// The length of the first of the commands that [`pack`] has written. Unlike a reply, a command may have any size.
+pub(crate) fn first_length(commands: &[u8]) -> Option<usize> {
+    // Returns the number in the line `*3` or `$5` that begins at `at`, and the end of that line.
+    let header = |at: usize| {
+        let line = commands.get(at + 1..)?;
+        let digits = &line[..line.iter().position(|&byte| byte == b'\r')?];
+        Some((str::from_utf8(digits).ok()?.parse::<usize>().ok()?, at + digits.len() + 3))
+    };
+    let (words, first) = header(0)?;
+    (0..words).try_fold(first, |at, _| header(at).map(|(length, begin)| begin + length + 2))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,9 +18,8 @@ use crate::core::time::Now;
 use crate::net::Fd;
 use crate::net::sys::Interest;
 use crate::redis::cluster::ServerAddress;
-use crate::redis::frame;
 use crate::redis::handshake::Identity;
-use crate::redis::pack::pack;
+use crate::redis::pack::{first_length, pack};
 use crate::redis::reply::{Incoming, farewell};
 
 /// The state for following ASK redirections while a hash slot migrates: the commands in flight on the server that still
@@ -103,13 +102,13 @@ impl AskRedirect {
 
     /// Removes the oldest command from the record of unanswered commands, and returns it. Called when the node's own
     /// server has answered that command.
-    pub(super) fn answered(&mut self) -> Result<&[u8], Fault> {
+    pub(super) fn answered(&mut self) -> &[u8] {
         if self.answered > self.sent.len() / 2 {
             self.sent.drain(..std::mem::take(&mut self.answered));
         }
         let begin = self.answered;
-        self.answered += frame::cut(&self.sent[begin..])?.unwrap_or(0);
-        Ok(&self.sent[begin..self.answered])
+        self.answered += first_length(&self.sent[begin..]).unwrap_or(0);
+        &self.sent[begin..self.answered]
     }
 
     /// Returns the address of the server that is importing the slot, if the next `WAIT` must be sent there too. That is
@@ -139,7 +138,7 @@ impl AskRedirect {
         place: ServerAddress,
         dial: impl FnOnce(&ServerAddress) -> Dialer,
     ) -> Result<(), Fault> {
-        self.command = self.answered()?.to_vec();
+        self.command = self.answered().to_vec();
         // The connection to the node's own server is not polled until the redirected command has been answered.
         registration.withdraw();
         if std::mem::take(&mut self.has_old_login) {
