@@ -151,6 +151,11 @@ impl Machine {
         self.nodes[0].parked.retain(|parked| parked.reply_to.release().is_none_or(|release| release.token != *token));
     }
 
+    /// Records that an importer gives the master's next reply.
+    pub(crate) fn note_ask(&mut self, now: Now) {
+        self.nodes[0].connection.ask_mono_ns = Some(now.mono_ns);
+    }
+
     /// Records that the master's next reply is MOVED. It may answer the connection's dummy write, which then has not counted.
     pub(crate) fn note_redirection(&mut self) {
         self.nodes[0].connection.confirmations.has_written = false;

@@ -40,4 +40,7 @@ pub struct Connection {
     pub tracks: bool,
     /// When the reads of all watched keys were last queued, on the wait clock.
     pub read_all_mono_ns: u64,
+    /// When this master of a cluster last answered ASK, on the wait clock. The importer tracks no key, so a read that was in
+    /// flight then may cause no push.
+    pub ask_mono_ns: Option<u64>,
 }

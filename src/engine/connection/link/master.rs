@@ -176,6 +176,11 @@ impl Link {
         self.dialer.layout.take()
     }
 
+    /// Whether the next reply will come from an importer.
+    pub(crate) fn is_following_ask(&mut self) -> bool {
+        self.connection.as_mut().and_then(Connection::active_redirect).is_some()
+    }
+
     /// Set if the server does not have the slot of the request that it has just answered.
     pub(crate) fn take_disowned(&mut self) -> Option<Disowned> {
         self.membership.disowned.take()
