@@ -2,7 +2,8 @@
 //!
 //! What is missing here needs a real server, so a test that uses it does not compile in `tests/locks/behaviour`.
 
-use std::ops::Index;
+use std::cell::Cell;
+use std::ops::{Index, Range};
 use std::os::fd::RawFd;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -10,13 +11,23 @@ use std::time::{Duration, Instant};
 use keyspace::Answer;
 
 use crate::net::sys::{Interest, PollFd, Polled, below, poll};
-use crate::servers::{self, ProxyState};
+use crate::servers::{self, ProxyState, cluster, resharding};
 
 pub use std::thread::drivers as library_threads;
 
 pub use crate::net::sys::open_files as open_descriptors;
 
 pub const IS_TIME_VIRTUAL: bool = true;
+
+/// How many masters a node has while slots move.
+const MASTERS: usize = 3;
+
+std::thread_local! {
+    /// Whether a test's only node is a Redis Cluster whose slots keep moving.
+    pub(crate) static SLOTS_MOVE: Cell<bool> = const { Cell::new(false) };
+    /// The test has done something that makes no sense on such a node.
+    pub(crate) static NEEDS_STANDALONE: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Every schedule has a kernel of its own, so no test needs another process.
 pub fn ran_in_own_process() -> bool {
@@ -56,11 +67,19 @@ pub struct Cluster(Vec<Node>);
 
 impl Cluster {
     pub fn start(count: usize) -> Cluster {
-        Cluster((0..count).map(|_| Node(servers::add())).collect())
+        if count != 1 {
+            NEEDS_STANDALONE.set(true);
+        }
+        Cluster::given_or_start(count)
     }
 
     pub fn given_or_start(count: usize) -> Cluster {
-        Cluster::start(count)
+        if !SLOTS_MOVE.get() {
+            return Cluster((0..count).map(|_| Node(servers::add())).collect());
+        }
+        let first = cluster::form(MASTERS)[0];
+        resharding::begin();
+        Cluster(vec![Node(first)])
     }
 
     pub fn urls(&self) -> Vec<String> {
@@ -108,9 +127,14 @@ impl Reply {
     }
 }
 
+/// While slots move, this stands for all masters. What happens to the node happens to each of them.
 pub struct Node(usize);
 
 impl Node {
+    fn servers(&self) -> Range<usize> {
+        self.0..self.0 + if SLOTS_MOVE.get() { MASTERS } else { 1 }
+    }
+
     pub fn url(&self) -> String {
         format!("{}:6379{}", servers::urls()[self.0], parameters())
     }
@@ -121,31 +145,37 @@ impl Node {
 
     pub fn stop(&self) {
         await_delivery();
-        servers::pause(self.0, true);
+        self.servers().for_each(|server| servers::pause(server, true));
     }
 
     pub fn cont(&self) {
-        servers::pause(self.0, false);
+        self.servers().for_each(|server| servers::pause(server, false));
         await_delivery();
     }
 
     pub fn kill(&self) {
         await_delivery();
-        servers::stop(self.0);
+        self.servers().for_each(servers::stop);
         await_delivery();
     }
 
     pub fn restart(&self) {
         self.kill();
-        servers::start_empty(self.0);
+        self.servers().for_each(servers::start_empty);
         sleep(Duration::from_millis(20));
     }
 
     pub fn query(&self, command: &[&[u8]]) -> Reply {
         await_delivery();
-        let answer = servers::administer(self.0, command);
+        if matches!(command, [b"INFO", ..] | [b"CLIENT", b"LIST"]) {
+            // A move adds commands and connections.
+            NEEDS_STANDALONE.set(true);
+        }
+        let member = SLOTS_MOVE.get().then(|| servers::member_for(command)).flatten();
+        let asked = member.map_or(self.servers(), |member| member..member + 1);
+        let answer = asked.map(|server| servers::administer(server, command)).reduce(combined);
         await_delivery();
-        Reply(answer)
+        Reply(answer.expect("a server"))
     }
 
     pub fn cli(&self, command: &[&str]) -> String {
@@ -165,6 +195,15 @@ impl Node {
 
     pub fn client_list(&self) -> Vec<String> {
         self.cli(&["CLIENT", "LIST"]).lines().map(str::to_owned).collect()
+    }
+}
+
+/// The answer of two masters together.
+fn combined(one: Answer, other: Answer) -> Answer {
+    match (one, other) {
+        (Answer::Number(one), Answer::Number(other)) => Answer::Number(one + other),
+        (Answer::List(one), Answer::List(other)) => Answer::List([one, other].concat()),
+        (one, _) => one,
     }
 }
 

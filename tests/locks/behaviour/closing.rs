@@ -61,7 +61,7 @@ fn a_close_outlasts_a_pause() {
     assert_eq!(cluster.holding("job"), 0);
 }
 
-#[test]
+#[test(without_moves)]
 fn a_close_gives_up_at_its_timeout_and_warns_once() {
     let cluster = Cluster::start(1);
     let (proxies, urls) = behind_proxies(&cluster);

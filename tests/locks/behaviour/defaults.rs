@@ -39,7 +39,7 @@ pub fn takes_ms<T>(expected: Range<u128>, call: impl FnOnce() -> T) -> T {
     result
 }
 
-#[test]
+#[test(without_moves)]
 fn a_new_client_locks_on_a_distant_server_in_one_attempt() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
@@ -68,7 +68,7 @@ fn a_first_connection_may_take_a_second() {
     in_a_pause(&cluster[0], 1_000, lock).expect("free");
 }
 
-#[test]
+#[test(without_moves)]
 fn a_hung_server_costs_a_second_and_the_error_names_the_option() {
     let cluster = Cluster::start(1);
     let handle = with_defaults(&cluster.urls());
@@ -81,7 +81,7 @@ fn a_hung_server_costs_a_second_and_the_error_names_the_option() {
     assert!(error.message.contains("within 2000 ms") && error.message.contains("(see connect_timeout)"), "{error}");
 }
 
-#[test]
+#[test(without_moves)]
 fn a_wait_or_a_chosen_timeout_removes_the_added_time() {
     let cluster = Cluster::start(1);
     let mut exact = ExtraOptions::default();

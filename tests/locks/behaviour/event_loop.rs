@@ -57,7 +57,7 @@ pub fn end_of(handle: &Redlock, tag: u64) -> Result<Value, Error> {
     end.expect("an end")
 }
 
-#[test]
+#[test(with_moves)]
 fn spurious_calls_do_nothing_and_an_idle_loop_is_not_woken() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -88,7 +88,7 @@ fn spurious_calls_do_nothing_and_an_idle_loop_is_not_woken() {
 }
 
 /// A loop that polls at fixed times only.
-#[test]
+#[test(with_moves)]
 fn a_loop_without_the_descriptor_lives_by_the_timeout() {
     let cluster = Cluster::start(3);
     let handle = Redlock::new(&cluster.urls(), &options()).expect("valid");
@@ -106,7 +106,7 @@ fn a_loop_without_the_descriptor_lives_by_the_timeout() {
     assert!(matches!(lease, Value::Lease(_)));
 }
 
-#[test]
+#[test(with_moves)]
 fn threads_and_a_loop_use_one_handle_at_once() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -147,7 +147,7 @@ fn threads_and_a_loop_use_one_handle_at_once() {
     assert_gone(&cluster, "faces");
 }
 
-#[test]
+#[test(with_moves)]
 fn submitting_from_another_thread_wakes_the_loop() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -166,7 +166,7 @@ fn submitting_from_another_thread_wakes_the_loop() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn events_that_nobody_fetches_are_released_with_the_handle() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -175,7 +175,7 @@ fn events_that_nobody_fetches_are_released_with_the_handle() {
     }
     assert!(wait_for(Duration::from_secs(10), || {
         handle.process().expect("live");
-        (0..20).all(|tag| cluster.holding(&format!("unfetched-{tag}")) == 3)
+        (0..20).all(|tag| cluster.holding(&format!("unfetched-{tag}")) == cluster.len())
     }));
     handle.end();
     for tag in 0..20 {
@@ -209,7 +209,7 @@ fn end_after_close(handle: &Redlock, wanted: u64) -> Option<Status> {
     None
 }
 
-#[test]
+#[test(with_moves)]
 fn cancel_ends_submitted_operations_and_blocking_ones_with_the_same_tag() {
     let cluster = Cluster::start(3);
     let (holder, handle) = (connect(&cluster), connect(&cluster));
@@ -264,7 +264,7 @@ fn a_lease_that_the_nodes_do_not_watch_is_lost_when_it_expires() {
     assert_eq!(lease.state(), LeaseState::Lost);
 }
 
-#[test]
+#[test(with_moves)]
 fn a_submitted_lease_extends_itself_as_long_as_the_loop_turns_and_is_lost_at_its_longest_hold() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -288,7 +288,7 @@ fn a_submitted_lease_extends_itself_as_long_as_the_loop_turns_and_is_lost_at_its
     assert_gone(&cluster, "auto");
 }
 
-#[test]
+#[test(with_moves)]
 fn of_extensions_that_nobody_fetches_only_the_last_is_told() {
     let cluster = Cluster::start(3);
     let handle = connect_with(&cluster.urls(), &short_options(500, 60_000));
@@ -383,7 +383,7 @@ fn the_loop_is_told_when_a_restarted_node_does_not_vote_and_when_it_votes_again(
 }
 
 /// The loop submits operations, and is then busy for longer than the node timeout.
-#[test]
+#[test(with_moves)]
 fn what_has_not_left_yet_is_not_late() {
     let cluster = Cluster::start(3);
     let handle = connect_with(&cluster.urls(), &short_options(100, 200));
@@ -401,7 +401,7 @@ fn what_has_not_left_yet_is_not_late() {
 }
 
 /// Like a program that computes in a callback of its loop.
-#[test]
+#[test(with_moves)]
 fn leases_extend_themselves_while_the_loop_is_busy_until_it_has_ended() {
     let cluster = Cluster::start(3);
     let options = Options { extend_while_busy: true, ..options() };

@@ -62,7 +62,7 @@ fn evals(cluster: &Cluster) -> u64 {
     cluster.iter().map(|node| calls(node, "eval") + calls(node, "evalsha")).sum()
 }
 
-#[test]
+#[test(with_moves)]
 fn tokens_grow_over_hundreds_of_locks_of_several_handles() {
     let cluster = Cluster::start(3);
     let handles = [connect(&cluster), connect(&cluster), connect(&cluster)];
@@ -74,7 +74,7 @@ fn tokens_grow_over_hundreds_of_locks_of_several_handles() {
     assert!(last < 1 << 53);
 }
 
-#[test]
+#[test(with_moves)]
 fn tokens_grow_between_rivals_in_the_order_of_their_turns() {
     let cluster = Cluster::start(5);
     let name = resource("fence");
@@ -119,7 +119,7 @@ fn tokens_grow_while_one_node_after_the_other_loses_its_counter() {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn tokens_grow_while_one_node_after_the_other_restarts_empty() {
     let cluster = Cluster::start(3);
     let max_ttl_ms = Some(500);
@@ -298,7 +298,7 @@ fn an_extension_leaves_the_lifetime_of_a_counter_far_ahead_alone() {
     assert!((1..=30_000).contains(&cluster[2].pttl_ms(&counter_key(&name))));
 }
 
-#[test]
+#[test(with_moves)]
 fn locks_with_and_without_a_token_exclude_each_other() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -319,7 +319,7 @@ fn a_resource_may_not_be_named_like_a_counter() {
     assert_eq!(error.status, Status::Invalid);
 }
 
-#[test]
+#[test(with_moves)]
 fn the_guard_may_be_off_and_tokens_still_grow_with_agreeing_clocks() {
     let cluster = Cluster::start(3);
     let handle = connect_with(&cluster, &Options { restart_guard: RestartGuard::Off, ..options() });
@@ -349,7 +349,7 @@ fn nobody_prolongs_the_life_of_a_counter_that_is_a_year_ahead() {
 }
 
 /// After a failover, or a crash of a server with snapshots, the counter lacks its last changes.
-#[test]
+#[test(without_moves)]
 fn a_counter_that_is_out_of_date_does_not_repeat_a_token() {
     let cluster = Cluster::start(1);
     for more_resources in [Vec::new(), vec![b"other".to_vec()]] {

@@ -152,7 +152,7 @@ fn a_held_lock_is_set_again_on_servers_that_have_lost_it() {
     }
 }
 
-#[test]
+#[test(without_moves)]
 fn a_holder_restores_its_key_as_soon_as_its_only_server_is_back() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster, &Options::default());

@@ -12,7 +12,7 @@ fn nightly() -> LockRequest {
     LockRequest { resource: b"nightly"[..].into(), ttl_ms: 10_000, report_remaining: true, ..LockRequest::default() }
 }
 
-#[test]
+#[test(with_moves)]
 fn whoever_is_refused_a_lock_reads_its_name_and_who_has_it() {
     let cluster = Cluster::start(3);
     let labelled = Options { label: Some("web-3:812".to_owned()), key_prefix: b"jobs:".to_vec(), ..Options::default() };
@@ -77,7 +77,7 @@ fn an_operator_finds_everybody_who_holds_a_lock_and_can_release_them() {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn the_rest_of_a_minimum_and_a_key_without_an_end_are_seen_and_the_rest_can_be_ended() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);

@@ -191,7 +191,7 @@ fn nobody_gets_the_lock_before_its_minimum_has_passed() {
     assert!(is_taken(&holder, &request("job", 0)));
 }
 
-#[test]
+#[test(with_moves)]
 fn a_crash_and_a_longer_job_keep_the_minimum_as_well() {
     let cluster = Cluster::start(3);
     let (holder, other) = (connect(&cluster), connect(&cluster));
@@ -238,7 +238,7 @@ fn holders_who_share_a_name_exclude_only_those_who_want_it_alone() {
     assert_gone(&cluster, "index");
 }
 
-#[test]
+#[test(with_moves)]
 fn the_key_of_a_shared_name_lasts_as_long_as_its_last_holder() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -257,7 +257,7 @@ fn the_key_of_a_shared_name_lasts_as_long_as_its_last_holder() {
 }
 
 /// They overlap, so that the name is never free by itself.
-#[test]
+#[test(with_moves)]
 fn a_writer_gets_its_turn_although_readers_keep_coming() {
     let cluster = Cluster::start(3);
     let (writer, is_over) = (connect(&cluster), AtomicU32::new(0));
@@ -285,7 +285,7 @@ fn a_writer_gets_its_turn_although_readers_keep_coming() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn whoever_gives_up_lets_new_readers_in_at_once() {
     let cluster = Cluster::start(3);
     let (reader, writer) = (connect(&cluster), connect(&cluster));
@@ -330,7 +330,7 @@ pub fn limited(resource: &str, limit: u64, wait_ms: i64) -> LockRequest {
     LockRequest { limit, ..request(resource, wait_ms) }
 }
 
-#[test]
+#[test(with_moves)]
 fn as_many_hold_a_lock_at_one_time_as_its_limit_says() {
     let cluster = Cluster::start(3);
     let (one, other) = (connect(&cluster), connect(&cluster));
@@ -348,7 +348,7 @@ fn as_many_hold_a_lock_at_one_time_as_its_limit_says() {
     assert!(wait_for(Duration::from_secs(3), || cluster.iter().all(|node| !node.cli(&["KEYS", "*"]).contains("slot"))));
 }
 
-#[test]
+#[test(with_moves)]
 fn an_inspection_finds_a_holder_in_any_slot() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -361,7 +361,7 @@ fn an_inspection_finds_a_holder_in_any_slot() {
     assert!(wait_for(Duration::from_secs(1), || handle.inspect(b"api").expect("a quorum").holder.is_none()));
 }
 
-#[test]
+#[test(with_moves)]
 fn waiters_for_a_slot_get_one_as_soon_as_it_is_free_and_never_too_many() {
     let cluster = Cluster::start(3);
     let inside = AtomicU32::new(0);
@@ -401,7 +401,7 @@ fn a_waiter_for_a_slot_of_a_name_in_braces_is_woken_too() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn a_limit_and_a_minimum_together_admit_so_many_in_each_interval() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -538,7 +538,7 @@ fn a_change_of_one_permit_checks_no_other() {
 }
 
 /// Redis 7.2.4 would write these numbers with an exponent if a script passed them to a command as numbers.
-#[test]
+#[test(without_moves)]
 fn every_lock_type_takes_long_and_round_times() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);

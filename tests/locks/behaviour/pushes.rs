@@ -29,7 +29,7 @@ pub fn hand_over(holder: &Redlock, waiter: &Redlock, key: &str, disturb: impl Fn
     })
 }
 
-#[test]
+#[test(with_moves)]
 fn with_pushes_a_waiter_does_not_poll() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -47,7 +47,7 @@ fn with_pushes_a_waiter_does_not_poll() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn whoever_deletes_the_keys_wakes_the_waiters() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -78,7 +78,7 @@ fn a_waiter_whose_pushes_are_all_dropped_looks_again_by_itself() {
     assert!(slow < Duration::from_millis(3_000), "{slow:?}");
 }
 
-#[test]
+#[test(with_moves)]
 fn connections_that_are_reset_in_the_middle_of_a_wait_are_watched_again() {
     let cluster = Cluster::start(3);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
@@ -103,7 +103,7 @@ fn connections_that_are_reset_in_the_middle_of_a_wait_are_watched_again() {
     assert!(took < Duration::from_millis(1_000), "{took:?}");
 }
 
-#[test]
+#[test(with_moves)]
 fn a_waiter_that_is_not_woken_tries_again_after_its_retry_delay() {
     let cluster = Cluster::start(3);
     let holder = connect(&cluster);
@@ -114,7 +114,7 @@ fn a_waiter_that_is_not_woken_tries_again_after_its_retry_delay() {
 }
 
 /// Half of the servers send pushes, and half of the waiters can receive them.
-#[test]
+#[test(with_moves)]
 fn waiters_of_all_kinds_take_turns() {
     let cluster = Cluster::start(3);
     let urls = cluster.urls();
@@ -246,7 +246,7 @@ fn a_foreign_key_on_any_one_node_keeps_no_waiter() {
 
 /// An extension changes the key just like a release. The first waiter in the queue may mistake one extension for a
 /// release. After that, it reads the key again and continues to sleep. The other waiters do not notice the extensions.
-#[test]
+#[test(with_moves)]
 fn extensions_of_the_holder_make_no_waiter_contend() {
     let cluster = Cluster::start(3);
     let holder = connect(&cluster);

@@ -20,7 +20,7 @@ fn places(cluster: &Cluster) -> usize {
     keys(cluster).matches(":redlock-queue:").count()
 }
 
-#[test]
+#[test(with_moves)]
 fn first_come_first_served() {
     let cluster = Cluster::start(5);
     let holder = connect(&cluster);
@@ -45,7 +45,7 @@ fn first_come_first_served() {
 
 /// A handle that releases a lock and requests it again at once is faster than any client that learns of the release. It
 /// has to find out by itself that others wait.
-#[test]
+#[test(with_moves)]
 fn a_handle_that_wants_its_lock_back_at_once_keeps_nobody_waiting() {
     let cluster = Cluster::start(3);
     let (greedy, modest) = (connect(&cluster), connect(&cluster));
@@ -75,7 +75,7 @@ fn a_handle_that_wants_its_lock_back_at_once_keeps_nobody_waiting() {
 }
 
 /// Three waiters in the middle of the queue lose their connections to all servers. The others are not told.
-#[test]
+#[test(with_moves)]
 fn waiters_that_are_gone_are_skipped() {
     let cluster = Cluster::start(3);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
@@ -103,7 +103,7 @@ fn waiters_that_are_gone_are_skipped() {
 }
 
 /// Every renewal of every waiter reads and writes the whole queue.
-#[test]
+#[test(without_moves)]
 fn the_queue_forgets_dead_waiters_although_its_first_one_stays() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
@@ -160,7 +160,7 @@ fn a_queue_whose_node_fails_continues_at_another_node() {
     assert!(took < Duration::from_secs(2), "{took:?}");
 }
 
-#[test]
+#[test(with_moves)]
 fn without_the_queue_no_key_but_the_lock_is_written() {
     let cluster = Cluster::start(3);
     let without = Options { queue: false, ..options() };

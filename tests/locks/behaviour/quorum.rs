@@ -65,7 +65,7 @@ fn a_grant_that_comes_too_late_is_refused_and_given_back() {
     assert!(wait_for(Duration::from_secs(3), || cluster.iter().all(released)), "released, not only expired");
 }
 
-#[test]
+#[test(with_moves)]
 fn the_lease_counts_the_time_that_its_requests_took() {
     let cluster = Cluster::start(3);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
@@ -76,7 +76,7 @@ fn the_lease_counts_the_time_that_its_requests_took() {
     assert!(lease.remaining_ms() <= 10_000 - 500 - 100 - 2, "{} ms", lease.remaining_ms());
 }
 
-#[test]
+#[test(without_moves)]
 fn a_held_lock_is_refused_with_the_time_it_has_left() {
     let cluster = Cluster::given_or_start(5);
     let (holder, other) = (connect(&cluster), connect(&cluster));
@@ -113,7 +113,7 @@ fn a_waiting_handle_gets_the_lock_when_the_holder_releases_or_dies() {
 }
 
 /// Servers announce expired keys late if they have many, so the waiter must not depend on that.
-#[test]
+#[test(with_moves)]
 fn the_lock_of_a_dead_holder_is_taken_when_it_expires_although_no_server_announces_that() {
     let cluster = Cluster::start(5);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
@@ -126,7 +126,7 @@ fn the_lock_of_a_dead_holder_is_taken_when_it_expires_although_no_server_announc
     assert!((1_499..1_800).contains(&asked.elapsed().as_millis()), "{:?}", asked.elapsed());
 }
 
-#[test]
+#[test(with_moves)]
 fn retries_end_before_the_wait_when_they_are_used_up() {
     let cluster = Cluster::start(3);
     // A handle that is woken by releases makes no attempts while it waits.
@@ -141,7 +141,7 @@ fn retries_end_before_the_wait_when_they_are_used_up() {
 }
 
 /// Such a waiter makes no attempts, whether it is behind another client or behind a lease of its own client.
-#[test]
+#[test(with_moves)]
 fn retries_limit_a_wait_that_has_no_limit_although_the_waiter_is_notified() {
     let cluster = Cluster::start(3);
     let options = Options { retry_delay_ms: 200, retry_jitter_ms: 100, retry_count: Some(2), ..options() };
@@ -159,7 +159,7 @@ fn retries_limit_a_wait_that_has_no_limit_although_the_waiter_is_notified() {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn a_split_vote_between_two_handles_is_resolved() {
     let cluster = Cluster::start(4);
     let key = resource("split");

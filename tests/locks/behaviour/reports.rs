@@ -101,7 +101,7 @@ fn failing_extensions_are_reported_once_for_each_outage() {
     assert!(!handle.expects_reports());
 }
 
-#[test]
+#[test(without_moves)]
 fn a_summary_counts_the_losses_beyond_five() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);

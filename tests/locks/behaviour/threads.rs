@@ -98,7 +98,7 @@ fn different_resources_do_not_wait_for_each_other() {
     held.unlock().expect("ours");
 }
 
-#[test]
+#[test(with_moves)]
 fn callers_of_one_handle_are_served_in_order() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -120,7 +120,7 @@ fn callers_of_one_handle_are_served_in_order() {
     assert_eq!(order.into_inner().expect("no panic"), (0..12).collect::<Vec<_>>());
 }
 
-#[test]
+#[test(with_moves)]
 fn a_caller_that_does_not_wait_never_queues() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -140,7 +140,7 @@ fn a_caller_that_does_not_wait_never_queues() {
     lock(&handle, "queue").unlock().expect("free");
 }
 
-#[test]
+#[test(with_moves)]
 fn cancel_ends_the_waits_that_carry_its_tag_and_no_others() {
     let cluster = Cluster::start(3);
     let (holder, handle) = (connect(&cluster), connect(&cluster));

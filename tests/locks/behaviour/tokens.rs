@@ -8,7 +8,7 @@ use redlock::core::report::Status;
 use redlock::engine::{LeaseState, LockRequest, Options, Redlock};
 use support::{Cluster, resource, wait_for};
 
-#[test]
+#[test(without_moves)]
 fn another_process_extends_and_releases_by_token() {
     let cluster = Cluster::given_or_start(3);
     let (holder, other) = (connect(&cluster), connect(&cluster));
@@ -38,7 +38,7 @@ fn a_wrong_token_changes_nothing() {
     for wrong in [&token[..], &lease.token()[1..], b"%s", b"\0"] {
         let error = other.unlock_token(key.as_bytes(), wrong).expect_err("wrong");
         assert_eq!(error.status, Status::Lost, "{error}");
-        assert!(error.message.contains("missing or taken by another owner on nodes"), "{error}");
+        assert!(error.message.contains("missing or taken by another owner on node"), "{error}");
         let error = other.extend_token(key.as_bytes(), wrong, 10 * TTL_MS).expect_err("wrong");
         assert_eq!(error.status, Status::Lost, "{error}");
     }
@@ -113,7 +113,7 @@ fn inspect_shows_the_holder_and_the_time_left() {
     assert_eq!(error.status, Status::NoQuorum, "{error}");
 }
 
-#[test]
+#[test(with_moves)]
 fn any_bytes_but_none_are_a_resource() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -131,7 +131,7 @@ fn any_bytes_but_none_are_a_resource() {
         let lease = handle.lock(&wanted).expect("any bytes");
         assert_eq!(lease.resource(), name);
         let at_server = |node: &support::Node| node.query(&[b"EXISTS", name]).int();
-        assert!(wait_for(Duration::from_secs(5), || cluster.iter().map(at_server).sum::<i64>() == 3));
+        assert!(wait_for(Duration::from_secs(5), || cluster.iter().map(at_server).sum::<i64>() == cluster.len() as i64));
         assert_eq!(handle.lock(&wanted).expect_err("held").status, Status::NotAcquired);
         assert!(handle.inspect(name).expect("any bytes").holder.is_some());
         lease.extend(TTL_MS).expect("any bytes");
@@ -169,7 +169,7 @@ fn a_resource_of_a_mebibyte_is_locked_and_one_of_five_is_refused() {
     assert_eq!(handle.lock(&huge).expect_err("too long").status, Status::Invalid);
 }
 
-#[test]
+#[test(with_moves)]
 fn the_prefix_stands_before_every_resource() {
     let cluster = Cluster::start(3);
     let prefix = b"app\0:".to_vec();

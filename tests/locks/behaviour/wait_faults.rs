@@ -35,7 +35,7 @@ fn cut(cluster: &Cluster) {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_after_the_waiters_connections_were_cut() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -48,7 +48,7 @@ fn a_release_after_the_waiters_connections_were_cut() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_while_the_waiters_connections_are_cut() {
     let cluster = Cluster::start(3);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
@@ -65,7 +65,7 @@ fn a_release_while_the_waiters_connections_are_cut() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn servers_that_restarted_empty() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -74,7 +74,7 @@ fn servers_that_restarted_empty() {
     assert_served(&waiter, &key, || cluster.iter().for_each(Node::restart));
 }
 
-#[test]
+#[test(with_moves)]
 fn keys_that_somebody_deleted_or_flushed() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -82,7 +82,7 @@ fn keys_that_somebody_deleted_or_flushed() {
     // reach, and lose its own key there. Each command has its own key, because the last release may still be in flight.
     for (key, command) in [("a", &["DEL", "a"][..]), ("b", &["FLUSHALL"]), ("c", &["PEXPIRE", "c", "1"])] {
         let _lease = lock(&holder, key);
-        assert!(wait_for(SOON, || cluster.holding(key) == 3));
+        assert!(wait_for(SOON, || cluster.holding(key) == cluster.len()));
         assert_served(&waiter, key, || cluster.iter().for_each(|node| _ = node.cli(command)));
     }
 }
@@ -110,7 +110,7 @@ fn a_release_when_a_minority_hangs() {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_while_every_node_hangs_for_a_while() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect_with(&cluster.urls(), &short_options(200, 400)));
@@ -125,7 +125,7 @@ fn a_release_while_every_node_hangs_for_a_while() {
     assert_gone(&cluster, &key);
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_known_only_by_its_expiry() {
     let cluster = Cluster::start(3);
     let waiter = connect_with(&cluster.urls(), &Options { wake: false, ..options() });
@@ -161,7 +161,7 @@ fn a_wait_ends_at_its_deadline_whatever_the_nodes_do() {
     assert_punctual();
 }
 
-#[test]
+#[test(with_moves)]
 fn a_key_that_never_expires_is_waited_for_until_somebody_deletes_it() {
     let cluster = Cluster::start(3);
     let waiter = connect(&cluster);

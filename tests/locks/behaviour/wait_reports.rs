@@ -59,7 +59,7 @@ fn the_holder_is_named_once_however_many_calls_wait() {
     });
 }
 
-#[test]
+#[test(without_moves)]
 fn the_name_of_a_multi_lock_that_is_in_the_way_is_reported() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);
@@ -69,7 +69,7 @@ fn the_name_of_a_multi_lock_that_is_in_the_way_is_reported() {
     assert!(report.resource == b"stock/9" && report.is_warning() && report.remaining_ms.is_none(), "{report:?}");
 }
 
-#[test]
+#[test(without_moves)]
 fn every_call_that_waits_for_a_lease_of_its_own_handle_is_reported_with_the_token() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);
