@@ -2,7 +2,7 @@
 //! `engine/state/masters.rs` decides which master it leads to.
 
 use super::{Connection, Link};
-use crate::core::request::{Cause, Fault, FaultKind, Reply, ServerInfo};
+use crate::core::request::{Cause, Fault, FaultKind, Reply, RequestKind, ServerInfo};
 use crate::core::slot::HashSlot;
 use crate::core::time::Now;
 use crate::engine::connection::contacts::MasterContact;
@@ -68,6 +68,12 @@ impl Membership {
     pub(super) fn closed(&mut self) {
         self.is_dormant = false;
     }
+}
+
+/// Whether a request is repeated on the importer after ASK. The script of a queue is not, because it would drop the waiters
+/// whose places have yet to arrive there. It counts as refused, and its waiter keeps the place.
+pub(super) fn follows_ask(is_routed: bool, request: Option<RequestKind>) -> bool {
+    !(is_routed && matches!(request, Some(RequestKind::Enqueue | RequestKind::Leave)))
 }
 
 /// Marks the errors of a routed connection that concern only a migrating slot.
