@@ -132,6 +132,8 @@ fn turns_without_the_queue(disturb: fn(&Node)) -> Duration {
     let holder = connect(&cluster);
     let waiters: Vec<Redlock> = (0..4).map(|_| connect_with(&cluster.urls(), &short_options(100, 1_000))).collect();
     let lease = lock(&holder, "moved");
+    // Otherwise a waiter could be faster on two nodes, and the holder would depend on the node that fails.
+    assert!(wait_for(Duration::from_secs(5), || cluster.holding("moved") == 5));
     thread::scope(|scope| {
         let wait = |waiter: &Redlock| {
             waiter.lock(&request("moved", 30_000)).expect("its turn").unlock().expect("ours");
