@@ -167,8 +167,8 @@ impl Node {
 
     pub fn query(&self, command: &[&[u8]]) -> Reply {
         await_delivery();
-        if matches!(command, [b"INFO", ..] | [b"CLIENT", b"LIST"]) {
-            // A move adds commands and connections.
+        if matches!(command, [b"INFO" | b"DEL" | b"FLUSHALL" | b"FLUSHDB", ..] | [b"CLIENT", b"LIST"]) {
+            // A move adds commands and connections, and a holder restores a missing key after it, as after a failover.
             NEEDS_STANDALONE.set(true);
         }
         let member = SLOTS_MOVE.get().then(|| servers::member_for(command)).flatten();

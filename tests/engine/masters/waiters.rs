@@ -90,6 +90,20 @@ fn when_the_keys_of_the_queue_are_on_two_masters_for_a_while() {
 }
 
 #[test]
+fn when_only_some_places_have_reached_the_importer() {
+    explore_long(10, || {
+        assert_order_is_kept(0, |masters, name| {
+            cluster::begin_migration(slot_of(name), masters[1]);
+            // The lock, the queue, and all places but one.
+            (0..=WAITERS).for_each(|_| assert!(cluster::migrate_key(slot_of(name), masters[1])));
+            sleep_ms(700);
+            cluster::move_slot(slot_of(name), masters[1]);
+            linger();
+        });
+    });
+}
+
+#[test]
 fn after_a_planned_failover() {
     explore_long(10, || {
         assert_order_is_kept(0, |masters, _| {

@@ -191,7 +191,7 @@ fn nobody_gets_the_lock_before_its_minimum_has_passed() {
     assert!(is_taken(&holder, &request("job", 0)));
 }
 
-#[test(with_moves)]
+#[test]
 fn a_crash_and_a_longer_job_keep_the_minimum_as_well() {
     let cluster = Cluster::start(3);
     let (holder, other) = (connect(&cluster), connect(&cluster));
@@ -238,7 +238,7 @@ fn holders_who_share_a_name_exclude_only_those_who_want_it_alone() {
     assert_gone(&cluster, "index");
 }
 
-#[test(with_moves)]
+#[test]
 fn the_key_of_a_shared_name_lasts_as_long_as_its_last_holder() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);

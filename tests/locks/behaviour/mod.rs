@@ -5,7 +5,7 @@
 //! model behaves like Redis. A test that needs more than the model offers belongs in the directory above.
 //!
 //! In virtual time, a test runs a second time on a Redis Cluster whose slots keep moving, if it starts one server or accepts any
-//! number, and counts neither commands nor connections. `#[test(with_moves)]` adds a test that also holds for a single node.
+//! number, and neither deletes keys nor counts commands or connections. `#[test(with_moves)]` adds a test that also holds for a single node.
 //! `#[test(without_moves)]` leaves out one that does not hold on a cluster, for example because it locks names of several slots
 //! together, expects an exact text or key name, or has no time for the first connection to a master.
 

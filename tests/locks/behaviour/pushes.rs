@@ -29,7 +29,7 @@ pub fn hand_over(holder: &Redlock, waiter: &Redlock, key: &str, disturb: impl Fn
     })
 }
 
-#[test(with_moves)]
+#[test]
 fn with_pushes_a_waiter_does_not_poll() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -47,7 +47,7 @@ fn with_pushes_a_waiter_does_not_poll() {
     });
 }
 
-#[test(with_moves)]
+#[test]
 fn whoever_deletes_the_keys_wakes_the_waiters() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -246,7 +246,7 @@ fn a_foreign_key_on_any_one_node_keeps_no_waiter() {
 
 /// An extension changes the key just like a release. The first waiter in the queue may mistake one extension for a
 /// release. After that, it reads the key again and continues to sleep. The other waiters do not notice the extensions.
-#[test(with_moves)]
+#[test]
 fn extensions_of_the_holder_make_no_waiter_contend() {
     let cluster = Cluster::start(3);
     let holder = connect(&cluster);

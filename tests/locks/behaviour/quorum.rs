@@ -126,7 +126,7 @@ fn the_lock_of_a_dead_holder_is_taken_when_it_expires_although_no_server_announc
     assert!((1_499..1_800).contains(&asked.elapsed().as_millis()), "{:?}", asked.elapsed());
 }
 
-#[test(with_moves)]
+#[test]
 fn retries_end_before_the_wait_when_they_are_used_up() {
     let cluster = Cluster::start(3);
     // A handle that is woken by releases makes no attempts while it waits.

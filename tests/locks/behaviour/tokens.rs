@@ -258,7 +258,7 @@ fn a_guard_releases_its_lock_when_it_is_dropped() {
     assert!(wait_for(Duration::from_secs(2), || cluster.holding(&key) == 0), "{key} remains");
 }
 
-#[test]
+#[test(without_moves)]
 fn a_token_holds_a_lock_of_any_kind_once_at_a_time_and_again_after_any_release() {
     let cluster = Cluster::start(1);
     let (handle, other) = (connect(&cluster), connect(&cluster));

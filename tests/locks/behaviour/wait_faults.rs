@@ -74,7 +74,7 @@ fn servers_that_restarted_empty() {
     assert_served(&waiter, &key, || cluster.iter().for_each(Node::restart));
 }
 
-#[test(with_moves)]
+#[test]
 fn keys_that_somebody_deleted_or_flushed() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -82,7 +82,7 @@ fn keys_that_somebody_deleted_or_flushed() {
     // reach, and lose its own key there. Each command has its own key, because the last release may still be in flight.
     for (key, command) in [("a", &["DEL", "a"][..]), ("b", &["FLUSHALL"]), ("c", &["PEXPIRE", "c", "1"])] {
         let _lease = lock(&holder, key);
-        assert!(wait_for(SOON, || cluster.holding(key) == cluster.len()));
+        assert!(wait_for(SOON, || cluster.holding(key) == 3));
         assert_served(&waiter, key, || cluster.iter().for_each(|node| _ = node.cli(command)));
     }
 }
@@ -161,7 +161,7 @@ fn a_wait_ends_at_its_deadline_whatever_the_nodes_do() {
     assert_punctual();
 }
 
-#[test(with_moves)]
+#[test]
 fn a_key_that_never_expires_is_waited_for_until_somebody_deletes_it() {
     let cluster = Cluster::start(3);
     let waiter = connect(&cluster);

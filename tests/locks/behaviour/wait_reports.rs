@@ -95,7 +95,7 @@ fn a_semaphore_is_held_by_the_handle_only_if_it_has_all_permits() {
     assert_eq!(report(&handle, permit, WaitReason::HeldByHandle).own_tokens.len(), 2);
 }
 
-#[test]
+#[test(without_moves)]
 fn a_first_attempt_that_awaits_its_answer_is_not_reported() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());
