@@ -71,7 +71,7 @@ fn a_flush_and_a_change_of_the_value_are_losses_too() {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn waiting_for_loss_ends_at_the_deadline_by_release_and_by_close() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -94,7 +94,7 @@ fn waiting_for_loss_ends_at_the_deadline_by_release_and_by_close() {
 }
 
 /// The loss is also reported if all nodes hang.
-#[test]
+#[test(with_moves)]
 fn the_deadline_needs_no_answer_from_anybody() {
     let cluster = Cluster::start(3);
     let handle = connect_with(&cluster.urls(), &short_options(200, 5_000));
@@ -143,7 +143,7 @@ fn a_lease_outlives_its_ttl_survives_a_hung_node_and_ends_with_its_owner() {
     assert!(wait_for(Duration::from_secs(2), || library_threads() == 0), "{} drivers", library_threads());
 }
 
-#[test]
+#[test(with_moves)]
 fn the_longest_hold_is_kept() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
@@ -157,7 +157,7 @@ fn the_longest_hold_is_kept() {
     handle.end();
 }
 
-#[test]
+#[test(with_moves)]
 fn a_driver_ends_soon_after_the_last_lease_that_extends_itself_and_comes_back() {
     if ran_in_own_process() {
         return;
@@ -175,7 +175,7 @@ fn a_driver_ends_soon_after_the_last_lease_that_extends_itself_and_comes_back() 
 }
 
 /// The driver ends a second after the last lease that extends itself.
-#[test]
+#[test(with_moves)]
 fn a_lease_is_extended_although_the_driver_was_about_to_end() {
     let cluster = Cluster::start(3);
     thread::scope(|scope| {
@@ -195,7 +195,7 @@ fn a_lease_is_extended_although_the_driver_was_about_to_end() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn drivers_come_and_go_with_their_handles() {
     if ran_in_own_process() {
         return;
