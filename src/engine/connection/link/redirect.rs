@@ -8,7 +8,7 @@
 //! order, and a lock's release follows the lock's SET on either server.
 //!
 //! `WAIT` covers only the writes of its own connection. So if commands were redirected since the last `WAIT`, the next
-//! `WAIT` is sent to both servers, and the smaller of the two replica counts is used.
+//! `WAIT` is sent to all servers involved, and the smallest of their replica counts is used.
 
 use super::super::channel::Channel;
 use super::super::dialer::{Dialer, Dialled};
@@ -22,6 +22,9 @@ use crate::redis::handshake::Identity;
 use crate::redis::pack::{first_length, pack};
 use crate::redis::reply::{Incoming, farewell};
 
+/// How many connections to further importers stay open for the next `WAIT`.
+const EARLIER_MAX: usize = 3;
+
 /// The state for following ASK redirections while a hash slot migrates: the commands in flight on the server that still
 /// owns the slot, and the connection to the server that is importing the slot.
 #[derive(Default)]
@@ -34,6 +37,10 @@ pub(super) struct AskRedirect {
     command: Vec<u8>,
     stage: Stage,
     other: Option<Other>,
+    /// The importers of other slots that have answered commands since the last `WAIT`, which must go to them too.
+    earlier: Vec<Other>,
+    /// That `WAIT`, while it goes from one importer to the next.
+    wait: Vec<u8>,
     /// What the handshake learned about the server that is importing the slot. It is kept here until it is passed to
     /// the state machine, whose restart guard needs it.
     pub(super) met: Option<ServerInfo>,
@@ -143,7 +150,12 @@ impl AskRedirect {
         registration.withdraw();
         if std::mem::take(&mut self.has_old_login) {
             self.other = None;
+            self.earlier.clear();
         }
+        if self.old_replicas.is_some() {
+            self.wait.clone_from(&self.command);
+        }
+        let is_kept = self.turn_to(&place);
         match &mut self.other {
             Some(other) if other.place == place => {
                 // The connection is left from an earlier redirection, and the server may have closed it since. A read
@@ -159,11 +171,28 @@ impl AskRedirect {
                 *other = Some(Other { place, dialer, channel: None, identity: None, fault: None });
             }
         }
-        if self.unconfirmed != Unconfirmed::None && self.other.as_ref().is_some_and(|other| other.channel.is_none()) {
+        let is_unconnected = self.other.as_ref().is_some_and(|other| other.channel.is_none());
+        if self.unconfirmed != Unconfirmed::None && is_unconnected && !is_kept {
             self.unconfirmed = Unconfirmed::Lost;
         }
         self.stage = Stage::Connecting;
         self.advance(now, registration)
+    }
+
+    /// If `place` is not the last importer, keeps the connection to that one for the next `WAIT`, and takes up an earlier
+    /// connection to `place`. Returns true if all unconfirmed commands were sent on connections that are kept.
+    fn turn_to(&mut self, place: &ServerAddress) -> bool {
+        let is_needed = |last: &mut Other| last.place != *place && last.channel.is_some();
+        let known = self.earlier.iter().position(|earlier| earlier.place == *place);
+        let has_room = known.is_some() || self.earlier.len() < EARLIER_MAX;
+        let Some(last) =
+            self.other.take_if(|last| self.unconfirmed == Unconfirmed::Reachable && has_room && is_needed(last))
+        else {
+            return false;
+        };
+        self.other = known.map(|known| self.earlier.swap_remove(known));
+        self.earlier.push(last);
+        known.is_none()
     }
 
     /// Continues connecting to the importing server or, once connected, sends the redirected command to that server.
@@ -255,6 +284,14 @@ impl AskRedirect {
             let answer = interpret(frame)?;
             channel.consume(length);
             self.unconfirmed = self.unconfirmed.max(Unconfirmed::Reachable);
+            if let (Some(least), Incoming::Reply(Reply::Count(replicas))) = (&mut self.old_replicas, &answer)
+                && let Some(next) = self.earlier.pop()
+            {
+                *least = (*least).min(*replicas);
+                registration.withdraw();
+                (self.other, self.command, self.stage) = (Some(next), self.wait.clone(), Stage::Connecting);
+                return self.advance(now, registration).map(|()| Some(Incoming::Ignored));
+            }
             return Ok(Some(self.end(registration, answer)));
         }
         Ok(None)
@@ -284,6 +321,7 @@ impl AskRedirect {
         self.stage = Stage::Idle;
         registration.withdraw();
         let Some(old_replicas) = self.old_replicas.take() else { return answer };
+        self.earlier.clear();
         match (std::mem::take(&mut self.unconfirmed), answer) {
             (Unconfirmed::Lost, _) => Incoming::Reply(Reply::Count(0)),
             (_, Incoming::Reply(Reply::Count(replicas))) => Incoming::Reply(Reply::Count(replicas.min(old_replicas))),
