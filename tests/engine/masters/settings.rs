@@ -184,3 +184,30 @@ fn a_grant_by_an_importer_needs_the_replica_of_the_importer() {
         close(handle, &[&name]);
     });
 }
+
+#[test]
+fn one_wait_covers_the_grants_of_two_importers() {
+    for is_lacking in [false, true] {
+        explore_long(10, move || {
+            let masters = cluster::form(3);
+            let handle = client_with(&format!("{}?min_replicas=1", url(masters[0])), &Options::default());
+            let names: Vec<_> = names_on(masters[0]).take(4).collect();
+            let importers = [masters[1], masters[2], masters[1], masters[2]];
+            names.iter().zip(importers).for_each(|(name, to)| cluster::begin_migration(slot_of(name), to));
+            servers::lack_replica(masters[1], is_lacking);
+            let start = |name: String| {
+                let handle = handle.clone();
+                std::thread::spawn(move || try_lock(&handle, &name))
+            };
+            let results = join(names.into_iter().map(start).collect::<Vec<_>>());
+            if is_lacking {
+                assert!(results[0].is_err() && results[2].is_err(), "{results:?}");
+            } else {
+                assert!(results.iter().all(Result::is_ok), "{results:?}");
+            }
+            servers::lack_replica(masters[1], false);
+            sleep_ms(1_500);
+            close(handle, &[]);
+        });
+    }
+}
