@@ -10,7 +10,7 @@ use crate::core::slot;
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::state::node::Node;
 use crate::core::state::ops::{ExtendOp, Op};
-use crate::core::state::pending::{Parked, ReplyTo};
+use crate::core::state::pending::{Parked, Pending, ReplyTo};
 use crate::core::time::Now;
 use crate::core::timeouts::Timeouts;
 
@@ -128,14 +128,46 @@ impl Machine {
         key.map(|key| slot::of(key))
     }
 
+    /// The attempt whose vote is the master's next reply. It may have ended.
+    pub(crate) fn awaited_attempt(&self) -> Option<LeaseId> {
+        let ReplyTo::Vote { lease, .. } = *self.next_recipient()? else { return None };
+        Some(lease)
+    }
+
+    /// The attempts in `slot` that have a key only if their unanswered vote sets one, with their generated tokens.
+    pub(crate) fn attempts_in_flight(&self, slot: slot::HashSlot) -> Vec<(LeaseId, Bytes)> {
+        let attempt = |sent: &Pending| {
+            let ReplyTo::Vote { lease: id, .. } = sent.reply_to else { return None };
+            let lease = self.leases.get(id).filter(|lease| slot::of(lease.claim.key()) == slot)?;
+            let is_open = matches!(lease.stage, Stage::Attempt(_)) && lease.granted.is_empty();
+            (is_open && !lease.is_callers_token).then(|| (id, lease.token.clone()))
+        };
+        self.nodes[0].connection.in_flight.iter().filter_map(attempt).collect()
+    }
+
+    /// Drops the unsent releases with this token, because it has no key.
+    pub(crate) fn forget_release(&mut self, token: &Bytes) {
+        self.nodes[0].releases.take_those(|release| release.token == *token);
+        self.nodes[0].parked.retain(|parked| parked.reply_to.release().is_none_or(|release| release.token != *token));
+    }
+
+    /// Records that an importer gives the master's next reply.
+    pub(crate) fn note_ask(&mut self, now: Now) {
+        self.nodes[0].connection.ask_mono_ns = Some(now.mono_ns);
+    }
+
     /// Records that the master's next reply is MOVED. It may answer the connection's dummy write, which then has not counted.
     pub(crate) fn note_redirection(&mut self) {
         self.nodes[0].connection.confirmations.has_written = false;
     }
 
     /// Looks for the master again once the requests in flight are answered, because it has named an unknown server.
-    pub(crate) fn seek_master(&mut self, now: Now, why: Fault) {
-        self.nodes[0].leave_for_stranger(now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+    pub(crate) fn seek_master(&mut self, cx: &mut Context<'_>, why: Fault) {
+        let node = &mut self.nodes[0];
+        node.leave_for_stranger(cx.now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+        if node.has_connection() && node.connection.in_flight.is_empty() {
+            self.finish_leaving(cx, 0);
+        }
     }
 
     /// Connects to the master, unless that has been done or has just failed.
@@ -148,8 +180,9 @@ impl Machine {
         self.nodes[0].hold_requests(why);
     }
 
-    /// Fails the attempts that are waiting here although the time limit of their caller has passed.
-    pub(crate) fn fail_late_attempts(&mut self, cx: &mut Context<'_>) {
+    /// Fails the requests for `slot` that are waiting here. With `only_late`, these are only the attempts whose caller's
+    /// time limit has passed.
+    pub(crate) fn fail_requests(&mut self, cx: &mut Context<'_>, slot: slot::HashSlot, only_late: bool) {
         let limit_of = |reply_to: &ReplyTo| {
             let ReplyTo::Vote { lease, .. } = *reply_to else { return None };
             let Stage::Attempt(op) = self.leases.get(lease)?.stage else { return None };
@@ -157,9 +190,12 @@ impl Machine {
             lock.limit_mono_ns()
         };
         let is_late = |parked: &Parked| limit_of(&parked.reply_to).is_some_and(|limit| limit <= cx.now.mono_ns);
-        let late;
-        (late, self.nodes[0].parked) = std::mem::take(&mut self.nodes[0].parked).into_iter().partition(is_late);
-        for parked in late {
+        let fails = |parked: &Parked| {
+            parked.request.key().is_some_and(|key| slot::of(key) == slot) && (!only_late || is_late(parked))
+        };
+        let failed;
+        (failed, self.nodes[0].parked) = std::mem::take(&mut self.nodes[0].parked).into_iter().partition(fails);
+        for parked in failed {
             self.deliver_unasked(cx, 0, parked, self.nodes[0].why_down());
         }
         self.run(cx);

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::calls::LinkId;
+use crate::core::operation::LeaseId;
+use crate::core::request::{Bytes, Fault};
 use crate::core::slot::HashSlot;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::core::timeouts::Timeouts;
@@ -21,12 +23,22 @@ const PAUSE_MAX_MS: u64 = 250;
 #[derive(Debug, Clone, Default)]
 struct Chase {
     hops: u32,
-    /// From when calls fail instead of waiting. `None` before the first pause.
-    hopeless_mono_ns: Option<u64>,
+    /// When the first pause began.
+    since_mono_ns: Option<u64>,
     /// When the chase is forgotten, unless it goes on.
     expiry_mono_ns: u64,
-    /// While the slot waits: until when, and which master is tried next.
-    pause: Option<(u64, LinkId)>,
+    /// While the slot waits: until when, and what is tried next.
+    pause: Option<(u64, Lead)>,
+    /// The attempts that were in flight when the pause began: their master, their ids there, and their tokens.
+    attempts: (LinkId, Vec<(LeaseId, Bytes)>),
+}
+
+/// Where a redirected slot is tried next.
+#[derive(Debug, Clone)]
+pub(super) struct Lead {
+    pub(super) master: LinkId,
+    /// Set if that master has named a server without a link, so that only a new handshake with it can find the slot.
+    pub(super) stranger: Option<Fault>,
 }
 
 /// What to do about a redirection.
@@ -35,6 +47,8 @@ pub(super) enum Pursuit {
     Follow,
     /// The slot waits, with its calls.
     Pause,
+    /// The slot waits, and the attempts fail whose callers' time limit has passed.
+    FailLate,
     /// The slot waits, and the calls that need an answer now fail.
     Fail,
 }
@@ -47,8 +61,8 @@ impl Chases {
         self.0.is_empty()
     }
 
-    /// Records that the slot was redirected to the master `to`.
-    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, to: LinkId) -> Pursuit {
+    /// Records that the slot was redirected.
+    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, lead: &Lead) -> Pursuit {
         self.forget_old(now);
         let chase = self.0.entry(slot).or_default();
         chase.hops = chase.hops.saturating_add(1);
@@ -57,9 +71,12 @@ impl Chases {
         chase.expiry_mono_ns = now.mono_after_ms(hop_ms);
         let Some(pauses) = chase.hops.checked_sub(HOPS_AT_ONCE + 1) else { return Pursuit::Follow };
         let pause_ns = (PAUSE_MIN_MS << pauses.min(16)).min(PAUSE_MAX_MS) * NS_PER_MS;
-        chase.pause = Some((now.mono_ns.saturating_add(pause_ns), to));
-        let hopeless_mono_ns = *chase.hopeless_mono_ns.get_or_insert(now.mono_after_ms(timeouts.needed_connection_ms));
-        if now.mono_ns < hopeless_mono_ns { Pursuit::Pause } else { Pursuit::Fail }
+        chase.pause = Some((now.mono_ns.saturating_add(pause_ns), lead.clone()));
+        match now.mono_ns.saturating_sub(*chase.since_mono_ns.get_or_insert(now.mono_ns)) {
+            waited_ns if waited_ns >= timeouts.needed_connection_ns() => Pursuit::Fail,
+            waited_ns if waited_ns >= timeouts.connection_ns() => Pursuit::FailLate,
+            _ => Pursuit::Pause,
+        }
     }
 
     /// Records that a master has answered a request for `slot` with something other than MOVED.
@@ -71,21 +88,43 @@ impl Chases {
         self.answered(now, None);
     }
 
-    /// When the next pause ends.
-    pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.0.values().filter_map(|chase| Some(chase.pause?.0)).min()
+    /// Records the attempts that the slot's pause abandons.
+    pub(super) fn abandon(&mut self, slot: HashSlot, master: LinkId, attempts: Vec<(LeaseId, Bytes)>) {
+        self.0.entry(slot).or_default().attempts = (master, attempts);
     }
 
-    /// Ends one pause that is over. Returns its slot, and the master to try.
-    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, LinkId)> {
+    /// The token of such an attempt.
+    pub(super) fn abandoned(&self, slot: HashSlot, master: LinkId, attempt: LeaseId) -> Option<&Bytes> {
+        let (_, attempts) = self.0.get(&slot).map(|chase| &chase.attempts).filter(|(its, _)| *its == master)?;
+        attempts.iter().find(|(id, _)| *id == attempt).map(|(_, token)| token)
+    }
+
+    /// A slot that the masters keep redirecting.
+    pub(super) fn in_circle(&self) -> Option<HashSlot> {
+        self.0.iter().find(|(_, chase)| chase.since_mono_ns.is_some()).map(|(slot, _)| *slot)
+    }
+
+    /// Whether no slot but this one is waiting.
+    pub(super) fn waits_alone(&self, slot: HashSlot) -> bool {
+        self.0.iter().all(|(its, chase)| *its == slot || chase.pause.is_none())
+    }
+
+    /// When the next pause ends.
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        self.0.values().filter_map(|chase| Some(chase.pause.as_ref()?.0)).min()
+    }
+
+    /// Ends one pause that is over. Returns its slot, and what to try.
+    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, Lead)> {
         self.0.iter_mut().find_map(|(slot, chase)| {
-            let (_, to) = chase.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
-            Some((*slot, to))
+            let (_, lead) = chase.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
+            Some((*slot, lead))
         })
     }
 
     /// A slot that is waiting to be tried on this master.
     pub(super) fn bound_for(&self, master: LinkId) -> Option<HashSlot> {
-        self.0.iter().find(|(_, chase)| chase.pause.is_some_and(|(_, to)| to == master)).map(|(slot, _)| *slot)
+        let is_bound = |chase: &Chase| chase.pause.as_ref().is_some_and(|(_, lead)| lead.master == master);
+        self.0.iter().find(|(_, chase)| is_bound(chase)).map(|(slot, _)| *slot)
     }
 }

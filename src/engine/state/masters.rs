@@ -18,6 +18,9 @@ use crate::redis::cluster::layout::{Disowned, Layout, Shard};
 
 use super::State;
 
+/// A link without a connection is told of this many masters that have one.
+const INFORMANTS_MAX: usize = 2;
+
 impl State {
     /// Handles what a handshake has found, before the link's machine learns how the attempt ends. The server that `info`
     /// describes may be the link's master, or another member of the cluster that has sent the client on.
@@ -51,6 +54,9 @@ impl State {
         }
         if self.router.is_unused(link) {
             self.retire(now, link);
+        } else if self.router.at(link).0.awaited(0).is_some() && self.router.last_slot(link).is_none() {
+            // Nothing else would make the link retire once its last requests are answered.
+            self.survey(now, link, true);
         }
     }
 
@@ -72,7 +78,13 @@ impl State {
         let redirection = Redirection { slot, to, is_partial: matches!(reply, Reply::Unclear(_)), text: disowned.text };
         self.router.redirected(&mut Context { now, entropy: self.entropy.at(now) }, link, redirection);
         self.settle(now);
-        if to.is_some() && self.links[link].survey(now) {
+        if to.is_some() {
+            self.survey(now, link, false);
+        }
+    }
+
+    fn survey(&mut self, now: Now, link: LinkId, is_urgent: bool) {
+        if self.links[link].survey(now, is_urgent) {
             self.router.begin_survey(link);
         }
     }
@@ -80,8 +92,16 @@ impl State {
     /// Prepares the next attempt of a link without a connection. If its master has no slots left, it makes none.
     #[cold]
     pub(super) fn aim_or_retire(&mut self, now: Now, link: LinkId) {
-        if !self.links[link].is_dormant() && !self.aim(link) {
-            self.retire(now, link);
+        if self.links[link].is_dormant() {
+            return;
+        }
+        if !self.aim(link) {
+            return self.retire(now, link);
+        }
+        // The link knows the members as of its last handshake, or of its creation.
+        let connected = self.links.iter().filter(|other| other.is_ready()).filter_map(|other| other.home().cloned());
+        for master in connected.take(INFORMANTS_MAX).collect::<Vec<_>>() {
+            self.links[link].hear_of(master);
         }
     }
 

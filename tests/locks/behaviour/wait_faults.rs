@@ -35,7 +35,7 @@ fn cut(cluster: &Cluster) {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_after_the_waiters_connections_were_cut() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -48,7 +48,7 @@ fn a_release_after_the_waiters_connections_were_cut() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_while_the_waiters_connections_are_cut() {
     let cluster = Cluster::start(3);
     let proxies: Vec<Proxy> = cluster.iter().map(|node| Proxy::to(node.port())).collect();
@@ -65,7 +65,7 @@ fn a_release_while_the_waiters_connections_are_cut() {
     });
 }
 
-#[test]
+#[test(with_moves)]
 fn servers_that_restarted_empty() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect(&cluster));
@@ -110,7 +110,7 @@ fn a_release_when_a_minority_hangs() {
     }
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_while_every_node_hangs_for_a_while() {
     let cluster = Cluster::start(3);
     let (holder, waiter) = (connect(&cluster), connect_with(&cluster.urls(), &short_options(200, 400)));
@@ -125,7 +125,7 @@ fn a_release_while_every_node_hangs_for_a_while() {
     assert_gone(&cluster, &key);
 }
 
-#[test]
+#[test(with_moves)]
 fn a_release_known_only_by_its_expiry() {
     let cluster = Cluster::start(3);
     let waiter = connect_with(&cluster.urls(), &Options { wake: false, ..options() });

@@ -59,7 +59,7 @@ fn the_holder_is_named_once_however_many_calls_wait() {
     });
 }
 
-#[test]
+#[test(without_moves)]
 fn the_name_of_a_multi_lock_that_is_in_the_way_is_reported() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);
@@ -69,7 +69,7 @@ fn the_name_of_a_multi_lock_that_is_in_the_way_is_reported() {
     assert!(report.resource == b"stock/9" && report.is_warning() && report.remaining_ms.is_none(), "{report:?}");
 }
 
-#[test]
+#[test(without_moves)]
 fn every_call_that_waits_for_a_lease_of_its_own_handle_is_reported_with_the_token() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);
@@ -95,7 +95,7 @@ fn a_semaphore_is_held_by_the_handle_only_if_it_has_all_permits() {
     assert_eq!(report(&handle, permit, WaitReason::HeldByHandle).own_tokens.len(), 2);
 }
 
-#[test]
+#[test(without_moves)]
 fn a_first_attempt_that_awaits_its_answer_is_not_reported() {
     let cluster = Cluster::start(1);
     let proxy = Proxy::to(cluster[0].port());

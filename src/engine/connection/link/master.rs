@@ -2,7 +2,7 @@
 //! `engine/state/masters.rs` decides which master it leads to.
 
 use super::{Connection, Link};
-use crate::core::request::{Cause, Fault, FaultKind, Reply, ServerInfo};
+use crate::core::request::{Cause, Fault, FaultKind, Reply, RequestKind, ServerInfo};
 use crate::core::slot::HashSlot;
 use crate::core::time::Now;
 use crate::engine::connection::contacts::MasterContact;
@@ -70,6 +70,12 @@ impl Membership {
     }
 }
 
+/// Whether a request is repeated on the importer after ASK. The script of a queue is not, because it would drop the waiters
+/// whose places have yet to arrive there. It counts as refused, and its waiter keeps the place.
+pub(super) fn follows_ask(is_routed: bool, request: Option<RequestKind>) -> bool {
+    !(is_routed && matches!(request, Some(RequestKind::Enqueue | RequestKind::Leave)))
+}
+
 /// Marks the errors of a routed connection that concern only a migrating slot.
 pub(super) fn blame_migration(incoming: &mut Incoming) {
     if let Incoming::Reply(Reply::Refused(fault) | Reply::Unclear(fault)) = incoming {
@@ -110,6 +116,16 @@ impl Link {
     /// Whether a redirection to `named` means the link's master.
     pub(crate) fn is_at(&self, named: &ServerAddress) -> bool {
         self.dialer.home().is_some_and(|home| home.is_named_by(named))
+    }
+
+    /// Where the cluster last said that the link's master is.
+    pub(crate) fn home(&self) -> Option<&ServerAddress> {
+        self.dialer.home()
+    }
+
+    /// Tells the link of another master, which it can ask if its own does not answer.
+    pub(crate) fn hear_of(&mut self, master: ServerAddress) {
+        self.dialer.hear_of(master);
     }
 
     /// Fills in the host of an address that the link's master has named. It leaves out its own.
@@ -166,17 +182,24 @@ impl Link {
         self.dialer.layout.take()
     }
 
+    /// Whether the next reply will come from an importer.
+    pub(crate) fn is_following_ask(&mut self) -> bool {
+        self.connection.as_mut().and_then(Connection::active_redirect).is_some()
+    }
+
     /// Set if the server does not have the slot of the request that it has just answered.
     pub(crate) fn take_disowned(&mut self) -> Option<Disowned> {
         self.membership.disowned.take()
     }
 
-    /// Asks the master for its slots, behind the requests in flight, unless it was asked recently. Returns whether it did.
-    pub(crate) fn survey(&mut self, now: Now) -> bool {
+    /// Asks the master for its slots, behind the requests in flight, unless it was asked recently and the question is not
+    /// urgent. Returns whether it did.
+    pub(crate) fn survey(&mut self, now: Now, is_urgent: bool) -> bool {
         let Some(Connection { channel, relogin, second_handshake: None, .. }) = &mut self.connection else {
             return false;
         };
-        let is_asked = self.membership.next_survey_mono_ns <= now.mono_ns && relogin.survey(&mut channel.outgoing);
+        let is_due = is_urgent || self.membership.next_survey_mono_ns <= now.mono_ns;
+        let is_asked = is_due && relogin.survey(&mut channel.outgoing);
         if is_asked {
             self.membership.next_survey_mono_ns = now.mono_after_ms(SURVEY_INTERVAL_MS);
         }
