@@ -196,9 +196,9 @@ def test_a_cluster_with_tls_keeps_its_host_name_or_the_error_says_what_to_do(tmp
         until(lambda: b"cluster_state:ok" in fixture["ask"](server["path"], "CLUSTER INFO"))
         # redis-py would replace "localhost" with its address at once.
         host, port, tls = "LocalHost", server["port"], {"ssl_ca_certs": str(tmp_path / "ca"), "ssl_check_hostname": False}
-        for cluster in (redis.RedisCluster(host=one, port=port, ssl=True, **tls) for one in (host, "127.0.0.1")):
+        for cluster in (redis.RedisCluster(host=one, port=port, ssl=True, **tls) for one in (host, "localhost", "127.0.0.1")):
             has_name = any(one.host == host for one in getattr(cluster, "startup_nodes", ()))
-            refusal = pytest.raises(RedlockError, match="certificate.*pass the cluster's URL")
+            refusal = pytest.raises(RedlockError, match="certificate.*replaces localhost.*pass the cluster's URL")
             with Client(cluster) as client, contextlib.nullcontext() if has_name else refusal, client.lock(name, wait=10):
                 pass
         with Client(f"rediss://{host}:{port}", tls_ca_file=tmp_path / "ca") as client, client.lock(name, wait=60):
@@ -267,6 +267,14 @@ def test_a_setting_without_which_locks_work_is_named_in_a_warning(values: Any, c
         client.wait_ready(60)
     [record] = caplog.records
     assert f"the setting {next(iter(setting))} of the Redis client is ignored" in record.getMessage()
+
+
+def test_a_cluster_from_the_constructor_gets_a_warning_too(values: Any, caplog: Any) -> None:
+    tls = {"ssl": True, "ssl_ca_certs": values["ca_file"], "ssl_check_hostname": False}
+    cluster = redis.RedisCluster("LocalHost", values["first.tls_port"], password=values["password"], **tls)
+    Client(cluster).close()
+    [record] = caplog.records
+    assert "the setting ssl_check_hostname of the Redis client is ignored" in record.getMessage()
 
 
 @pytest.mark.parametrize("double", [fakeredis.FakeRedis, mock.MagicMock])
