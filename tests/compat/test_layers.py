@@ -26,7 +26,7 @@ SITUATIONS = tomllib.loads((HERE / "situations.toml").read_text())
 FIXTURE = runpy.run_path(f"{HERE}/../conformance/client-servers")
 PATIENCE_S = 120
 PASSWORD = "secret"
-#: A driver's arguments are the library, "original" or "layer", the server's URL, and "server" or "cluster".
+#: A driver's arguments are the library, "original" or "layer", the server's URL, and "server", "cluster" or "url".
 DRIVERS = {
     "redis-py": [sys.executable, f"{HERE}/drivers/driver.py"],
     "redis-py-async": [sys.executable, f"{HERE}/drivers/driver.py"],
@@ -61,13 +61,16 @@ class Program:
 class Stage:
     """The servers and drivers of one situation, which end when the stack is closed."""
 
-    def __init__(self, stack: contextlib.ExitStack, library: str, side: str, is_cluster: bool) -> None:
+    def __init__(self, stack: contextlib.ExitStack, library: str, side: str, situation: dict[str, Any]) -> None:
+        is_cluster = situation.get("cluster", False)
         self.stack, self.library, self.names = stack, library, ["job"]
         self.kind = "cluster" if is_cluster else "server"
         ports = self.start_cluster() if is_cluster else self.start_server()
         self.masters = [stack.enter_context(redis.Redis.from_url(f"redis://127.0.0.1:{port}")) for port in ports]
         # The default user accepts any password, until a situation gives it one.
         self.url = f"redis://default:{PASSWORD}@127.0.0.1:{ports[0]}"
+        if "url" in situation:
+            self.kind, self.url = "url", situation["url"].format(*(f"127.0.0.1:{port}" for port in ports))
         self.driver, self.side = self.start_driver(side), side
 
     def start_server(self) -> list[str]:
@@ -115,6 +118,17 @@ class Stage:
             assert time.monotonic() < deadline, "the server does not begin or end loading"
             time.sleep(0.01)
 
+    @property
+    def spare_slot(self) -> int:
+        """A slot of the lock's master that no lock uses."""
+        return int(redis.crc.key_slot(self.names[0].encode())) + 1
+
+    def await_cluster_state(self, state: str) -> None:
+        deadline = time.monotonic() + PATIENCE_S
+        while self.server.execute_command("CLUSTER INFO")["cluster_state"] != state:
+            assert time.monotonic() < deadline, f"the cluster's state does not become {state}"
+            time.sleep(0.01)
+
     def play(self, step: str) -> Iterator[str]:
         """Performs one step, and yields its answer if it has one."""
         match step.split():
@@ -125,6 +139,11 @@ class Stage:
                 self.server.shutdown(nosave=True)
             case ["load"]:
                 self.load()
+            case ["uncover"]:
+                self.server.execute_command("CLUSTER DELSLOTS", self.spare_slot)
+                self.await_cluster_state("fail")
+            case ["cover"]:
+                self.server.execute_command("CLUSTER ADDSLOTS", self.spare_slot)
             case ["sleep", seconds]:
                 time.sleep(float(seconds))
             case ["names", *names]:
@@ -153,7 +172,7 @@ class Stage:
 
 def answers(situation: dict[str, Any], library: str, side: str) -> str:
     with contextlib.ExitStack() as stack:
-        stage = Stage(stack, library, side, situation.get("cluster", False))
+        stage = Stage(stack, library, side, situation)
         return ", ".join(answer for step in situation["steps"] for answer in stage.play(step))
 
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	redlock "github.com/libredlock/libredlock/bindings/go"
@@ -23,6 +22,8 @@ const (
 var (
 	nodeTimeoutInURL    = regexp.MustCompile(`[?&](timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
 	connectTimeoutInURL = regexp.MustCompile(`[?&](dial_timeout|connect_timeout|socket_connect_timeout|connectTimeout)=`)
+	// passingRefusal matches the errors of a server that loads its data, of a cluster in a failover, and of a slot that moves.
+	passingRefusal = regexp.MustCompile(`LOADING|CLUSTERDOWN|TRYAGAIN`)
 )
 
 // patience says how long a call goes on while a server does not reply, does not complete a connection, or is down.
@@ -76,7 +77,7 @@ func (p patience) after(err error) time.Duration {
 			limits = append(limits, p.reply)
 		case isDown(node) && hasTimedOut(node):
 			limits = append(limits, min(p.reply, p.connect))
-		case isDown(node) || strings.Contains(node.Text, "LOADING"):
+		case isDown(node) || passingRefusal.MatchString(node.Text):
 			limits = append(limits, p.down)
 		case node.Outcome != redlock.OutcomeDone && node.Outcome != redlock.OutcomeNotAwaited:
 			limits = append(limits, 0)

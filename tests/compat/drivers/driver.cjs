@@ -12,7 +12,7 @@ const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 /** Without this limit, ioredis needs ten seconds and more to give up on each command. */
 const connect = () => new Redis(url, { lazyConnect: true, maxRetriesPerRequest: 1 }).on("error", () => undefined);
 
-let client = kind === "cluster" ? new Redis.Cluster([url]).on("error", () => undefined) : connect();
+let client = kind === "url" ? url : kind === "cluster" ? new Redis.Cluster([url]).on("error", () => undefined) : connect();
 let names = ["job"];
 let held;
 let lastError;

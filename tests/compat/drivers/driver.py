@@ -41,7 +41,8 @@ class RedisPy:
 
 @functools.lru_cache(maxsize=1)
 def factory_of(client: Any) -> Any:
-    return import_module("libredlock.compat.redlock" if SIDE == "layer" else "redlock").RedLockFactory([client])
+    details = {"url": client} if KIND == "url" else client
+    return import_module("libredlock.compat.redlock" if SIDE == "layer" else "redlock").RedLockFactory([details])
 
 
 class Redlock:
@@ -79,7 +80,7 @@ class RedlockNg:
 class Application:
     def __init__(self) -> None:
         self.kind: Any = {"redis-py": RedisPy, "redlock": Redlock, "redlock-ng": RedlockNg}[LIBRARY.removesuffix("-async")]
-        self.client = (redis.RedisCluster if KIND == "cluster" else redis.Redis).from_url(URL)
+        self.client = URL if KIND == "url" else (redis.RedisCluster if KIND == "cluster" else redis.Redis).from_url(URL)
         self.name = "job"
 
     async def call(self, name: str, *words: str) -> Any:

@@ -10,7 +10,11 @@ class Application
   def initialize(url, kind)
     @url = url
     @name = "job"
-    @client = kind == "cluster" ? cluster_client : Redis.new(url: url)
+    @client = case kind
+              when "url" then url
+              when "cluster" then cluster_client
+              else Redis.new(url: url)
+              end
   end
 
   def names(name) = @name = name

@@ -6,6 +6,8 @@ import type { Server } from "../servers";
 const LONGEST = 5_000;
 /** By default, ioredis waits this much longer before each further attempt to connect. */
 const RECONNECT_STEP = 50;
+/** The errors of a server that loads its data, of a cluster in a failover, and of a slot that moves. */
+const PASSING_REFUSAL = /LOADING|CLUSTERDOWN|TRYAGAIN/;
 
 export interface Retries {
   readonly retryCount: number;
@@ -38,7 +40,7 @@ export function patienceAfter(error: unknown, servers: Server[], retries: Retrie
 }
 
 function limitOf(server: Server, { outcome, text }: NodeOutcome, { retryCount, retryDelay }: Retries): number {
-  if (outcome !== "TIMEOUT" && outcome !== "UNREACHABLE" && !text.includes("LOADING")) {
+  if (outcome !== "TIMEOUT" && outcome !== "UNREACHABLE" && !PASSING_REFUSAL.test(text)) {
     return 0;
   }
   // Only its text tells a connection that has timed out from one that was refused.

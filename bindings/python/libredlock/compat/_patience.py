@@ -38,6 +38,9 @@ class Patience(NamedTuple):
     def _limit(self, node: NodeOutcome) -> float:
         if node.outcome == Outcome.TIMEOUT:
             return self.reply
+        if "CLUSTERDOWN" in node.text or "TRYAGAIN" in node.text:
+            # A RedisCluster repeats these even if its ``retry`` has no delay, and a URL has no ``retry`` at all.
+            return max(self.reply, self.down)
         if node.outcome != Outcome.UNREACHABLE and "LOADING" not in node.text:
             return 0
         # Only its text tells a connection that has timed out from one that was refused.
@@ -65,8 +68,8 @@ def _settings_of(server: Any) -> Mapping[str, Any]:
     given = {"url": server} if isinstance(server, str) else server
     if given.get("url") is None:
         return {"retry": _default_retry(), **given}
-    # A URL without parameters may have a form that only the library can split.
-    query = urlsplit(given["url"]).query if "?" in given["url"] else ""
+    # The part before the parameters may have a form that only the library can split.
+    query = urlsplit("?" + given["url"].partition("#")[0].partition("?")[2]).query
     return {**given, **dict(parse_qsl(query))}
 
 
