@@ -134,8 +134,12 @@ impl Machine {
     }
 
     /// Looks for the master again once the requests in flight are answered, because it has named an unknown server.
-    pub(crate) fn seek_master(&mut self, now: Now, why: Fault) {
-        self.nodes[0].leave_for_stranger(now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+    pub(crate) fn seek_master(&mut self, cx: &mut Context<'_>, why: Fault) {
+        let node = &mut self.nodes[0];
+        node.leave_for_stranger(cx.now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+        if node.has_connection() && node.connection.in_flight.is_empty() {
+            self.finish_leaving(cx, 0);
+        }
     }
 
     /// Connects to the master, unless that has been done or has just failed.

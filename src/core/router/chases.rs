@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::calls::LinkId;
+use crate::core::request::Fault;
 use crate::core::slot::HashSlot;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::core::timeouts::Timeouts;
@@ -25,8 +26,16 @@ struct Chase {
     hopeless_mono_ns: Option<u64>,
     /// When the chase is forgotten, unless it goes on.
     expiry_mono_ns: u64,
-    /// While the slot waits: until when, and which master is tried next.
-    pause: Option<(u64, LinkId)>,
+    /// While the slot waits: until when, and what is tried next.
+    pause: Option<(u64, Lead)>,
+}
+
+/// Where a redirected slot is tried next.
+#[derive(Debug, Clone)]
+pub(super) struct Lead {
+    pub(super) master: LinkId,
+    /// Set if that master has named a server without a link, so that only a new handshake with it can find the slot.
+    pub(super) stranger: Option<Fault>,
 }
 
 /// What to do about a redirection.
@@ -47,8 +56,8 @@ impl Chases {
         self.0.is_empty()
     }
 
-    /// Records that the slot was redirected to the master `to`.
-    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, to: LinkId) -> Pursuit {
+    /// Records that the slot was redirected.
+    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, lead: &Lead) -> Pursuit {
         self.forget_old(now);
         let chase = self.0.entry(slot).or_default();
         chase.hops = chase.hops.saturating_add(1);
@@ -57,7 +66,7 @@ impl Chases {
         chase.expiry_mono_ns = now.mono_after_ms(hop_ms);
         let Some(pauses) = chase.hops.checked_sub(HOPS_AT_ONCE + 1) else { return Pursuit::Follow };
         let pause_ns = (PAUSE_MIN_MS << pauses.min(16)).min(PAUSE_MAX_MS) * NS_PER_MS;
-        chase.pause = Some((now.mono_ns.saturating_add(pause_ns), to));
+        chase.pause = Some((now.mono_ns.saturating_add(pause_ns), lead.clone()));
         let hopeless_mono_ns = *chase.hopeless_mono_ns.get_or_insert(now.mono_after_ms(timeouts.needed_connection_ms));
         if now.mono_ns < hopeless_mono_ns { Pursuit::Pause } else { Pursuit::Fail }
     }
@@ -73,19 +82,20 @@ impl Chases {
 
     /// When the next pause ends.
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.0.values().filter_map(|chase| Some(chase.pause?.0)).min()
+        self.0.values().filter_map(|chase| Some(chase.pause.as_ref()?.0)).min()
     }
 
-    /// Ends one pause that is over. Returns its slot, and the master to try.
-    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, LinkId)> {
+    /// Ends one pause that is over. Returns its slot, and what to try.
+    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, Lead)> {
         self.0.iter_mut().find_map(|(slot, chase)| {
-            let (_, to) = chase.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
-            Some((*slot, to))
+            let (_, lead) = chase.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
+            Some((*slot, lead))
         })
     }
 
     /// A slot that is waiting to be tried on this master.
     pub(super) fn bound_for(&self, master: LinkId) -> Option<HashSlot> {
-        self.0.iter().find(|(_, chase)| chase.pause.is_some_and(|(_, to)| to == master)).map(|(slot, _)| *slot)
+        let is_bound = |chase: &Chase| chase.pause.as_ref().is_some_and(|(_, lead)| lead.master == master);
+        self.0.iter().find(|(_, chase)| is_bound(chase)).map(|(slot, _)| *slot)
     }
 }

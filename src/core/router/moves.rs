@@ -5,7 +5,7 @@
 //! believes a connected master alone about the slots that it has been given, and in the order of its replies.
 
 use super::calls::LinkId;
-use super::chases::Pursuit;
+use super::chases::{Lead, Pursuit};
 use super::cluster::{Cluster, Master, ROOM};
 use super::links::MASTERS_MAX;
 use crate::core::machine::Context;
@@ -46,19 +46,17 @@ impl Cluster {
             self.hand_over(cx, from, self.owner(slot), &[slot], true, Some(&reply));
         } else if self.masters[from].machine.awaited_slot() == Some(slot) {
             // If nothing depends on the answer, it may be an old one, from before the slot returned to this master.
-            if to.is_none() {
-                self.machine(from).seek_master(cx.now, Fault::new(FaultKind::Refused, fault.text.clone()));
-            }
-            self.follow(cx, from, to.unwrap_or(from), slot, &reply, &fault.text);
+            let stranger = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
+            self.follow(cx, from, Lead { master: to.unwrap_or(from), stranger }, slot, &reply, &fault.text);
         }
         self.pass(cx, from, Input::Reply { node: 0, reply });
     }
 
-    /// Gives a redirected slot to the master `to`, or lets it wait if it has been redirected too often.
-    fn follow(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slot: HashSlot, reply: &Reply, said: &str) {
-        let pursuit = self.chases.redirected(cx.now, self.room.machine.timeouts(), slot, to);
+    /// Gives a redirected slot to its next master, or lets it wait if it has been redirected too often.
+    fn follow(&mut self, cx: &mut Context<'_>, from: LinkId, lead: Lead, slot: HashSlot, reply: &Reply, said: &str) {
+        let pursuit = self.chases.redirected(cx.now, self.room.machine.timeouts(), slot, &lead);
         if pursuit == Pursuit::Follow {
-            return self.move_slots(cx, from, to, &[slot], true, Some(reply));
+            return self.try_lead(cx, from, lead, slot, Some(reply));
         }
         let address = &self.masters[from].address;
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
@@ -71,10 +69,19 @@ impl Cluster {
         }
     }
 
+    /// The new handshake for an unknown server comes after any pause, because it can move only the slots that its master
+    /// has at that moment.
+    fn try_lead(&mut self, cx: &mut Context<'_>, from: LinkId, lead: Lead, slot: HashSlot, reply: Option<&Reply>) {
+        if let Some(why) = lead.stranger {
+            self.machine(lead.master).seek_master(cx, why);
+        }
+        self.move_slots(cx, from, lead.master, &[slot], true, reply);
+    }
+
     /// Tries the slots again that have waited long enough.
     pub(super) fn end_pauses(&mut self, cx: &mut Context<'_>) {
-        while let Some((slot, to)) = self.chases.end_pause(cx.now) {
-            self.move_slots(cx, ROOM, to, &[slot], true, None);
+        while let Some((slot, lead)) = self.chases.end_pause(cx.now) {
+            self.try_lead(cx, ROOM, lead, slot, None);
             if self.chases.next_deadline().is_none() {
                 self.room.machine.forget_server();
             }
