@@ -152,8 +152,9 @@ impl Machine {
         self.nodes[0].hold_requests(why);
     }
 
-    /// Fails the attempts that are waiting here although the time limit of their caller has passed.
-    pub(crate) fn fail_late_attempts(&mut self, cx: &mut Context<'_>) {
+    /// Fails the requests for `slot` that are waiting here. With `only_late`, these are only the attempts whose caller's
+    /// time limit has passed.
+    pub(crate) fn fail_requests(&mut self, cx: &mut Context<'_>, slot: slot::HashSlot, only_late: bool) {
         let limit_of = |reply_to: &ReplyTo| {
             let ReplyTo::Vote { lease, .. } = *reply_to else { return None };
             let Stage::Attempt(op) = self.leases.get(lease)?.stage else { return None };
@@ -161,9 +162,12 @@ impl Machine {
             lock.limit_mono_ns()
         };
         let is_late = |parked: &Parked| limit_of(&parked.reply_to).is_some_and(|limit| limit <= cx.now.mono_ns);
-        let late;
-        (late, self.nodes[0].parked) = std::mem::take(&mut self.nodes[0].parked).into_iter().partition(is_late);
-        for parked in late {
+        let fails = |parked: &Parked| {
+            parked.request.key().is_some_and(|key| slot::of(key) == slot) && (!only_late || is_late(parked))
+        };
+        let failed;
+        (failed, self.nodes[0].parked) = std::mem::take(&mut self.nodes[0].parked).into_iter().partition(fails);
+        for parked in failed {
             self.deliver_unasked(cx, 0, parked, self.nodes[0].why_down());
         }
         self.run(cx);

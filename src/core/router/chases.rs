@@ -22,8 +22,8 @@ const PAUSE_MAX_MS: u64 = 250;
 #[derive(Debug, Clone, Default)]
 struct Chase {
     hops: u32,
-    /// From when calls fail instead of waiting. `None` before the first pause.
-    hopeless_mono_ns: Option<u64>,
+    /// When the first pause began.
+    since_mono_ns: Option<u64>,
     /// When the chase is forgotten, unless it goes on.
     expiry_mono_ns: u64,
     /// While the slot waits: until when, and what is tried next.
@@ -44,6 +44,8 @@ pub(super) enum Pursuit {
     Follow,
     /// The slot waits, with its calls.
     Pause,
+    /// The slot waits, and the attempts fail whose callers' time limit has passed.
+    FailLate,
     /// The slot waits, and the calls that need an answer now fail.
     Fail,
 }
@@ -67,8 +69,11 @@ impl Chases {
         let Some(pauses) = chase.hops.checked_sub(HOPS_AT_ONCE + 1) else { return Pursuit::Follow };
         let pause_ns = (PAUSE_MIN_MS << pauses.min(16)).min(PAUSE_MAX_MS) * NS_PER_MS;
         chase.pause = Some((now.mono_ns.saturating_add(pause_ns), lead.clone()));
-        let hopeless_mono_ns = *chase.hopeless_mono_ns.get_or_insert(now.mono_after_ms(timeouts.needed_connection_ms));
-        if now.mono_ns < hopeless_mono_ns { Pursuit::Pause } else { Pursuit::Fail }
+        match now.mono_ns.saturating_sub(*chase.since_mono_ns.get_or_insert(now.mono_ns)) {
+            waited_ns if waited_ns >= timeouts.needed_connection_ns() => Pursuit::Fail,
+            waited_ns if waited_ns >= timeouts.connection_ns() => Pursuit::FailLate,
+            _ => Pursuit::Pause,
+        }
     }
 
     /// Records that a master has answered a request for `slot` with something other than MOVED.
@@ -78,6 +83,11 @@ impl Chases {
 
     fn forget_old(&mut self, now: Now) {
         self.answered(now, None);
+    }
+
+    /// Whether no slot but this one is waiting.
+    pub(super) fn waits_alone(&self, slot: HashSlot) -> bool {
+        self.0.iter().all(|(its, chase)| *its == slot || chase.pause.is_none())
     }
 
     /// When the next pause ends.

@@ -63,9 +63,11 @@ impl Cluster {
         let fault = Fault::new(FaultKind::Refused, text);
         self.room.machine.hold_requests(fault.clone());
         self.move_slots(cx, from, ROOM, &[slot], true, Some(reply));
-        self.room.machine.fail_late_attempts(cx);
-        if pursuit == Pursuit::Fail {
+        if pursuit == Pursuit::Fail && self.chases.waits_alone(slot) {
+            // New calls fail at once too, and a close stops waiting.
             self.pass(cx, ROOM, Input::Down { node: 0, fault });
+        } else if pursuit != Pursuit::Pause {
+            self.room.machine.fail_requests(cx, slot, pursuit == Pursuit::FailLate);
         }
     }
 
