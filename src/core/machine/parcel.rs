@@ -24,6 +24,8 @@ pub(crate) struct Departure<'a> {
     pub(crate) leases: Vec<LeaseId>,
     /// The slots were migrated by a server that is known to have lost no key. Otherwise, the move counts as a restart.
     pub(crate) is_intact: bool,
+    /// The slots were taken before, or were never here, so the doubts about this master do not apply to them.
+    pub(crate) are_foreign: bool,
     /// The answer MOVED, if that has announced the move. The machine gets it as an input afterwards.
     pub(crate) redirection: Option<&'a Reply>,
 }

@@ -9,6 +9,7 @@ use super::{Context, Machine};
 use crate::core::operation::{LeaseId, OpId};
 use crate::core::request::{Bytes, Reply};
 use crate::core::slot;
+use crate::core::state::heritage::Heritage;
 use crate::core::state::lease::Lease;
 use crate::core::state::ops::{ExtendOp, Op, Phase};
 use crate::core::state::pending::ReplyTo;
@@ -18,9 +19,9 @@ impl Machine {
     /// Removes everything that belongs to the slots of `departure`, for [`Machine::adopt`].
     #[cold]
     pub(crate) fn take(&mut self, cx: &mut Context<'_>, departure: Departure<'_>) -> Parcel {
-        let Departure { slots, ops, leases, is_intact, redirection } = departure;
+        let Departure { slots, ops, leases, is_intact, are_foreign, redirection } = departure;
         let has_moved = |key: &Bytes| slots.binary_search(&slot::of(key)).is_ok();
-        let bequest = self.bequest(cx.now, is_intact);
+        let bequest = if are_foreign { Heritage::default() } else { self.bequest(cx.now, is_intact) };
         let mut sightings = self.sightings.split_off(has_moved);
         if !is_intact {
             let ttl_ms = self.config.max_ttl_ms.unwrap_or(self.largest_ttl_ms);

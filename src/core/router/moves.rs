@@ -43,7 +43,7 @@ impl Cluster {
         self.machine(from).note_redirection();
         if self.owner(slot) != from {
             // The slot was handed over before. This collects what has arisen since, such as a repeated release.
-            self.hand_over(cx, from, self.owner(slot), &[slot], true, Some(&reply));
+            self.forward(cx, from, self.owner(slot), &[slot], Some(&reply));
         } else if self.masters[from].machine.awaited_slot() == Some(slot) {
             // If nothing depends on the answer, it may be an old one, from before the slot returned to this master.
             let stranger = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
@@ -104,21 +104,25 @@ impl Cluster {
         if let Some(master) = self.masters.get_mut(to) {
             master.has_arrivals = true;
         }
-        self.hand_over(cx, from, to, slots, is_intact, redirection);
+        let departure = Departure { is_intact, redirection, ..self.departure(from, slots) };
+        self.hand_over(cx, from, to, departure);
     }
 
-    fn hand_over(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: LinkId,
-        to: LinkId,
-        slots: &[HashSlot],
-        is_intact: bool,
-        redirection: Option<&Reply>,
-    ) {
+    /// Gives the master `to` the releases that `from` has in slots which already belong to `to`.
+    fn forward(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slots: &[HashSlot], reply: Option<&Reply>) {
+        let departure = Departure { are_foreign: true, redirection: reply, ..self.departure(from, slots) };
+        self.hand_over(cx, from, to, departure);
+    }
+
+    /// Describes an ordinary move of these slots.
+    fn departure<'a>(&mut self, from: LinkId, slots: &'a [HashSlot]) -> Departure<'a> {
         self.collect_outputs();
         let (ops, leases) = (self.calls.in_slots(from, slots), self.leases.in_slots(from, slots));
-        let parcel = self.machine(from).take(cx, Departure { slots, ops, leases, is_intact, redirection });
+        Departure { slots, ops, leases, is_intact: true, are_foreign: false, redirection: None }
+    }
+
+    fn hand_over(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, departure: Departure<'_>) {
+        let parcel = self.machine(from).take(cx, departure);
         let renamed = self.machine(to).adopt(cx, parcel);
         self.calls.rename(from, to, renamed.ops);
         self.leases.rename(from, to, renamed.leases);
@@ -135,7 +139,9 @@ impl Cluster {
             // Releases may have arisen after their slots had left.
             for to in (0..self.masters.len()).chain([ROOM]).filter(|&to| to != retired) {
                 let slots: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| self.owner(slot) == to).collect();
-                self.hand_over(cx, retired, to, &slots, true, None);
+                if !slots.is_empty() {
+                    self.forward(cx, retired, to, &slots, None);
+                }
             }
         }
         self.collect_outputs();
