@@ -71,7 +71,7 @@ impl Router {
     pub fn move_slots(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slots: &[HashSlot], is_intact: bool) {
         if let Some(cluster) = self.cluster_mut() {
             debug_assert!(slots.is_sorted() && slots.iter().all(|&slot| cluster.owner(slot) == from));
-            cluster.move_slots(cx, from, to, slots, is_intact, None);
+            cluster.follow_map(cx, from, to, slots, is_intact);
         }
     }
 

@@ -14,6 +14,9 @@ use crate::core::operation::Input;
 use crate::core::request::{Cause, Fault, FaultKind, Reply};
 use crate::core::slot::{HASH_SLOTS, HashSlot};
 
+/// A handshake that moves at most this many slots counts as a redirection of each.
+const CHASED_SLOTS_MAX: usize = 64;
+
 /// The answer MOVED, or another one that says that the server does not have the slot.
 #[derive(Debug, Clone)]
 pub struct Redirection {
@@ -47,22 +50,47 @@ impl Cluster {
         } else if self.masters[from].machine.awaited_slot() == Some(slot) {
             // If nothing depends on the answer, it may be an old one, from before the slot returned to this master.
             let stranger = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
-            self.follow(cx, from, Lead { master: to.unwrap_or(from), stranger }, slot, &reply, &fault.text);
+            self.follow(cx, from, Lead { master: to.unwrap_or(from), stranger }, slot, Some(&reply), &fault.text);
         }
         self.pass(cx, from, Input::Reply { node: 0, reply });
     }
 
+    /// Moves slots as a master's list of slots says. Two masters without other slots can pass one back and forth by their
+    /// handshakes alone, and no request ever gets a MOVED.
+    pub(super) fn follow_map(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        to: LinkId,
+        slots: &[HashSlot],
+        is_intact: bool,
+    ) {
+        if !is_intact || slots.len() > CHASED_SLOTS_MAX || !self.masters[from].machine.is_connecting() {
+            return self.move_slots(cx, from, to, slots, is_intact, None);
+        }
+        let said = format!("that {} has it", self.masters[to].address);
+        slots.iter().for_each(|&slot| self.follow(cx, from, Lead { master: to, stranger: None }, slot, None, &said));
+    }
+
     /// Gives a redirected slot to its next master, or lets it wait if it has been redirected too often.
-    fn follow(&mut self, cx: &mut Context<'_>, from: LinkId, lead: Lead, slot: HashSlot, reply: &Reply, said: &str) {
+    fn follow(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        lead: Lead,
+        slot: HashSlot,
+        reply: Option<&Reply>,
+        said: &str,
+    ) {
         let pursuit = self.chases.redirected(cx.now, self.room.machine.timeouts(), slot, &lead);
         if pursuit == Pursuit::Follow {
-            return self.try_lead(cx, from, lead, slot, Some(reply));
+            return self.try_lead(cx, from, lead, slot, reply);
         }
         let address = &self.masters[from].address;
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
         let fault = Fault::new(FaultKind::Refused, text);
         self.room.machine.hold_requests(fault.clone());
-        self.move_slots(cx, from, ROOM, &[slot], true, Some(reply));
+        self.move_slots(cx, from, ROOM, &[slot], true, reply);
         if pursuit == Pursuit::Fail && self.chases.waits_alone(slot) {
             // New calls fail at once too, and a close stops waiting.
             self.pass(cx, ROOM, Input::Down { node: 0, fault });
@@ -91,7 +119,7 @@ impl Cluster {
     }
 
     /// Makes `to` the master of `slots`, which are in ascending order, and gives it all that `from` has in them.
-    pub(super) fn move_slots(
+    fn move_slots(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
