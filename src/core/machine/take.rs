@@ -12,7 +12,7 @@ use crate::core::slot;
 use crate::core::state::heritage::Heritage;
 use crate::core::state::lease::Lease;
 use crate::core::state::ops::{ExtendOp, Op, Phase};
-use crate::core::state::pending::ReplyTo;
+use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::state::timers::Sleeper;
 
 impl Machine {
@@ -35,6 +35,7 @@ impl Machine {
         if !is_intact {
             answered_releases.repeat_all();
         }
+        self.disown_left_places(&has_moved);
         let mut with_call = |op: Option<OpId>| Some((op?, self.take_op(op?)?.op));
         let releases = releases.into_iter().map(|(release, op)| (release, with_call(op))).collect();
 
@@ -92,6 +93,17 @@ impl Machine {
             && let Some(attempt) = self.leases.get_mut(lease).filter(|lease| lease.granted.is_empty())
         {
             attempt.deny(0);
+        }
+    }
+
+    /// Lets nobody wait for the requests in flight that leave the queues of moved locks. A place keeps its id, so a MOVED
+    /// for it would otherwise count again once the slot has returned.
+    fn disown_left_places(&mut self, has_moved: &dyn Fn(&Bytes) -> bool) {
+        let moved: Vec<_> = self.others.left_places.iter().filter(|place| has_moved(&place.key)).collect();
+        for Pending { reply_to, .. } in &mut self.nodes[0].connection.in_flight {
+            if matches!(reply_to, ReplyTo::LeftPlace(id) if moved.iter().any(|place| place.id == *id)) {
+                *reply_to = ReplyTo::Nobody;
+            }
         }
     }
 
