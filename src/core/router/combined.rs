@@ -202,7 +202,12 @@ impl Router {
         let has_any =
             |machine: &Machine| machine.leftovers(now) != Leftovers::default() || machine.dropped_releases(now) > 0;
         let masters = self.all().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
-        masters.map(|(_, _, address)| address).collect()
+        let mut addresses: Vec<&str> = masters.map(|(_, _, address)| address).collect();
+        // The waiting room is the last, and has the address of another entry.
+        if addresses.split_last().is_some_and(|(last, others)| others.contains(last)) {
+            addresses.pop();
+        }
+        addresses
     }
 
     /// Whether a close should keep waiting, for any master.

@@ -86,7 +86,9 @@ impl Cluster {
         if pursuit == Pursuit::Follow {
             return self.try_lead(cx, from, lead, slot, reply);
         }
-        let address = &self.masters[from].address;
+        // A call may also end while its slot waits, for example because of the restart guard.
+        self.room.address = self.masters[from].address.clone();
+        let address = &self.room.address;
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
         let fault = Fault::new(FaultKind::Refused, text);
         self.room.machine.hold_requests(fault.clone());
