@@ -49,7 +49,7 @@ impl Machine {
         self.heritages.append(heritages);
         self.ttls.append(ttls);
         self.highest_fence = self.highest_fence.max(highest_fence);
-        self.callers_tokens.has_adopted |= needs_server;
+        self.callers_tokens.has_adopted = true;
         // If this master was promoted, it may have replaced the one that the client could not reach.
         self.nodes[0].process.may_have_rival |= !is_intact;
         if self.sightings.append(now, sightings) {

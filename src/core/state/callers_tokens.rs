@@ -16,7 +16,7 @@ pub struct CallersTokens {
     users: HashMap<(Bytes, Bytes), Vec<LeaseId>, RandomState>,
     /// How many attempts have had a token that the caller chose.
     pub attempts: u64,
-    /// Locks have arrived from the machine of another master, whose attempts are not counted here.
+    /// Slots have arrived from the machine of another master, whose attempts are not counted here.
     pub has_adopted: bool,
 }
 
