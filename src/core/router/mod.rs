@@ -33,6 +33,8 @@ mod links;
 mod masters;
 mod moves;
 mod naming;
+#[cfg(test)]
+mod tests;
 
 /// The state machines of a handle.
 #[derive(Debug, Clone)]

@@ -1,0 +1,326 @@
+//! A router whose masters' replies are given by the test. The simulator (`tests/sim/cluster/`) checks the other rules.
+
+use std::collections::VecDeque;
+
+use super::{Action, Answer, Call, CallId, HoldId, LinkId, Redirection, Router};
+use crate::core::claim::Wish;
+use crate::core::config::Config;
+use crate::core::entropy::Entropy;
+use crate::core::machine::census::Census;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{Input, LockParams, Notice};
+use crate::core::report::{Failure, Status};
+use crate::core::request::{Bytes, Fault, FaultKind, How, Reply, Request, ServerInfo};
+use crate::core::slot;
+use crate::core::time::{NS_PER_MS, Now};
+
+const MASTERS: usize = 3;
+
+struct Tokens(u64);
+
+impl Entropy for Tokens {
+    fn token(&mut self) -> Bytes {
+        self.0 += 1;
+        format!("{:016x}", self.0).into_bytes().into()
+    }
+
+    fn up_to(&mut self, _: u64) -> u64 {
+        0
+    }
+}
+
+struct Scripted {
+    router: Router,
+    now: Now,
+    tokens: Tokens,
+    /// The unanswered requests of each master.
+    asked: [VecDeque<Request>; MASTERS],
+    completed: Vec<(CallId, Result<Answer, Failure>)>,
+}
+
+/// A single attempt for a plain lock.
+fn attempt(name: &str) -> LockParams {
+    LockParams {
+        claim: name.as_bytes().into(),
+        ttl_ms: 5_000,
+        wait_ms: Some(0),
+        retries: None,
+        token: None,
+        explain: false,
+        auto_extend: false,
+        max_hold_ms: None,
+        notice: Notice::Never,
+        fence: false,
+    }
+}
+
+fn process(run_id: &str) -> ServerInfo {
+    ServerInfo { run_id: run_id.to_owned(), uptime_s: 86_400, time_us: 1_700_000_000_000_000, ..ServerInfo::default() }
+}
+
+impl Scripted {
+    /// A handle that does not know yet that its node is a cluster.
+    fn new(config: Config) -> Scripted {
+        let now = Now { mono_ns: 1_000_000_000 * NS_PER_MS, lease_ns: 1_000_000_000 * NS_PER_MS };
+        let router = Router::new(Machine::new(config));
+        Scripted { router, now, tokens: Tokens(0), asked: Default::default(), completed: Vec::new() }
+    }
+
+    /// All masters are connected, and the first has all slots.
+    fn connected(config: Config) -> Scripted {
+        let mut script = Scripted::new(config);
+        script.begin_cluster();
+        (0..MASTERS).for_each(|master| script.up(master, process(&master.to_string())));
+        script
+    }
+
+    /// Calls the router, and collects its outputs.
+    fn with<T>(&mut self, call: impl FnOnce(&mut Router, &mut Context<'_>) -> T) -> T {
+        let result = call(&mut self.router, &mut Context { now: self.now, entropy: &mut self.tokens });
+        while let Some(emitted) = self.router.poll_output() {
+            match emitted.action() {
+                Action::Send { first, request, .. } => self.asked[first].push_back(request),
+                Action::Completed { call, result } => self.completed.push((call, result)),
+                Action::Reset { .. } | Action::Dial { .. } | Action::Extended { .. } | Action::Lease { .. } => {}
+            }
+        }
+        result
+    }
+
+    fn begin_cluster(&mut self) {
+        self.with(|router, cx| router.begin_cluster(cx));
+        (1..MASTERS).for_each(|master| assert_eq!(self.router.add_master(), Some(master)));
+        (0..MASTERS).for_each(|master| self.router.name_master(master, &format!("10.0.0.{master}:6379")));
+    }
+
+    fn handle(&mut self, input: Input) {
+        self.with(|router, cx| router.handle(cx, input));
+    }
+
+    fn up(&mut self, node: LinkId, info: ServerInfo) {
+        self.handle(Input::Dialing { node });
+        self.handle(Input::Up { node, info });
+    }
+
+    fn down(&mut self, node: LinkId) {
+        self.asked[node].clear();
+        self.handle(Input::Down { node, fault: Fault::new(FaultKind::Unreachable, "gone") });
+    }
+
+    fn pass_ms(&mut self, ms: u64) {
+        self.now = Now { mono_ns: self.now.mono_after_ms(ms), lease_ns: self.now.lease_after_ms(ms) };
+        self.handle(Input::Tick);
+    }
+
+    /// Gives the slot of this name to another master.
+    fn move_slot(&mut self, name: &str, to: LinkId, is_intact: bool) {
+        let slot = slot::of(name.as_bytes());
+        let from = self.router.owner(slot).expect("the slot does not wait");
+        self.with(|router, cx| router.move_slots(cx, from, to, &[slot], is_intact));
+    }
+
+    /// The master grants or confirms its oldest request. Returns that request.
+    fn answer(&mut self, node: LinkId) -> Request {
+        let request = self.asked[node].pop_front().expect("it was asked");
+        let reply = if matches!(request, Request::Confirm { .. }) { Reply::Count(1) } else { Reply::Done };
+        self.handle(Input::Reply { node, reply });
+        request
+    }
+
+    /// The master answers all its requests in that way.
+    fn oblige(&mut self, node: LinkId) -> Vec<Request> {
+        std::iter::from_fn(|| (!self.asked[node].is_empty()).then(|| self.answer(node))).collect()
+    }
+
+    /// The first two masters redirect all requests to each other, for as long as they get any.
+    fn redirect_in_a_circle(&mut self) {
+        while let Some(from) = (0..2).find(|&master| !self.asked[master].is_empty()) {
+            let request = self.asked[from].pop_front().expect("it was asked");
+            let slot = slot::of(request.key().expect("it is about a lock"));
+            let redirection = Redirection { slot, to: Some(1 - from), is_partial: false, text: "MOVED".into() };
+            self.with(|router, cx| router.redirected(cx, from, redirection));
+        }
+    }
+
+    fn submit(&mut self, call: Call) -> CallId {
+        self.with(|router, cx| router.submit(cx, call))
+    }
+
+    fn result(&mut self, call: CallId) -> Option<Result<Answer, Failure>> {
+        let at = self.completed.iter().position(|(ended, _)| *ended == call)?;
+        Some(self.completed.remove(at).1)
+    }
+
+    fn failure(&mut self, call: CallId) -> Failure {
+        self.result(call).expect("it has ended").expect_err("it has failed")
+    }
+
+    /// Makes a call that this master obliges.
+    fn call(&mut self, master: LinkId, call: Call) -> Result<Answer, Failure> {
+        let call = self.submit(call);
+        self.oblige(master);
+        self.result(call).expect("it has ended")
+    }
+
+    fn lock(&mut self, master: LinkId, params: LockParams) -> (HoldId, Bytes) {
+        match self.call(master, Call::Lock(params)) {
+            Ok(Answer::Locked { lease, token, .. }) => (lease, token),
+            other => panic!("no lease: {other:?}"),
+        }
+    }
+
+    fn unlock(&mut self, master: LinkId, lease: HoldId) {
+        self.call(master, Call::Unlock { lease }).expect("it was held");
+        self.router.forget(|| self.now, lease);
+    }
+}
+
+fn has_release(requests: &[Request]) -> bool {
+    requests.iter().any(|request| matches!(request, Request::Release { .. }))
+}
+
+#[test]
+fn ids_from_before_the_cluster_was_recognised_stay_valid() {
+    let mut script = Scripted::new(Config::new(1));
+    script.up(0, process("0"));
+    let (freed, _) = script.lock(0, attempt("a"));
+    let (old_lease, _) = script.lock(0, attempt("b"));
+    script.unlock(0, freed);
+    let old_call = script.submit(Call::WaitLost { lease: old_lease, wait_ms: None });
+    script.begin_cluster();
+    script.up(1, process("1"));
+    script.move_slot("b", 1, true);
+    assert!(matches!(script.oblige(1)[..], [Request::Grant { how: How::Renew, .. }]));
+
+    let new_leases = ["c", "d", "e"].map(|name| script.lock(0, attempt(name)).0);
+    let new_calls = new_leases.map(|lease| script.submit(Call::WaitLost { lease, wait_ms: None }));
+    assert!(!new_leases.contains(&old_lease) && !new_leases.contains(&freed) && !new_calls.contains(&old_call));
+    assert_eq!(script.call(0, Call::Unlock { lease: freed }).expect_err("it was freed").status, Status::Closed);
+    script.with(|router, cx| router.cancel(cx, old_call, Status::Cancelled));
+    assert_eq!(script.failure(old_call).status, Status::Cancelled);
+    assert!(script.completed.is_empty(), "no other call has ended");
+    script.unlock(1, old_lease);
+    new_leases.into_iter().for_each(|lease| script.unlock(0, lease));
+    assert_eq!(script.router.census(), Census::default());
+}
+
+#[test]
+fn a_lock_that_no_cluster_can_grant_is_refused_once_and_sends_nothing() {
+    let wish = |names: &[&str], wish: Wish| {
+        let claim = Wish { names: names.iter().map(|name| name.as_bytes().into()).collect(), ..wish }.claim();
+        LockParams { claim: claim.expect("it is valid"), wait_ms: None, ..attempt("") }
+    };
+    let impossible = [
+        (wish(&["a", "b"], Wish::default()), "the same hash tag"),
+        (wish(&["a}"], Wish { is_shared: true, ..Wish::default() }), "a read lock needs"),
+        (wish(&["a}"], Wish { limit: Some(2), ..Wish::default() }), "a semaphore needs"),
+        (LockParams { fence: true, ..attempt("a}") }, "a fencing token needs"),
+    ];
+    for ((params, cause), is_early) in impossible.iter().flat_map(|case| [(case, true), (case, false)]) {
+        let mut script = Scripted::new(Config::new(1));
+        let early = is_early.then(|| script.submit(Call::Lock(params.clone())));
+        script.begin_cluster();
+        script.up(0, process("0"));
+        let call = early.unwrap_or_else(|| script.submit(Call::Lock(params.clone())));
+        let failure = script.failure(call);
+        assert_eq!(failure.status, Status::Config);
+        assert!(failure.about(None).to_string().contains(cause), "{failure:?}");
+        assert_eq!((script.oblige(0), script.completed.len()), (Vec::new(), 0), "{cause}, {is_early}");
+        assert_eq!(script.router.census(), Census::default());
+    }
+}
+
+#[test]
+fn errors_and_notes_name_the_master_that_has_failed() {
+    let mut script = Scripted::connected(Config::new(1));
+    script.move_slot("a", 1, true);
+    let (lease, _) = script.lock(1, attempt("a"));
+    script.down(1);
+    script.down(1);
+    for call in [Call::Lock(attempt("{a}b")), Call::Extend { lease, ttl_ms: 5_000 }] {
+        let failure = script.call(1, call).expect_err("its master is gone");
+        assert_eq!(failure.status, Status::NoQuorum);
+        assert!(failure.about(None).to_string().contains("master 10.0.0.1:6379: gone"), "{failure:?}");
+    }
+    assert!(script.router.node_note(script.now, 0).is_some_and(|note| note.contains("10.0.0.1:6379")));
+    script.lock(0, attempt("b"));
+}
+
+#[test]
+fn the_lag_after_a_promotion_follows_its_slot_and_no_other() {
+    let mut script = Scripted::connected(Config::new(1));
+    script.move_slot("b", 1, true);
+    let [moved, other] = [(0, "a"), (1, "b")].map(|(master, name)| script.lock(master, attempt(name)).0);
+    script.down(0);
+    script.up(0, ServerInfo { promotion: "1".to_owned(), needs_replicas: true, ..process("replica") });
+    script.oblige(0);
+    let (granted_since, _) = script.lock(0, attempt("{a}c"));
+    script.move_slot("a", 1, true);
+    script.oblige(1);
+    let mut extend = |lease| script.call(1, Call::Extend { lease, ttl_ms: 5_000 });
+    let failure = extend(moved).expect_err("the replaced master may still grant the lock");
+    assert!(failure.about(None).to_string().contains("took over from another master"), "{failure:?}");
+    assert!(extend(other).is_ok() && extend(granted_since).is_ok());
+}
+
+#[test]
+fn a_release_that_a_replica_has_confirmed_is_repeated_only_after_a_move_that_is_not_intact() {
+    for is_intact in [true, false] {
+        let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
+        let (lease, _) = script.lock(0, attempt("a"));
+        script.unlock(0, lease);
+        script.lock(0, attempt("b"));
+        script.move_slot("a", 1, is_intact);
+        assert_eq!(has_release(&script.oblige(1)), !is_intact);
+    }
+}
+
+#[test]
+fn an_adopted_release_is_not_repeated_once_a_caller_has_chosen_its_token() {
+    for is_chosen in [true, false] {
+        let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
+        let (lease, token) = script.lock(0, attempt("a"));
+        script.unlock(0, lease);
+        script.lock(0, attempt("b"));
+        script.move_slot("a", 1, true);
+        script.lock(1, LockParams { token: is_chosen.then_some(token), ..attempt("a") });
+        script.down(1);
+        script.up(1, process("replica"));
+        assert_eq!(has_release(&script.oblige(1)), !is_chosen);
+    }
+}
+
+#[test]
+fn a_hopeless_circle_fails_no_call_of_a_slot_that_has_only_just_begun_to_circle() {
+    let mut script = Scripted::connected(Config::new(1));
+    let (old, mut new) = (script.submit(Call::Lock(attempt("a"))), None);
+    for ms in 0..1_000 {
+        if ms == 450 {
+            new = Some(script.submit(Call::Lock(attempt("b"))));
+        }
+        script.redirect_in_a_circle();
+        if !script.completed.is_empty() {
+            break;
+        }
+        script.pass_ms(1);
+    }
+    assert!(script.failure(old).about(None).to_string().contains("in a circle"));
+    script.pass_ms(250);
+    (0..2).for_each(|master| drop(script.oblige(master)));
+    assert!(matches!(script.result(new.expect("it has begun")), Some(Ok(Answer::Locked { .. }))));
+}
+
+#[test]
+fn a_release_whose_answer_only_waits_for_the_replicas_does_not_travel() {
+    let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
+    let (lease, _) = script.lock(0, LockParams { token: Some(b"chosen"[..].into()), ..attempt("a") });
+    // The second grant shares a later `WAIT` with the release, whose answer is held back behind it.
+    ["b", "c"].into_iter().for_each(|name| _ = script.submit(Call::Lock(attempt(name))));
+    let unlock = script.submit(Call::Unlock { lease });
+    while !matches!(script.answer(0), Request::Release { .. }) {}
+    assert!(script.result(unlock).is_none());
+    script.move_slot("a", 1, true);
+    assert!(!has_release(&script.oblige(1)), "it would find no key, and report a loss");
+    script.oblige(0);
+    assert!(matches!(script.result(unlock), Some(Ok(Answer::Done))));
+}
