@@ -23,15 +23,19 @@ const SEEDS: &str = "1000000";
 fn the_simulator_finds_every_seeded_fault() {
     let program = build();
     let seeds = env::var("SEEDS").ok().filter(|seeds| !seeds.is_empty()).unwrap_or_else(|| SEEDS.to_owned());
-    let play = |seeds: &str, only: &str, name: &str| {
-        violation(&program, "no_schedule_breaks_a_promise", &[("SEEDS", seeds), ("ONLY", only), (CHOICE, name)])
+    let play = |is_in_cluster: bool, seeds: &str, only: &str, name: &str| {
+        let test =
+            if is_in_cluster { "no_schedule_of_a_cluster_breaks_a_promise" } else { "no_schedule_breaks_a_promise" };
+        violation(&program, test, &[("SEEDS", seeds), ("ONLY", only), (CHOICE, name)])
     };
-    assert_eq!(play("1000", "", ""), None, "the copy is faulty without any fault");
+    for is_in_cluster in [false, true] {
+        assert_eq!(play(is_in_cluster, "1000", "", ""), None, "the copy is faulty without any fault");
+    }
     println!("| seeded fault | found by | after schedules |\n|---|---|---:|");
     all_are_found(
         |_| true,
         |fault| {
-            let (schedule, check) = play(&seeds, fault.only, fault.name)?;
+            let (schedule, check) = play(fault.is_in_cluster, &seeds, fault.only, fault.name)?;
             let seed = schedule.trim_start_matches("schedule ");
             let mut without = Command::new(&program);
             without.args(["no_schedule_breaks_a_promise", "--exact"]).env("SIM_SEED", seed).env_remove(CHOICE);

@@ -16,6 +16,8 @@ pub struct Fault {
     pub edits: &'static [Edit],
     /// Whether the model can find the fault too.
     pub is_in_model: bool,
+    /// Whether it shows only with several masters, for which the simulator has a test of its own.
+    pub is_in_cluster: bool,
     /// What the schedules need that can find it, as in `ONLY` of the simulator, if few have it.
     pub only: &'static str,
 }

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::cluster;
 use crate::knobs::{Knobs, Mode};
 use crate::rng::Rng;
 use crate::world::{Summary, Violation, World};
@@ -33,23 +34,31 @@ fn has(seed: u64, mode: Mode, wanted: &str) -> bool {
     if wanted.is_empty() {
         return true;
     }
-    let knobs = format!("{:?}", Knobs::new(mode, &mut Rng::new(seed)));
+    let rng = &mut Rng::new(seed);
+    let is_of_cluster = seed >= cluster::FIRST_SEED;
+    let knobs =
+        if is_of_cluster { format!("{:?}", cluster::Knobs::new(rng)) } else { format!("{:?}", Knobs::new(mode, rng)) };
     wanted.split(" & ").all(|wanted| knobs.contains(wanted))
 }
 
-/// Runs one schedule. A panic inside the library is also a violation.
-pub fn play(seed: u64, mode: Mode, is_told: bool) -> (World, Option<Violation>) {
+/// Runs one schedule, in the world to which its seed belongs.
+fn play(seed: u64, mode: Mode, is_told: bool) -> (Summary, Option<Violation>) {
+    if seed >= cluster::FIRST_SEED {
+        let mut world = cluster::World::new(seed, is_told);
+        let panic = panic_in(|| world.run());
+        return (world.summary, panic.or(world.violation));
+    }
     let mut world = World::new(seed, mode, is_told);
-    let played = catch_unwind(AssertUnwindSafe(|| world.run()));
-    let violation = match played {
-        Ok(()) => world.violation.clone(),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            Some(Violation { invariant: "nothing panics", detail: text.unwrap_or_default() })
-        }
-    };
-    (world, violation)
+    let panic = panic_in(|| world.run());
+    (world.summary, panic.or(world.violation))
+}
+
+/// A panic inside the library is also a violation.
+fn panic_in(run: impl FnOnce()) -> Option<Violation> {
+    let panic = catch_unwind(AssertUnwindSafe(run)).err()?;
+    let text = panic.downcast_ref::<String>().cloned();
+    let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
+    Some(Violation { invariant: "nothing panics", detail: text.unwrap_or_default() })
 }
 
 /// A schedule hangs inside the library, which never sleeps, if this process needs so much processor time meanwhile. On a busy
@@ -86,7 +95,12 @@ type Found = (Summary, u64, Option<(u64, Violation)>);
 
 /// Runs `count` schedules, or until the first one fails, except for those without the parameters in `only`.
 pub fn play_all(count: u64, mode: Mode, only: &str) -> Outcome {
-    let base = number_from_env("SEED_BASE").unwrap_or(1);
+    play_from(0, count, mode, only)
+}
+
+/// Like [`play_all`], for the world whose seeds begin at `first_seed`.
+pub fn play_from(first_seed: u64, count: u64, mode: Mode, only: &str) -> Outcome {
+    let base = first_seed + number_from_env("SEED_BASE").unwrap_or(1);
     let began = Instant::now();
     let next = AtomicU64::new(0);
     let is_over = AtomicBool::new(false);
@@ -108,8 +122,8 @@ pub fn play_all(count: u64, mode: Mode, only: &str) -> Outcome {
                     }
                     for seed in (from..count.min(from + CHUNK)).filter(|seed| has(base + seed, mode, only)) {
                         playing.store(base + seed, Ordering::Relaxed);
-                        let (world, violation) = play(base + seed, mode, false);
-                        total.add(&world.summary);
+                        let (summary, violation) = play(base + seed, mode, false);
+                        total.add(&summary);
                         played += 1;
                         if let Some(violation) = violation {
                             is_over.store(true, Ordering::Relaxed);
@@ -137,10 +151,10 @@ pub fn play_all(count: u64, mode: Mode, only: &str) -> Outcome {
 
 /// Prints the trace of one schedule.
 pub fn replay(seed: u64, mode: Mode) {
-    let (world, violation) = play(seed, mode, true);
+    let (summary, violation) = play(seed, mode, true);
     match violation {
         Some(violation) => panic!("{violation}"),
-        None => println!("no violation in {} events", world.summary.events),
+        None => println!("no violation in {} events", summary.events),
     }
 }
 
@@ -154,6 +168,7 @@ impl Summary {
         self.unlocked += other.unlocked;
         self.lost += other.lost;
         self.faults += other.faults;
+        self.moves += other.moves;
         self.guarded += other.guarded;
         self.covered += other.covered;
         self.rounds += other.rounds;
@@ -180,6 +195,9 @@ impl fmt::Display for Outcome {
             total.events,
             total.faults,
         )?;
+        if total.moves > 0 {
+            writeln!(f, "{} moves of a slot", total.moves)?;
+        }
         writeln!(f, "{} guarded, with {} losses of data that excuse nothing", total.guarded, total.covered)?;
         writeln!(f, "{} rounds of a scheduled job, {} skipped by all clients", total.rounds, total.unserved)?;
         write!(

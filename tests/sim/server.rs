@@ -12,8 +12,13 @@ use crate::rng::TokenId;
 
 /// Executes a request at this time by the server's clock.
 pub fn execute(data: &mut Keyspace, time_us: u64, request: &Request) -> Reply {
+    execute_in(Dialect::Lua, data, time_us, request)
+}
+
+/// Like [`execute`], for a server to which the library speaks this dialect.
+pub fn execute_in(dialect: Dialect, data: &mut Keyspace, time_us: u64, request: &Request) -> Reply {
     let mut sent = Vec::new();
-    Encoder::new().prepare(request).encode(Dialect::Lua, None, &mut sent);
+    Encoder::new().prepare(request).encode(dialect, None, &mut sent);
     let kind = request.kind();
     let (mut rest, mut joiner, mut reply) = (&sent[..], Joiner::default(), None);
     while let Some((words, length)) = keyspace::command(rest) {

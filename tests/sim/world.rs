@@ -65,6 +65,8 @@ pub struct Summary {
     pub unlocked: u64,
     pub lost: u64,
     pub faults: u64,
+    /// How often a hash slot has changed masters.
+    pub moves: u64,
     /// Schedules in which every client guards against restarts.
     pub guarded: u64,
     /// Restarts and failovers with losses that the guard covers.

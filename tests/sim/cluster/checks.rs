@@ -1,0 +1,434 @@
+//! The conditions that locks, keys and queues must meet, judged by what the servers really have. `results.rs` judges calls.
+
+use keyspace::Value;
+use redlock::core::claim::Claim;
+use redlock::core::config::RestartGuard;
+use redlock::core::machine::census::Census;
+use redlock::core::operation::{LeaseState, LeaseView};
+use redlock::core::request::{How, Push, Remaining, Reply, Request, TICKET_BYTES};
+use redlock::core::router::HoldId;
+use redlock::core::time::NS_PER_MS;
+
+use super::changes::FAULT_MAX_NS;
+use super::client::{Asked, Pending};
+use super::knobs::{Kind, Plot};
+use super::masters::key_of;
+use super::work::MIN_HOLD_MS;
+use super::{Event, UPTIME_NS, World};
+use crate::rng::TokenId;
+use crate::trace::named;
+use crate::world::tell;
+
+/// Without faults, a request reaches its slot within this time, however the slot moves.
+pub const GRACE_NS: u64 = 600 * NS_PER_MS;
+
+/// After the last fault, clients have caught up within this time.
+const RECOVERY_NS: u64 = 3_500 * NS_PER_MS;
+
+/// A slot has stopped circling after this many pauses, unless it moves again.
+const PAUSES_MAX: u32 = 5;
+
+/// A waiter that has not advanced for this long may take a free lock out of turn.
+const STANDSTILL_NS: u64 = 1_900 * NS_PER_MS;
+
+const AUDIT_INTERVAL_NS: u64 = 100 * NS_PER_MS;
+
+/// A lease as its owner sees it.
+#[derive(Debug, Clone)]
+pub struct Holder {
+    pub client: usize,
+    pub slot: usize,
+    pub lease: HoldId,
+    pub claim: Claim,
+    pub token: TokenId,
+    /// When the server has granted it.
+    pub granted_ns: u64,
+    /// The latest deadline that its owner was told.
+    pub until_ns: u64,
+    /// The end of its minimum hold time.
+    pub rests_until_ns: u64,
+    pub extends_itself: bool,
+    pub is_lost: bool,
+    pub is_let_go: bool,
+    pub is_freed: bool,
+    /// When its slot has changed machines, unless its key was renewed since.
+    pub moved_ns: Option<u64>,
+}
+
+/// What has become of one token or ticket in one slot.
+#[derive(Debug, Clone, Default)]
+pub struct Fate {
+    /// Until when its key may exist, unless something has gone wrong.
+    pub wanted_until_ns: u64,
+    /// When a server last granted a lock to it.
+    pub granted_ns: u64,
+    /// A caller has passed it to the library, which therefore never repeats its release.
+    pub is_chosen: bool,
+    pub is_ticket: bool,
+    /// Another client has released it, and its owner does not know that.
+    pub is_released_by_other: bool,
+    /// The library does not promise to delete its key.
+    pub may_stay: bool,
+    /// A master has executed its release right after it had denied having the slot. The client has sent the release
+    /// again by then, and is told that the key is gone.
+    pub is_released_twice: bool,
+}
+
+impl World {
+    /// Whether one of the masters that have had the slot has failed.
+    pub(super) fn has_met_fault(&self, slot: usize) -> bool {
+        let failed = self.masters.iter().enumerate().fold(0, |all, (at, it)| all | u8::from(it.has_failed) << at);
+        let is_affected = |master: usize| (1 << master | self.masters[master].importers) & failed != 0;
+        (0..self.masters.len()).any(|master| self.slots[slot].visited >> master & 1 == 1 && is_affected(master))
+    }
+
+    /// Whether anything but ordinary moves has happened to the slot.
+    pub(super) fn is_troubled(&self, slot: usize) -> bool {
+        self.has_met_fault(slot) || self.slots[slot].long_circle_ns.is_some() || self.slots[slot].has_outrun_client
+    }
+
+    /// Whether the slot has lost writes since this time. No check expects a lock to survive that.
+    fn has_lost_since(&self, slot: usize, since_ns: u64) -> bool {
+        self.slots[slot].lost_ns >= Some(since_ns)
+    }
+
+    fn is_robbed(&self, holder: &Holder) -> bool {
+        self.has_lost_since(holder.slot, holder.granted_ns)
+    }
+
+    /// The tokens and tickets that have keys in the slot.
+    fn tokens_in(&self, slot: usize) -> Vec<TokenId> {
+        let (now_ms, mut tokens) = (self.time_us() / 1_000, Vec::new());
+        for (key, entry) in self.slots[slot].data.entries().filter(|(_, entry)| entry.expires_ms > now_ms) {
+            match &entry.value {
+                // A queue may still list a ticket whose place is gone.
+                Value::Text(_) if key.ends_with(b":redlock-queue") => {}
+                Value::Text(text) => tokens.extend(TokenId::parse(text)),
+                Value::Scores(readers) => {
+                    let live = readers.iter().filter(|(until_ms, _)| *until_ms >= now_ms);
+                    tokens.extend(live.filter_map(|(_, reader)| TokenId::parse(reader)));
+                }
+            }
+            tokens.extend(TokenId::parse(&key[key.len().saturating_sub(TICKET_BYTES)..]));
+        }
+        tokens
+    }
+
+    /// Another process has the slot now. `is_loss`: it may lack writes that clients have counted.
+    pub(super) fn note_new_process(&mut self, slot: usize, is_loss: bool) {
+        if is_loss {
+            self.slots[slot].lost_ns = Some(self.now);
+            self.tokens_in(slot).into_iter().for_each(|token| self.fate(slot, token).may_stay = true);
+        }
+        let (master, max_ttl_ms) = (self.slots[slot].master, self.knobs.config().max_ttl_ms);
+        for of in &mut self.clients {
+            let link = of.link_to(master).filter(|&link| of.links[link].has_connected);
+            let known = &mut of.slots[slot];
+            let is_witness = link.is_some() && known.link == link;
+            let long_ttl_ms = if self.knobs.slots[slot].kind == Kind::Multi { 0 } else { known.long_ttl_ms };
+            let until_ns = match self.knobs.guard {
+                RestartGuard::Auto if is_loss => known.sighted_until_ns,
+                RestartGuard::Auto | RestartGuard::Off => 0,
+                _ => self.now + max_ttl_ms.unwrap_or(of.ordinary_ttl_ms.max(long_ttl_ms)) * NS_PER_MS,
+            };
+            if is_witness {
+                known.guarded_ns = Some((self.now, until_ns));
+            }
+        }
+    }
+
+    /// Records the slots that have changed machines. Unless `is_current`, a process has caused that which is no longer a
+    /// master, so that the client may never learn of its successor.
+    pub(super) fn note_handovers(&mut self, client: usize, is_current: bool) {
+        for slot in 0..self.slots.len() {
+            let of = &mut self.clients[client];
+            let (link, known) = (of.router.owner(self.slots[slot].number), &mut of.slots[slot]);
+            if link == known.link {
+                continue;
+            }
+            (known.link, known.handovers) = (link, known.handovers + 1);
+            known.guarded_ns.take_if(|_| !is_current);
+            known.pauses += u32::from(link.is_none());
+            let its = &mut self.slots[slot];
+            its.has_outrun_client |= known.pauses > PAUSES_MAX && self.now < its.moved_ns + GRACE_NS / 2;
+            tell!(self, "c{client} gives s{slot} to link {link:?}");
+            for holder in self.holders.iter_mut().filter(|holder| (holder.client, holder.slot) == (client, slot)) {
+                holder.moved_ns = Some(self.now);
+            }
+            if !self.clients[client].router.are_leases_at_home() {
+                self.fail("leases are with their slots", format!("c{client} has left a lease of s{slot} behind"));
+            }
+        }
+    }
+
+    /// The router has handled a MOVED for a request that it had sent after `handovers` moves of the slot.
+    pub(super) fn check_redirection(&mut self, client: usize, slot: usize, handovers: u64) {
+        let (its, of) = (&self.slots[slot], &mut self.clients[client]);
+        let known = &mut of.slots[slot];
+        if handovers != known.handovers && of.router.owner(its.number) != known.link {
+            // The master may have the slot again, and execute the requests that were sent since.
+            return self.fail("an old MOVED is ignored", format!("c{client} moves s{slot} because of one"));
+        }
+        let Some(since_ns) = its.long_circle_ns.filter(|_| self.now < its.circles_until_ns) else { return };
+        known.redirections += 1;
+        if known.redirections > 150 + (self.now - since_ns) / (10 * NS_PER_MS) {
+            let detail = format!("c{client} was redirected {} times", known.redirections);
+            self.fail("a circle causes little traffic", detail);
+        }
+    }
+
+    /// A client sends a request.
+    pub(super) fn note_request(&mut self, client: usize, slot: usize, request: &Request) {
+        let Request::Enqueue { ticket, .. } = request else { return };
+        let ticket = TokenId::of(ticket);
+        *self.fate(slot, ticket) = Fate { wanted_until_ns: u64::MAX, is_ticket: true, ..Fate::default() };
+        if self.knobs.plot == Plot::Queue && !self.is_troubled(slot) {
+            let lock = self.clients[client].pending.iter_mut().find(|it| matches!(it.asked, Asked::Lock { .. }));
+            if lock.is_some_and(|lock| lock.ticket.get_or_insert((ticket, None)).0 != ticket) {
+                self.fail("a waiter keeps its place", format!("c{client} takes another ticket, {}", named(ticket)));
+            }
+        }
+    }
+
+    /// A server has executed a request.
+    pub(super) fn note_execution(&mut self, conn: usize, slot: usize, request: &Request, reply: &Reply) {
+        let (now, is_done) = (self.now, matches!(reply, Reply::Done | Reply::Fenced { .. }));
+        match request {
+            Request::Grant { token, how: How::Lock, .. } if is_done => {
+                let fate = self.fate(slot, TokenId::of(token));
+                // The dummy write of `min_replicas` has a lease's token, but a TTL of one millisecond.
+                if !matches!(request, Request::Grant { ttl_ms: 1, .. }) {
+                    fate.granted_ns = now;
+                }
+                fate.wanted_until_ns = fate.wanted_until_ns.max(now + GRACE_NS);
+            }
+            Request::Grant { token, how: How::Renew, ttl_ms, .. } => {
+                let token = TokenId::of(token);
+                self.holders.iter_mut().filter(|holder| holder.token == token).for_each(|it| it.moved_ns = None);
+                if self.fate(slot, token).is_released_by_other {
+                    self.fate(slot, token).may_stay = true;
+                    self.note_taken(slot, now + ttl_ms * NS_PER_MS);
+                }
+            }
+            Request::Release { token, .. } if is_done => {
+                let is_late = self.conns[conn].denied_ns[slot].is_some_and(|denied_ns| now < denied_ns + GRACE_NS / 4);
+                self.fate(slot, TokenId::of(token)).is_released_twice |= is_late;
+                self.check_keys(slot);
+            }
+            Request::Enqueue { ticket, .. } => {
+                let tickets =
+                    self.clients.iter_mut().flat_map(|of| &mut of.pending).filter_map(|it| it.ticket.as_mut());
+                for (_, since_ns) in tickets.filter(|(its, _)| *its == TokenId::of(ticket)) {
+                    since_ns.get_or_insert(now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A client reads a reply. That replaces what it has seen of the lock, unless it comes from a process that may have lost
+    /// the key.
+    pub(super) fn note_reply(&mut self, client: usize, request: &Request, reply: &Reply) {
+        let Some(slot) = key_of(request).map(|key| self.slot_of(key)) else { return };
+        let known = &mut self.clients[client].slots[slot];
+        known.sighted_until_ns = 0;
+        if known.link.is_some() {
+            known.pauses = 0;
+        }
+        let is_inconclusive = *reply == Reply::Remaining(Remaining::Absent)
+            || matches!((request, reply), (Request::Grant { how: How::Lock, .. }, Reply::Done | Reply::Fenced { .. }));
+        known.guarded_ns.take_if(|_| self.knobs.guard == RestartGuard::Auto && !is_inconclusive);
+    }
+
+    pub(super) fn note_push(&mut self, client: usize, push: &Push) {
+        let Push::Key(key) = push else { return };
+        let slot = self.slot_of(key);
+        let known = &mut self.clients[client].slots[slot];
+        known.sighted_until_ns = 0;
+        known.guarded_ns.take_if(|_| self.knobs.guard == RestartGuard::Auto);
+    }
+
+    /// A call has acquired a lock. Returns the number of its holder.
+    pub(super) fn note_lock(
+        &mut self,
+        client: usize,
+        call: &Pending,
+        lease: HoldId,
+        token: &[u8],
+        view: LeaseView,
+    ) -> usize {
+        let Asked::Lock { claim, extends_itself, .. } = &call.asked else { panic!("a lease answers {call:?}") };
+        let (slot, token) = (call.slot, TokenId::of(token));
+        let fate = self.fate(slot, token);
+        fate.wanted_until_ns = u64::MAX;
+        let granted_ns = fate.granted_ns;
+        self.holders.push(Holder {
+            client,
+            slot,
+            lease,
+            claim: claim.clone(),
+            token,
+            granted_ns,
+            until_ns: view.valid_until_ns - UPTIME_NS,
+            rests_until_ns: if claim.min_hold_ms() > 0 { self.now + MIN_HOLD_MS * NS_PER_MS } else { 0 },
+            extends_itself: *extends_itself,
+            is_lost: false,
+            is_let_go: false,
+            is_freed: false,
+            moved_ns: None,
+        });
+        self.holders.len() - 1
+    }
+
+    pub(super) fn check_lock(&mut self, holder: usize, call: &Pending, fence: Option<u64>) {
+        let new = self.holders[holder].clone();
+        let (client, slot, token) = (new.client, new.slot, named(new.token));
+        let is_rival = |old: &&Holder| {
+            let until_ns = if old.is_let_go { old.rests_until_ns } else { old.until_ns };
+            let conflicts = old.claim.overlaps(&new.claim) && !(old.claim.is_shared() && new.claim.is_shared());
+            self.now < until_ns && conflicts && !self.is_robbed(old) && !self.is_robbed(&new)
+        };
+        let rivals: Vec<_> = self.holders[..holder].iter().filter(is_rival).map(|old| named(old.token)).collect();
+        if rivals.len() >= usize::from(new.claim.limit()).max(1) {
+            self.fail("never two holders", format!("{token} gets the lock of {rivals:?}"));
+        }
+        let guarded_ns = self.clients[client].slots[slot].guarded_ns;
+        if guarded_ns.is_some_and(|(since_ns, until_ns)| new.granted_ns > since_ns && self.now < until_ns) {
+            self.fail("the restart guard follows its slot", format!("{token} gets its lock during {guarded_ns:?}"));
+        }
+        if let Some((_, Some(since_ns))) = call.ticket.filter(|_| !self.is_troubled(slot))
+            && self.now < since_ns + STANDSTILL_NS
+        {
+            let mut places = self.clients.iter().flat_map(|of| &of.pending).filter_map(|other| other.ticket);
+            if let Some((ahead, _)) = places.find(|(_, its_ns)| its_ns.is_some_and(|its_ns| its_ns < since_ns)) {
+                self.fail("waiters keep their order", format!("{token} overtakes the ticket {}", named(ahead)));
+            }
+        }
+        fence.into_iter().for_each(|fence| self.check_fence(&new, fence));
+        self.check_keys(slot);
+    }
+
+    /// A client's own tokens grow even if the slot loses its counter.
+    fn check_fence(&mut self, new: &Holder, fence: u64) {
+        let mut highest = std::mem::replace(&mut self.clients[new.client].slots[new.slot].fence, fence);
+        if !self.is_robbed(new) {
+            let (last, granted_ns) = std::mem::replace(&mut self.slots[new.slot].fence, (fence, new.granted_ns));
+            highest = highest.max(if self.has_lost_since(new.slot, granted_ns) { 0 } else { last });
+        }
+        if fence <= highest {
+            self.fail("fencing tokens grow", format!("{} gets {fence} after {highest}", named(new.token)));
+        }
+    }
+
+    pub(super) fn lease_changed(&mut self, client: usize, lease: HoldId, view: LeaseView) {
+        tell!(self, "c{client} sees {lease:?}: {view:?}");
+        let found = self.holders.iter().rposition(|its| (its.client, its.lease) == (client, lease));
+        let Some(holder) = found.filter(|&holder| !self.holders[holder].is_let_go) else { return };
+        let is_troubled = self.is_troubled(self.holders[holder].slot);
+        let its = &mut self.holders[holder];
+        let token = named(its.token);
+        if view.state == LeaseState::Held {
+            its.until_ns = its.until_ns.max(view.valid_until_ns - UPTIME_NS);
+            if its.is_lost {
+                self.fail("an ended lease stays ended", format!("{token} is held again"));
+            }
+        } else if !std::mem::replace(&mut its.is_lost, true) {
+            self.summary.lost += 1;
+            if self.now < its.until_ns && !is_troubled {
+                self.fail("a move loses no lease", format!("{token} ends before its deadline"));
+            }
+        }
+    }
+
+    /// The owner of a lease lets `releaser` release it.
+    pub(super) fn note_release(&mut self, holder: usize, releaser: usize) {
+        let (now, its) = (self.now, &mut self.holders[holder]);
+        its.is_let_go = true;
+        let Holder { client, slot, token, rests_until_ns, .. } = *its;
+        let fate = self.fate(slot, token);
+        (fate.wanted_until_ns, fate.is_released_by_other) = (now + GRACE_NS, releaser != client);
+        let of = &mut self.clients[client];
+        of.slots[slot].blocks_until_ns = now + GRACE_NS;
+        of.pending.iter_mut().filter(|call| call.slot == slot).for_each(|call| call.has_met_release = true);
+        if rests_until_ns > 0 {
+            self.note_taken(slot, now + 2 * GRACE_NS);
+        }
+    }
+
+    /// The owner of a lease frees it without a release.
+    pub(super) fn note_abandonment(&mut self, holder: usize) {
+        let its = &mut self.holders[holder];
+        its.extends_itself = false;
+        let slot = its.slot;
+        self.note_taken(slot, self.now + self.knobs.slots[slot].ttl_ms * NS_PER_MS + GRACE_NS);
+    }
+
+    pub(super) fn note_taken(&mut self, slot: usize, until_ns: u64) {
+        self.slots[slot].taken_until_ns = self.slots[slot].taken_until_ns.max(until_ns);
+    }
+
+    fn check_keys(&mut self, slot: usize) {
+        let tokens = self.tokens_in(slot);
+        let counts = |its: &&Holder| its.slot == slot && !its.is_let_go && self.now < its.until_ns;
+        let lacks_key = |its: &&Holder| !self.is_robbed(its) && !tokens.contains(&its.token);
+        if let Some(holder) = self.holders.iter().filter(counts).find(lacks_key) {
+            self.fail("a key backs every valid lease", format!("{} has none", named(holder.token)));
+        }
+    }
+
+    /// Checks what must have happened by now.
+    pub(super) fn audit(&mut self) {
+        self.check_deadlines();
+        let mut has_keys = false;
+        for slot in 0..self.slots.len() {
+            self.check_keys(slot);
+            for token in self.tokens_in(slot) {
+                has_keys = true;
+                self.check_leftover(slot, token);
+            }
+        }
+        for holder in 0..self.holders.len() {
+            let its = &self.holders[holder];
+            if its.is_let_go || its.is_freed || self.is_troubled(its.slot) {
+                continue;
+            }
+            // A host runs no timers for a client without calls, unless it is told of such leases.
+            let router = &mut self.clients[its.client].router;
+            if its.extends_itself && (its.until_ns <= self.now || !router.has_leases_that_extend()) {
+                self.fail("a move loses no lease", format!("{} is no longer extended", named(its.token)));
+            } else if self.now < its.until_ns && its.moved_ns.is_some_and(|moved_ns| moved_ns + GRACE_NS < self.now) {
+                self.fail("a lease is renewed after a move", format!("{} is not", named(its.token)));
+            }
+        }
+        if has_keys || self.now < self.knobs.busy_ns || self.clients.iter().any(|of| !of.pending.is_empty()) {
+            self.at(self.now + AUDIT_INTERVAL_NS, Event::Audit);
+        }
+    }
+
+    fn check_leftover(&mut self, slot: usize, token: TokenId) {
+        let fate = self.fate(slot, token).clone();
+        let mut until_ns = fate.wanted_until_ns;
+        // A client that closes its handle does not wait until it has left the queues.
+        let has_ended = self.clients[token.client].has_ended;
+        let mut is_excused = fate.may_stay || fate.is_ticket && has_ended;
+        if self.is_troubled(slot) {
+            is_excused |= fate.is_chosen || fate.is_ticket || has_ended;
+            let calm_ns = (self.knobs.stormy_ns + FAULT_MAX_NS).max(self.slots[slot].circles_until_ns);
+            until_ns = until_ns.max(calm_ns + RECOVERY_NS);
+        }
+        if self.now > until_ns && !is_excused {
+            let invariant = if fate.is_ticket { "a waiter leaves its queue" } else { "no released lock stays taken" };
+            self.fail(invariant, format!("{} still has a key in s{slot}", named(token)));
+        }
+    }
+
+    /// Nothing is left to happen.
+    pub(super) fn check_rest(&mut self) {
+        for client in 0..self.clients.len() {
+            let census = self.clients[client].router.census();
+            if census != Census::default() && !self.clients[client].has_ended {
+                self.fail("no state is kept forever", format!("c{client} has {census:?}"));
+            }
+        }
+    }
+}

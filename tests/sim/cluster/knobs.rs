@@ -1,0 +1,130 @@
+//! The parameters of one schedule, which its seed determines.
+
+use redlock::core::config::{Config, Patience, RestartGuard};
+use redlock::core::time::NS_PER_MS;
+
+use crate::rng::Rng;
+
+/// The restart guard applies a longer TTL only to the names with which it was used.
+pub const ORDINARY_TTL_MAX_MS: u64 = 5_000;
+
+/// Every lock is sometimes taken with this TTL instead of its own.
+pub const SHORT_TTL_MS: u64 = 1_000;
+
+/// What happens besides the moves of slots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Plot {
+    /// Nothing.
+    Moves,
+    /// All clients wait for one lock, without a limit.
+    Queue,
+    /// Masters restart, fail over, hang, or lose their connections.
+    Faults,
+    /// Two masters redirect a slot to each other for seconds.
+    Circle,
+}
+
+/// How the names of a slot are locked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Plain,
+    /// A plain lock whose name has a `}` but no hash tag, so that it has no queue.
+    Odd,
+    Fenced,
+    ReadWrite,
+    Semaphore,
+    /// Two names, which are locked together or alone.
+    Multi,
+    MinHold,
+}
+
+#[derive(Debug, Clone)]
+pub struct SlotKnobs {
+    pub kind: Kind,
+    pub ttl_ms: u64,
+    /// Its master at the start.
+    pub master: usize,
+}
+
+#[derive(Debug, Clone)]
+pub struct Knobs {
+    pub plot: Plot,
+    /// Some may have no slots at first.
+    pub masters: usize,
+    pub slots: Vec<SlotKnobs>,
+    pub clients: usize,
+    pub workers: usize,
+    pub guard: RestartGuard,
+    pub patience: Patience,
+    /// The clients have `min_replicas`.
+    pub confirms: bool,
+    /// Some migrations take a while, and answer ASK meanwhile. The others are atomic.
+    pub asks: bool,
+    /// A master that gives keys away notifies those who track them.
+    pub announces: bool,
+    /// Callers often choose their tokens.
+    pub chooses: bool,
+    pub closes: bool,
+    /// Threads often hold a lock for longer than its TTL.
+    pub lingers: bool,
+    /// The usual time of a message, and how many messages take much longer.
+    pub delay_ns: u64,
+    pub tail_one_in: u64,
+    /// The longest time between two steps of a thread.
+    pub pause_ns: u64,
+    pub moves: u64,
+    /// Moves and faults begin only until then.
+    pub stormy_ns: u64,
+    /// Locks are requested only until then.
+    pub busy_ns: u64,
+}
+
+impl Knobs {
+    pub fn new(rng: &mut Rng) -> Knobs {
+        use Kind::{Fenced, MinHold, Multi, Odd, Plain, ReadWrite, Semaphore};
+        use Plot::{Circle, Faults, Moves, Queue};
+        let plot = rng.pick(&[Moves, Moves, Moves, Queue, Faults, Faults, Faults, Circle]);
+        let masters = 2 + rng.index(3);
+        let kinds = [Plain, Fenced, Plain, Fenced, Odd, ReadWrite, Semaphore, Multi, MinHold];
+        let (kinds, slots) = if plot == Queue { (&kinds[..2], 1) } else { (&kinds[..], 1 + rng.index(4)) };
+        let slot = |_| SlotKnobs {
+            kind: rng.pick(kinds),
+            ttl_ms: rng.pick(&[SHORT_TTL_MS, 2_500, 10_000]),
+            master: rng.index(masters),
+        };
+        let slots = (0..slots).map(slot).collect();
+        let stormy_ns = rng.between(300, 1_500) * NS_PER_MS;
+        let after_ms = match plot {
+            Moves | Queue => 100,
+            Faults => 2_500,
+            Circle => 4_000,
+        };
+        Knobs {
+            plot,
+            masters,
+            slots,
+            clients: if plot == Queue { 3 + rng.index(3) } else { 1 + rng.index(3) },
+            workers: if plot == Queue { 1 } else { 1 + rng.index(3) },
+            guard: rng.pick(&[RestartGuard::Auto, RestartGuard::Auto, RestartGuard::Seen, RestartGuard::Strict]),
+            patience: rng.pick(&[Patience::Full, Patience::Full, Patience::None]),
+            confirms: rng.one_in(3),
+            asks: rng.one_in(2),
+            announces: !rng.one_in(4),
+            chooses: rng.one_in(3),
+            closes: rng.one_in(3),
+            delay_ns: rng.spread(NS_PER_MS / 5, 3 * NS_PER_MS),
+            tail_one_in: rng.pick(&[0, 10, 50]),
+            pause_ns: rng.pick(&[20, 100, 600]) * NS_PER_MS,
+            moves: rng.spread(2, 40),
+            stormy_ns,
+            lingers: plot != Queue && rng.one_in(4),
+            busy_ns: stormy_ns + after_ms * NS_PER_MS,
+        }
+    }
+
+    pub fn config(&self) -> Config {
+        let longest_ms = self.slots.iter().map(|slot| slot.ttl_ms).max();
+        let max_ttl_ms = longest_ms.filter(|_| self.guard == RestartGuard::Strict);
+        Config { restart_guard: self.guard, max_ttl_ms, ..Config::new(1) }.with_min_replicas(&[self.confirms.into()])
+    }
+}

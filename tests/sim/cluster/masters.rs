@@ -1,0 +1,371 @@
+//! The masters of the cluster and the connections to them. A master executes the requests for its own slots, and redirects
+//! the others.
+//!
+//! Only the few slots that have locks are modelled. All others stay with the first master.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use keyspace::Keyspace;
+use redlock::core::invalidation::Invalidation;
+use redlock::core::request::{Bytes, Reply, Request, ServerInfo};
+use redlock::core::slot::{self, HashSlot};
+use redlock::core::time::NS_PER_MS;
+use redlock::redis::dialect::Dialect;
+
+use super::knobs::{Kind, SlotKnobs};
+use super::{Event, World};
+use crate::server;
+use crate::trace::{describe, short};
+use crate::world::tell;
+
+/// The servers' time at the start of a schedule.
+const EPOCH_US: u64 = 1_700_000_000_000_000;
+
+/// The longest time that a slow message takes in addition. Several of them in a row stay below the node timeout.
+const TAIL_NS: u64 = 15 * NS_PER_MS;
+
+/// One master of the cluster, whichever process has that role.
+#[derive(Debug, Default)]
+pub struct Master {
+    /// Counts its processes.
+    pub run: u32,
+    /// Counts its failovers, each of which changes its address.
+    pub address: u32,
+    pub is_promoted: bool,
+    /// When its process has started, unless that was long before the schedule.
+    pub started_ns: Option<u64>,
+    pub down_until_ns: u64,
+    /// It executes nothing until then.
+    pub hangs_until_ns: u64,
+    /// Its replica receives nothing until then.
+    pub lags_until_ns: u64,
+    /// Something has gone wrong with it, which excuses failures in all slots that it ever has.
+    pub has_failed: bool,
+    /// The masters to which it has sent clients with ASK, as bits. Their failures are its own.
+    pub importers: u8,
+}
+
+/// A hash slot with its keys.
+#[derive(Debug, Default)]
+pub struct Slot {
+    pub number: HashSlot,
+    pub names: Vec<Bytes>,
+    pub data: Keyspace,
+    /// What the replica has while it lags.
+    pub replica: Keyspace,
+    pub master: usize,
+    /// The master that already has the keys, while the slot is migrating.
+    pub importer: Option<usize>,
+    /// Its master before the last move.
+    pub former: usize,
+    /// Until then, the master does not know that it has the slot, and sends clients back to the former one.
+    pub circles_until_ns: u64,
+    /// Until then, the masters that had no part in the move name the former one.
+    pub rumoured_until_ns: u64,
+    /// When a circle began that lasts for so long that calls fail.
+    pub long_circle_ns: Option<u64>,
+    /// It has moved on so often, and so fast, that a client took it for a circle.
+    pub has_outrun_client: bool,
+    pub moved_ns: u64,
+    /// The masters that have had it or its keys, as bits.
+    pub visited: u8,
+    /// When it last lost writes that clients had counted.
+    pub lost_ns: Option<u64>,
+    /// The latest fencing token, and when its lock was granted.
+    pub fence: (u64, u64),
+    /// Until when somebody may have kept a lock from all clients, including their own.
+    pub taken_until_ns: u64,
+}
+
+impl Slot {
+    pub fn new(at: usize, knobs: &SlotKnobs) -> Slot {
+        let names = match knobs.kind {
+            Kind::Odd => vec![format!("s{at}}}")],
+            Kind::Multi => vec![format!("s{at}"), format!("{{s{at}}}b")],
+            _ => vec![format!("s{at}")],
+        };
+        let names: Vec<Bytes> = names.iter().map(|name| name.as_bytes().into()).collect();
+        let master = knobs.master;
+        Slot { number: slot::of(&names[0]), names, master, former: master, visited: 1 << master, ..Slot::default() }
+    }
+}
+
+/// A master as others name it: its number and its address.
+pub type Member = (usize, u32);
+
+/// The master of each slot.
+pub type Map = Vec<Member>;
+
+/// A message to a server.
+#[derive(Debug)]
+pub enum Item {
+    Hello,
+    /// With how often its slot had changed machines in the client when the request was sent.
+    Request(Request, u64),
+    /// The question for the master's slots.
+    Survey,
+}
+
+/// A message to a client.
+#[derive(Debug)]
+pub enum Message {
+    Welcome(Box<ServerInfo>, Map),
+    Map(Map),
+    Reply(Request, Reply),
+    Moved {
+        slot: usize,
+        to: Member,
+        handovers: u64,
+    },
+    Ask {
+        request: Request,
+        to: usize,
+    },
+    /// The client has connected to an importer.
+    Importer(Box<ServerInfo>),
+    Push(Invalidation),
+    End,
+}
+
+/// A connection: first in, first out in both directions, each message with its time of arrival.
+#[derive(Debug, Default)]
+pub struct Conn {
+    pub client: usize,
+    pub link: usize,
+    pub master: usize,
+    /// The process that has accepted it. If that is no longer the master, it has become a replica.
+    pub run: u32,
+    pub address: u32,
+    pub is_server_open: bool,
+    pub to_server: VecDeque<(u64, Item)>,
+    pub to_client: VecDeque<(u64, Message)>,
+    /// The server is blocked in `WAIT`: until when, and whether the replica has confirmed by then.
+    pub waits: Option<(u64, Request, bool)>,
+    /// The client reads no further while it follows an ASK.
+    pub is_following: bool,
+    pub is_surveying: bool,
+    /// When the server last said that it does not have each slot.
+    pub denied_ns: [Option<u64>; 4],
+    tracks_next: bool,
+    watched: BTreeSet<Bytes>,
+}
+
+impl Conn {
+    pub fn new(client: usize, link: usize, master: usize) -> Conn {
+        Conn { client, link, master, ..Conn::default() }
+    }
+}
+
+/// The key of the lock that a request is about.
+pub fn key_of(request: &Request) -> Option<&Bytes> {
+    match request {
+        Request::Holder { key }
+        | Request::Slots { key, .. }
+        | Request::Holders { key }
+        | Request::Enqueue { key, .. }
+        | Request::Leave { key, .. }
+        | Request::Turn { key, .. }
+        | Request::Waiters { key } => Some(key),
+        _ => request.claim().map(|claim| claim.key()),
+    }
+}
+
+impl World {
+    pub(super) fn time_us(&self) -> u64 {
+        EPOCH_US + self.now / 1_000
+    }
+
+    pub(super) fn slot_of(&self, key: &[u8]) -> usize {
+        let at = self.slots.iter().position(|its| its.number == slot::of(key));
+        at.unwrap_or_else(|| panic!("{} is not in the slot of its lock", key.escape_ascii()))
+    }
+
+    pub(super) fn is_sound(&self, master: usize) -> bool {
+        let Master { down_until_ns, hangs_until_ns, lags_until_ns, .. } = self.masters[master];
+        self.now >= down_until_ns.max(hangs_until_ns).max(lags_until_ns)
+    }
+
+    pub(super) fn usual_delay_ns(&mut self) -> u64 {
+        self.knobs.delay_ns / 2 + self.rng.below(self.knobs.delay_ns)
+    }
+
+    fn arrival_ns(&mut self, previous_ns: Option<u64>) -> u64 {
+        let tail_ns = if self.rng.one_in(self.knobs.tail_one_in) { self.rng.below(TAIL_NS) } else { 0 };
+        (self.now + self.usual_delay_ns() + tail_ns).max(previous_ns.unwrap_or(0))
+    }
+
+    pub(super) fn transmit(&mut self, conn: usize, item: Item) {
+        let at = self.arrival_ns(self.conns[conn].to_server.back().map(|(at, _)| *at));
+        self.conns[conn].to_server.push_back((at, item));
+        self.at(at, Event::Serve(conn));
+    }
+
+    pub(super) fn answer(&mut self, conn: usize, message: Message) {
+        let at = self.arrival_ns(self.conns[conn].to_client.back().map(|(at, _)| *at));
+        self.conns[conn].to_client.push_back((at, message));
+        self.at(at, Event::Read(conn));
+    }
+
+    /// The server drops the connection, with the requests that it has not executed.
+    pub(super) fn drop_at_server(&mut self, conn: usize) {
+        let on = &mut self.conns[conn];
+        if std::mem::take(&mut on.is_server_open) {
+            on.waits = None;
+            on.to_server.clear();
+            self.answer(conn, Message::End);
+        }
+    }
+
+    /// Executes what has arrived on a connection.
+    pub(super) fn serve(&mut self, conn: usize) {
+        let hangs_until_ns = self.masters[self.conns[conn].master].hangs_until_ns;
+        if self.now < hangs_until_ns {
+            return self.at(hangs_until_ns, Event::Serve(conn));
+        }
+        let now = self.now;
+        if let Some((_, request, has_replica)) = self.conns[conn].waits.take_if(|(until_ns, ..)| *until_ns <= now) {
+            let count = u64::from(has_replica && self.is_current(conn));
+            self.answer(conn, Message::Reply(request, Reply::Count(count)));
+        }
+        while self.conns[conn].waits.is_none() && self.conns[conn].to_server.front().is_some_and(|(at, _)| *at <= now) {
+            match self.conns[conn].to_server.pop_front().expect("it has arrived").1 {
+                Item::Hello => self.greet(conn),
+                _ if !self.conns[conn].is_server_open => {}
+                Item::Survey => {
+                    let map = self.map_for(conn);
+                    self.answer(conn, Message::Map(map));
+                }
+                Item::Request(request, handovers) => self.route(conn, request, handovers),
+            }
+        }
+    }
+
+    /// Whether the connection leads to the process that is the master now.
+    pub(super) fn is_current(&self, conn: usize) -> bool {
+        self.conns[conn].run == self.masters[self.conns[conn].master].run
+    }
+
+    fn greet(&mut self, conn: usize) {
+        let Conn { client, link, master, .. } = self.conns[conn];
+        if self.now < self.masters[master].down_until_ns {
+            return self.answer(conn, Message::End);
+        }
+        // The handshake kills the link's earlier connections.
+        for earlier in 0..conn {
+            if (self.conns[earlier].client, self.conns[earlier].link) == (client, link) {
+                self.drop_at_server(earlier);
+            }
+        }
+        (self.conns[conn].is_server_open, self.conns[conn].run) = (true, self.masters[master].run);
+        self.conns[conn].address = self.masters[master].address;
+        let info = ServerInfo { is_previous_closed: true, ..self.info(master) };
+        let map = self.map_for(conn);
+        self.answer(conn, Message::Welcome(Box::new(info), map));
+    }
+
+    fn info(&self, master: usize) -> ServerInfo {
+        let Master { run, address, is_promoted, started_ns, .. } = self.masters[master];
+        ServerInfo {
+            run_id: format!("{master}.{run}"),
+            member_id: format!("{master}@{address}"),
+            uptime_s: started_ns.map_or(86_400, |started_ns| (self.now - started_ns) / (1_000 * NS_PER_MS)),
+            time_us: self.time_us(),
+            promotion: if is_promoted { run.to_string() } else { String::new() },
+            can_track: true,
+            ..ServerInfo::default()
+        }
+    }
+
+    /// Which master has the slot, according to the master `asked`.
+    fn believed_master(&self, asked: usize, slot: usize) -> Member {
+        let Slot { master, former, circles_until_ns, rumoured_until_ns, .. } = self.slots[slot];
+        let is_outdated =
+            asked != former && self.now < if asked == master { circles_until_ns } else { rumoured_until_ns };
+        let believed = if is_outdated { former } else { master };
+        (believed, self.masters[believed].address)
+    }
+
+    pub(super) fn map_of(&self, master: usize) -> Map {
+        (0..self.slots.len()).map(|slot| self.believed_master(master, slot)).collect()
+    }
+
+    fn map_for(&mut self, conn: usize) -> Map {
+        let map = self.map_of(self.conns[conn].master);
+        let on = &mut self.conns[conn];
+        for (slot, _) in map.iter().enumerate().filter(|(_, (master, _))| *master != on.master) {
+            on.denied_ns[slot] = Some(self.now);
+        }
+        map
+    }
+
+    fn route(&mut self, conn: usize, request: Request, handovers: u64) {
+        let master = self.conns[conn].master;
+        let is_tracked = std::mem::replace(&mut self.conns[conn].tracks_next, matches!(request, Request::Track));
+        if let Request::Confirm { timeout_ms, .. } = request {
+            let (confirmed_ns, timeout_ns) = (self.masters[master].lags_until_ns, self.now + timeout_ms * NS_PER_MS);
+            let until_ns = confirmed_ns.min(timeout_ns).max(self.now + self.usual_delay_ns());
+            self.conns[conn].waits = Some((until_ns, request, confirmed_ns <= timeout_ns));
+            return self.at(until_ns, Event::Serve(conn));
+        }
+        let Some(slot) = key_of(&request).map(|key| self.slot_of(key)) else {
+            return self.answer(conn, Message::Reply(request, Reply::Done));
+        };
+        let to = self.believed_master(master, slot);
+        if to.0 != master || !self.is_current(conn) {
+            self.conns[conn].denied_ns[slot] = Some(self.now);
+            self.answer(conn, Message::Moved { slot, to, handovers });
+        } else if let Some(to) = self.slots[slot].importer {
+            self.answer(conn, Message::Ask { request, to });
+        } else {
+            let reply = self.execute(conn, slot, &request);
+            let read = self.slots[slot].data.take_read();
+            self.conns[conn].watched.extend(read.into_iter().filter(|_| is_tracked));
+            self.answer(conn, Message::Reply(request, reply));
+        }
+    }
+
+    /// The importer answers the request that is first in line on this connection, in place of the connection's own server.
+    pub(super) fn import(&mut self, conn: usize) {
+        let Some((_, Message::Ask { request, to })) = self.conns[conn].to_client.pop_front() else { return };
+        let slot = self.slot_of(key_of(&request).expect("only keys are redirected"));
+        let messages = if self.slots[slot].importer.unwrap_or(self.slots[slot].master) == to && self.is_sound(to) {
+            let reply = self.execute(conn, slot, &request);
+            self.slots[slot].data.take_read();
+            vec![Message::Reply(request, reply), Message::Importer(Box::new(self.info(to)))]
+        } else {
+            // The engine ends the connection, because the source may have executed the requests behind this one.
+            tell!(self, "m{to} no longer imports s{slot}");
+            self.masters[self.conns[conn].master].has_failed = true;
+            vec![Message::End]
+        };
+        let at = self.now + self.usual_delay_ns();
+        messages.into_iter().for_each(|message| self.conns[conn].to_client.push_front((at, message)));
+        self.conns[conn].is_following = false;
+        self.at(at, Event::Read(conn));
+    }
+
+    fn execute(&mut self, conn: usize, slot: usize, request: &Request) -> Reply {
+        let time_us = self.time_us();
+        let reply = server::execute_in(Dialect::LuaInCluster, &mut self.slots[slot].data, time_us, request);
+        tell!(self, "    s{slot} executes c{}'s {}: {}", self.conns[conn].client, describe(request), short(&reply));
+        self.note_execution(conn, slot, request, &reply);
+        let changed = self.slots[slot].data.take_changed();
+        if let Some(key) = changed.iter().find(|key| slot::of(key) != self.slots[slot].number) {
+            self.fail("a request stays in its slot", format!("{} changes {}", describe(request), key.escape_ascii()));
+        }
+        self.announce(self.slots[slot].importer.unwrap_or(self.slots[slot].master), &changed);
+        reply
+    }
+
+    /// Notifies the connections of a master that watch these keys.
+    pub(super) fn announce(&mut self, master: usize, keys: &[Bytes]) {
+        for key in keys {
+            for conn in 0..self.conns.len() {
+                let on = &mut self.conns[conn];
+                if on.master == master && on.is_server_open && on.watched.remove(key) {
+                    server::news(key).into_iter().for_each(|push| self.answer(conn, Message::Push(push)));
+                }
+            }
+        }
+    }
+}
