@@ -32,7 +32,9 @@ impl Machine {
     /// Continues what [`Machine::take`] has removed from a machine, which may be this one.
     #[cold]
     pub(crate) fn adopt(&mut self, cx: &mut Context<'_>, parcel: Parcel) -> Renamed {
-        let needs_server = self.needs_server_for(&parcel);
+        // These guards protect only against the restarts that the handle notices, or count from its first connection.
+        let must_watch = matches!(self.config.restart_guard, RestartGuard::Seen | RestartGuard::Strict);
+        let needs_server = must_watch || parcel.has_work();
         let Parcel {
             is_intact,
             leases,
@@ -81,15 +83,6 @@ impl Machine {
         }
         self.run(cx);
         renamed
-    }
-
-    /// Whether the machine must connect to its master, if it has not done so yet.
-    fn needs_server_for(&self, parcel: &Parcel) -> bool {
-        // These guards protect only against the restarts that the handle notices, or count from its first connection.
-        let must_watch = matches!(self.config.restart_guard, RestartGuard::Seen | RestartGuard::Strict);
-        let Parcel { leases, releases, answered_releases, calls, others, .. } = parcel;
-        let work = leases.len() + releases.len() + answered_releases.unfinished() + calls.len();
-        must_watch || work + others.left_places.len() > 0
     }
 
     /// Enters a lease. If it is held, its key counts as doubtful until this master has renewed it.

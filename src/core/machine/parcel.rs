@@ -47,6 +47,14 @@ pub(crate) struct Parcel {
     pub(super) highest_fence: u64,
 }
 
+impl Parcel {
+    /// Whether the next master has to be asked anything.
+    pub(crate) fn has_work(&self) -> bool {
+        let Parcel { leases, releases, answered_releases, calls, others, .. } = self;
+        leases.len() + releases.len() + answered_releases.unfinished() + calls.len() + others.left_places.len() > 0
+    }
+}
+
 pub(super) struct MovedCall {
     pub(super) id: OpId,
     pub(super) op: Op,

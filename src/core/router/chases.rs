@@ -81,6 +81,14 @@ impl Chases {
         self.0.retain(|its, chase| chase.pause.is_some() || Some(*its) != slot && now.mono_ns < chase.expiry_mono_ns);
     }
 
+    /// Records that no request follows the slot's pause. No answer will show whether the circle is over, so a later call
+    /// gets its full time.
+    pub(super) fn idles(&mut self, slot: HashSlot) {
+        if let Some(chase) = self.0.get_mut(&slot) {
+            chase.since_mono_ns = None;
+        }
+    }
+
     fn forget_old(&mut self, now: Now) {
         self.answered(now, None);
     }

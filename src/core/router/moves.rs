@@ -152,7 +152,11 @@ impl Cluster {
     }
 
     fn hand_over(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, departure: Departure<'_>) {
+        let paused = departure.slots.first().copied().filter(|_| from == ROOM);
         let parcel = self.machine(from).take(cx, departure);
+        if let Some(slot) = paused.filter(|_| !parcel.has_work()) {
+            self.chases.idles(slot);
+        }
         let renamed = self.machine(to).adopt(cx, parcel);
         self.calls.rename(from, to, renamed.ops);
         self.leases.rename(from, to, renamed.leases);
