@@ -36,7 +36,7 @@ pub(crate) struct Parcel {
     pub(super) leases: Vec<(LeaseId, Lease)>,
     /// The releases that the old master has not executed, oldest first. A call that waits for one travels with it, because
     /// it cannot begin again: it has already ended its lease.
-    pub(super) releases: Vec<(Arc<PendingRelease>, Option<(OpId, Op)>)>,
+    pub(super) releases: Vec<(Arc<PendingRelease>, Option<WaitingCall>)>,
     pub(super) answered_releases: AnsweredReleases,
     /// All other calls. Those that wait in the handle's queue for one lock are in the order of that queue.
     pub(super) calls: Vec<MovedCall>,
@@ -54,6 +54,9 @@ impl Parcel {
         leases.len() + releases.len() + answered_releases.unfinished() + calls.len() + others.left_places.len() > 0
     }
 }
+
+/// A call that waits for the answer to a release.
+pub(super) type WaitingCall = (OpId, Op);
 
 pub(super) struct MovedCall {
     pub(super) id: OpId,
