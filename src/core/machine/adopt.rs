@@ -32,7 +32,7 @@ impl Machine {
     /// Continues what [`Machine::take`] has removed from a machine, which may be this one.
     #[cold]
     pub(crate) fn adopt(&mut self, cx: &mut Context<'_>, parcel: Parcel) -> Renamed {
-        let needs_server = self.needs_server_for(&parcel);
+        let needs_server = self.must_watch() || parcel.has_work();
         let Parcel {
             is_intact,
             leases,
@@ -49,7 +49,7 @@ impl Machine {
         self.heritages.append(heritages);
         self.ttls.append(ttls);
         self.highest_fence = self.highest_fence.max(highest_fence);
-        self.callers_tokens.has_adopted |= needs_server;
+        self.callers_tokens.has_adopted = true;
         // If this master was promoted, it may have replaced the one that the client could not reach.
         self.nodes[0].process.may_have_rival |= !is_intact;
         if self.sightings.append(now, sightings) {
@@ -81,13 +81,6 @@ impl Machine {
         }
         self.run(cx);
         renamed
-    }
-
-    /// Whether the machine must connect to its master, if it has not done so yet.
-    fn needs_server_for(&self, parcel: &Parcel) -> bool {
-        let Parcel { leases, releases, answered_releases, calls, others, .. } = parcel;
-        let work = leases.len() + releases.len() + answered_releases.unfinished() + calls.len();
-        self.must_watch() || work + others.left_places.len() > 0
     }
 
     /// Whether the guard protects only against the restarts that the handle notices, or counts from its first connection.

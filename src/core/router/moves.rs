@@ -92,7 +92,9 @@ impl Cluster {
         if pursuit == Pursuit::Follow {
             return self.try_lead(cx, from, lead, slot, reply);
         }
-        let address = &self.masters[from].address;
+        // A call may also end while its slot waits, for example because of the restart guard.
+        self.room.address = self.masters[from].address.clone();
+        let address = &self.room.address;
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
         let fault = Fault::new(FaultKind::Refused, text);
         self.chases.abandon(slot, from, self.masters[from].machine.attempts_in_flight(slot));
@@ -157,7 +159,11 @@ impl Cluster {
     }
 
     fn hand_over(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, departure: Departure<'_>) {
+        let paused = departure.slots.first().copied().filter(|_| from == ROOM);
         let parcel = self.machine(from).take(cx, departure);
+        if let Some(slot) = paused.filter(|_| !parcel.has_work()) {
+            self.chases.idles(slot);
+        }
         let renamed = self.machine(to).adopt(cx, parcel);
         self.calls.rename(from, to, renamed.ops);
         self.leases.rename(from, to, renamed.leases);
