@@ -230,6 +230,11 @@ impl Proxy {
         self.change(|proxy| proxy.alternation = Some(true));
     }
 
+    /// New connections go to this server, as after a load balancer's next choice.
+    pub fn lead_to(&self, node: &Node) {
+        self.change(|proxy| proxy.node = node.port().into());
+    }
+
     pub fn release(&self) {
         self.change(|proxy| {
             proxy.drops_commands = false;

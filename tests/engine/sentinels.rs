@@ -35,18 +35,49 @@ fn client_of(sentinels: &[Proxy], query: &str) -> Redlock {
 }
 
 #[test]
-fn each_sentinel_gets_one_handshake_until_there_is_a_master() {
+fn quick_sentinels_get_a_handshake_for_every_third_question() {
     for (count, query) in [(1, ""), (3, ""), (3, "?connect_timeout=300ms")] {
         explore(3, move || {
             let (cluster, sentinels) = without_master(count);
             let handle = client_of(&sentinels, query);
             let waiter = start_waiter(handle.clone(), "job");
             sleep(ms(60_000));
-            assert_eq!(servers::handshakes(), count as u64);
+            assert!((19..=24).contains(&servers::handshakes()), "{} with {count}", servers::handshakes());
             name_master(&cluster, NEW);
             assert!(waiter.join().expect("no panic") < ms(61_100));
             assert_eq!(servers::open_connections(), 1, "only that to the master");
         });
+    }
+}
+
+#[test]
+fn a_slow_sentinel_gets_fewer_handshakes() {
+    explore(3, || {
+        let (cluster, sentinels) = without_master(1);
+        with_tls(&cluster[2], 1_500);
+        let waiter = start_waiter(client_of(&sentinels, ""), "job");
+        sleep(ms(60_000));
+        assert_eq!(servers::handshakes(), 4);
+        name_master(&cluster, NEW);
+        waiter.join().expect("no panic");
+    });
+}
+
+#[test]
+fn a_load_balancer_soon_gets_to_replace_a_sentinel_that_keeps_naming_the_old_master() {
+    for (handshake_ms, delay_ms) in [(1, 3_600), (400, 5_600)] {
+        for outage_ms in (500..8_000).step_by(700) {
+            explore(1, move || {
+                let (cluster, sentinels) = without_master(2);
+                with_tls(&cluster[2], handshake_ms);
+                servers::name_master(cluster[3].port().into(), cluster[NEW].port().into());
+                let waiter = start_waiter(client_of(&sentinels[..1], ""), "job");
+                sleep(ms(outage_ms));
+                sentinels[0].lead_to(&cluster[3]);
+                let waited = waiter.join().expect("no panic");
+                assert!(waited < ms(outage_ms + delay_ms), "{waited:?} after {outage_ms} ms");
+            });
+        }
     }
 }
 
