@@ -12,7 +12,8 @@ use crate::session::Session;
 /// How long an unconfirmed release is kept up. It counts from a request to stop if there was one, because Docker kills
 /// the process ten seconds after that.
 const RESTART: Duration = Duration::from_secs(5);
-/// The same with `min_replicas`, always counted from the release.
+/// The same with `min_replicas`, always counted from the release. It does not apply after a signal has ended the wait for
+/// the lock.
 const FAILOVER: Duration = Duration::from_secs(15);
 /// How long the replicas may take to confirm a successful release before the user is told of the wait.
 const UNREMARKABLE: Duration = Duration::from_secs(1);
@@ -38,6 +39,17 @@ pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&st
         true => begun + FAILOVER,
         false => end.asked_to_stop.unwrap_or(begun) + RESTART,
     };
+    await_until(session, until, end.has_failed, say)
+}
+
+/// Like [`await_confirmation`], with a given deadline.
+fn await_until(
+    session: &mut Session,
+    until: Instant,
+    has_failed: bool,
+    say: impl FnOnce(&str),
+) -> Result<bool, Failure> {
+    let begun = Instant::now();
     if until <= begun {
         // No time is left for a restart, but the ordinary close still replaces a broken connection.
         return Ok(session.redlock.close().is_ok());
@@ -48,7 +60,7 @@ pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&st
         if left.unreplicated == 0 {
             return Ok(left.unconfirmed == 0);
         }
-        if let Some(say) = say.take_if(|_| now < until && (end.has_failed || now >= begun + UNREMARKABLE)) {
+        if let Some(say) = say.take_if(|_| now < until && (has_failed || now >= begun + UNREMARKABLE)) {
             let whom = if left.granted > 0 { "nodes" } else { "replicas" };
             say(&format!(
                 "waiting up to {:.0} s for the {whom} to confirm the release",
@@ -74,7 +86,11 @@ pub fn await_failed_attempt(session: &mut Session, name: &str, is_quiet: bool) {
             exit::tell(format_args!("{}: {what}", exit::printable(name)));
         }
     };
-    if !await_confirmation(session, &End { has_failed: false, asked_to_stop: None }, say).unwrap_or(false) {
+    let is_free = match session.interrupted {
+        Some(asked_to_stop) => await_until(session, asked_to_stop + RESTART, false, say),
+        None => await_confirmation(session, &End { has_failed: false, asked_to_stop: None }, say),
+    };
+    if !is_free.unwrap_or(false) {
         session.redlock.end();
         say("the release of the failed attempt was not confirmed, so the lock may stay taken until its key expires");
     }

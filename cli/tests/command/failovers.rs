@@ -109,6 +109,16 @@ fn nothing_waits_for_absent_replicas_after_a_signal() {
 }
 
 #[test]
+fn a_scheduled_job_that_fails_for_lack_of_replicas_does_not_wait_for_them() {
+    let master = Node::start(&[]);
+    let mut command = isolated();
+    command.args(["-S", &master.url(), "--min-replicas", "1", "run", "-n", "--min-hold", "50s", "job", "true"]);
+    let output = Running::start(command).finish();
+    assert_eq!((code(&output), master.get("job")), (69, None), "{output:?}");
+    assert!(!stderr(&output).contains("the release"), "{output:?}");
+}
+
+#[test]
 fn unlock_outlasts_a_failover() {
     let service = Service::start();
     let token = stdout(&service.redlock(&["lock", "-w", "10", "job"]).output().unwrap());

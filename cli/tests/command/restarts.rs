@@ -149,3 +149,16 @@ fn a_scheduled_job_that_reaches_no_server_fails_without_a_wait() {
     assert!(code(&output) == 69 && begun.elapsed().as_secs() < 4, "{output:?}");
     assert!(!stderr(&output).contains("release"), "{output:?}");
 }
+
+#[test]
+fn the_wait_for_a_lost_grant_counts_from_the_signal_that_ended_the_wait_for_the_lock() {
+    for replicas in ["0", "1"] {
+        let (_server, _proxy, running) =
+            lose_grant(&["--min-replicas", replicas, "run", "--min-hold", "50s", "job", "true"]);
+        let begun = Instant::now();
+        running.signal(libc::SIGTERM);
+        let output = running.finish();
+        assert!(begun.elapsed().as_secs() < 10, "{output:?}");
+        assert_eq!(stderr(&output).matches("may stay taken").count(), 1, "{output:?}");
+    }
+}
