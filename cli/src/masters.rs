@@ -58,7 +58,12 @@ pub fn are_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
     let keys: Vec<_> = (0..SAMPLES).map(|number| [prefix, format!("redlock:{number}").as_bytes()].concat()).collect();
     let answers = probe.ask_all::<i64, 2>(&Vec::from_iter(keys.iter().map(|key| [b"PTTL", &key[..]])));
     answers.iter().flatten().any(|answer| answer.as_ref().is_err_and(|error| code(error) == "MOVED"))
-        && probe.ask::<String>(&["CLUSTER", "NODES"]).is_err_and(|error| is_refusal(&error))
+        && are_refused(probe)
+}
+
+/// Whether the user may not call `CLUSTER NODES`.
+pub fn are_refused(probe: &mut Probe) -> bool {
+    probe.ask::<String>(&["CLUSTER", "NODES"]).is_err_and(|error| is_refusal(&error))
 }
 
 /// Like [`survey`], for a command that visits the masters only once.

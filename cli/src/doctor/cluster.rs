@@ -42,6 +42,8 @@ struct Member {
     master: Option<usize>,
     /// The user may not call ASKING. Only masters are checked.
     refuses_asking: bool,
+    /// It is importing a slot, or giving one away.
+    has_moving_slot: bool,
 }
 
 impl Cluster {
@@ -52,10 +54,12 @@ impl Cluster {
             let (at, key) = (members.len(), key_in(&master.share, &trial_key(settings)));
             let asking = probe.as_mut().ok().map(|probe| probe.ask::<Value>(&["ASKING"]));
             let refuses_asking = asking.is_some_and(|answer| answer.is_err_and(|error| is_refusal(&error)));
-            members.push(Member { address: master.address, master: None, refuses_asking });
+            let has_moving_slot = master.share.is_moving();
+            members.push(Member { address: master.address, master: None, refuses_asking, has_moving_slot });
             visits.push((probe.map(|probe| probe.contact().clone()), key.clone()));
             for replica in master.replicas {
-                members.push(Member { address: replica.address.clone(), master: Some(at), refuses_asking: false });
+                let address = replica.address.clone();
+                members.push(Member { address, master: Some(at), refuses_asking: false, has_moving_slot: false });
                 visits.push((Ok(replica.contact), key.clone()));
             }
             served.extend(master.share.slots);
@@ -123,6 +127,12 @@ impl Cluster {
                 .cure(format!("ACL SETUSER {user} +asking"))];
             extend_acl_cures(exam, &mut finding);
             found.extend(finding);
+        }
+        if self.members[at].has_moving_slot {
+            let message =
+                "has a half-moved slot (MIGRATING or IMPORTING): its locks can fail until the move is finished";
+            let cure = "wait if a resharding is in progress; otherwise redis-cli --cluster fix HOST:PORT";
+            found.push(Finding::new(Severity::Warning, "moving-slot", vec![at], message).cure(cure));
         }
         if self.with_master(Some(at)).next().is_none() {
             let message = "has no replica: nobody can lock its names while it is down, and by default the cluster then \

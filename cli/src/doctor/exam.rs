@@ -9,6 +9,7 @@ use redlock::engine::Contact;
 use redlock::redis::url;
 use serde_json::json;
 
+use super::proxy::has_hash_tag;
 use crate::masters;
 use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
@@ -42,8 +43,8 @@ pub struct Exam {
     pub persistence: Option<Persistence>,
     /// How many masters share the keys; 0 if the server is not in cluster mode.
     pub cluster_size: u32,
-    /// The only node is a cluster of several masters, and the user may not ask for them.
-    pub hides_masters: bool,
+    /// Set if the only node is a cluster whose masters the locks would be spread over, but the user may not ask for them.
+    pub hidden_masters: Option<HiddenMasters>,
     /// The default user may do everything once it is enabled; `None` if this cannot be read.
     pub default_user_is_able: Option<bool>,
     /// How long a master that was replaced goes on if it needs replicas for writes, in seconds; `None` if this cannot be read.
@@ -61,6 +62,15 @@ pub struct Exam {
     pub has_io_threads: bool,
     /// The user of the login; `None`: the default user.
     pub user: Option<String>,
+}
+
+/// Whether a cluster that refuses `CLUSTER NODES` has other masters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HiddenMasters {
+    /// No other answer shows any.
+    Possible,
+    /// `CLUSTER INFO` or a redirection shows that it has.
+    Proven,
 }
 
 /// Which data survives a crash of a node.
@@ -150,8 +160,8 @@ pub fn examine(
     let timeout_ms = if timeouts.is_exact() { timeouts.node_ms.div_ceil(2).min(WAIT_MAX_MS) } else { DEFAULT_WAIT_MS };
     let confirmations =
         (min_replicas > 0).then(|| probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms.to_string()]));
-    let tracks = probe.ask::<Value>(&["HELLO", "3"]).is_ok()
-        && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
+    let hello = probe.ask::<Value>(&["HELLO", "3"]);
+    let tracks = hello.is_ok() && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
     let setting = |probe: &mut Probe, name| {
         let pair = probe.ask::<HashMap<String, String>>(&["CONFIG", "GET", name]).ok()?;
         pair.get(name).cloned()
@@ -175,6 +185,8 @@ pub fn examine(
     let cluster = probe.ask::<String>(&["CLUSTER", "INFO"]).unwrap_or_default();
     let io_threads = setting(&mut probe, "io-threads").and_then(|count| count.parse::<u32>().ok());
     let of_cluster = info.get("cluster_enabled").filter(|enabled| *enabled == "1");
+    let cluster_size = parse_info(&cluster).get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0);
+    let is_cluster = of_cluster.is_some() || hello.is_ok_and(|hello| says_cluster_mode(&hello));
     let of_cluster = of_cluster.and_then(|_| Some((NODE_TIMEOUT, setting(&mut probe, NODE_TIMEOUT)?.parse().ok()?)));
     Ok(Exam {
         round_trip: pings[pings.len() / 2],
@@ -182,8 +194,8 @@ pub fn examine(
         refused,
         tracks,
         persistence: persistence.or(by_info),
-        cluster_size: parse_info(&cluster).get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0),
-        hides_masters: settings.servers.len() == 1 && masters::are_hidden(&mut probe, &settings.options.key_prefix),
+        cluster_size,
+        hidden_masters: hidden_masters(&mut probe, settings, is_cluster, cluster_size),
         default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
         replica_lag_s: setting(&mut probe, "min-replicas-max-lag").and_then(|lag| lag.parse().ok()),
         failure_detection: down_after_ms(sentinel, timeouts).map(|time_ms| (DOWN_AFTER, time_ms)).or(of_cluster),
@@ -195,6 +207,30 @@ pub fn examine(
         info,
         user: probe.user().map(str::to_owned),
     })
+}
+
+/// Whether this reply to `HELLO 3` is that of a member of a cluster.
+fn says_cluster_mode(hello: &Value) -> bool {
+    let is = |value: &Value, text: &str| matches!(value, Value::BulkString(bytes) if bytes == text.as_bytes());
+    matches!(hello, Value::Map(pairs) if pairs.iter().any(|(name, value)| is(name, "mode") && is(value, "cluster")))
+}
+
+/// A user who may access only certain keys gets no redirections for others, so the server's own word counts too.
+fn hidden_masters(
+    probe: &mut Probe,
+    settings: &Settings,
+    is_cluster: bool,
+    cluster_size: u32,
+) -> Option<HiddenMasters> {
+    if settings.servers.len() > 1 || has_hash_tag(&settings.options) {
+        None
+    } else if masters::are_hidden(probe, &settings.options.key_prefix) {
+        Some(HiddenMasters::Proven)
+    } else if cluster_size > 1 {
+        masters::are_refused(probe).then_some(HiddenMasters::Proven)
+    } else {
+        (is_cluster && masters::are_refused(probe)).then_some(HiddenMasters::Possible)
+    }
 }
 
 /// After how many milliseconds the node's Sentinels take it for failed, if they tell.

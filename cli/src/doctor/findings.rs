@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redlock::core::timeouts::Timeouts;
 use redlock::engine::{Options, RestartGuard};
 
-use super::exam::{Exam, Persistence};
+use super::exam::{Exam, HiddenMasters, Persistence};
 use super::finding::{Finding, Severity};
 use super::outage::failover_ttl;
 use super::proxy::{USE_HASH_TAG, has_hash_tag, proxy};
@@ -108,12 +108,15 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
                 .cure("active-replica no in its configuration file, then restart it; or use an independent master"),
         );
     }
-    if exam.hides_masters && found.is_empty() {
+    if let Some(hidden) = exam.hidden_masters.filter(|_| found.is_empty()) {
         let user = exam.user.as_deref().unwrap_or("default");
-        let message =
-            format!("does not permit {user} the command CLUSTER NODES, which finds the other masters (NOPERM)");
+        let (severity, masters) = match hidden {
+            HiddenMasters::Proven => (Severity::Error, "the other masters"),
+            HiddenMasters::Possible => (Severity::Warning, "any other masters of its cluster"),
+        };
+        let message = format!("does not permit {user} the command CLUSTER NODES, which finds {masters} (NOPERM)");
         let cure = format!("ACL SETUSER {user} +cluster|nodes +asking; also on every other member of the cluster");
-        found.push(Finding::new(Severity::Error, "permission", vec![node], message).cure(cure));
+        found.push(Finding::new(severity, "permission", vec![node], message).cure(cure));
     } else if exam.cluster_size > 1 && !has_hash_tag(options) {
         let message = format!("is one of {} masters of a cluster, which keep different locks", exam.cluster_size);
         found.push(Finding::new(Severity::Error, "cluster", vec![node], message).cure(USE_HASH_TAG));
@@ -398,7 +401,7 @@ mod tests {
             tracks: true,
             persistence: Some(Persistence::All),
             cluster_size: 0,
-            hides_masters: false,
+            hidden_masters: None,
             default_user_is_able: Some(true),
             replica_lag_s: Some(10),
             failure_detection: None,

@@ -16,7 +16,8 @@ pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such a
 pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     let has_odd_clock = exam.clock.is_none() && exam.refused.iter().all(|(command, _)| *command != "time");
     let is_one_server = exam.tracks && !exam.field("run_id").is_empty() && !has_odd_clock;
-    (!is_one_server && exam.cluster_size == 0 && !has_hash_tag(options)).then(|| {
+    let is_cluster = exam.cluster_size > 0 || exam.hidden_masters.is_some();
+    (!is_one_server && !is_cluster && !has_hash_tag(options)).then(|| {
         let message = "may be a proxy, such as Envoy or twemproxy: if it spreads keys over several servers, the names of a \
                        multi-lock can get a second holder";
         Finding::new(Severity::Note, "proxy", vec![node], message)

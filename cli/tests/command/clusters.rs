@@ -182,6 +182,8 @@ fn the_locks_of_all_masters_are_listed_whatever_braces_their_names_have() {
         assert!(code(&status) == 0 && json(&status)["complete"] == true, "{status:?}");
         let top = json(&run(&url, "--json top -c 1"));
         assert!(top["locks"]["*"] == 12 && top["complete"] == is_finished, "{top}");
+        let moving = found(&run(&url, "--json doctor"), "moving-slot");
+        assert_eq!(moving, if is_finished { vec![] } else { one("warning", [from, to]) });
         if !is_finished {
             finish_move(&slot, from, to);
         }
@@ -299,6 +301,25 @@ fn the_doctor_names_the_member_with_a_problem_and_says_common_things_once() {
     let single = Node::start(&[]);
     let among_nodes = stdout(&run(&format!("{} {}", cluster[1].url(), single.url()), "doctor"));
     assert!(among_nodes.contains("error: node 1: is one of 2 masters") && among_nodes.contains("--prefix"));
+}
+
+#[test]
+fn the_doctor_names_the_permission_for_a_cluster_even_if_the_user_may_not_access_its_trial_keys() {
+    let Some(cluster) = start(3, 0, DURABLE) else { return };
+    let url = format!("redis://limited@{}", address(&cluster[0]));
+    for (rules, more, expected) in [
+        ("-cluster|nodes", "", Some("error")),
+        ("-cluster -info", "", Some("warning")),
+        ("-cluster -info", "-k jobs/ ", Some("error")),
+        ("-cluster -info", "-k jobs/{a} ", None),
+    ] {
+        let user = format!("ACL SETUSER limited reset on nopass ~orders/* ~jobs/* +@all {rules}");
+        cluster.iter().for_each(|member| set(member, &user));
+        let said = stdout(&run(&url, &format!("{more}doctor")));
+        let line = said.lines().find(|line| line.contains("the command CLUSTER NODES"));
+        assert_eq!(line.and_then(|line| line.split(':').next()), expected, "{rules} {more}: {said}");
+        assert!(!said.contains("may be a proxy"), "{said}");
+    }
 }
 
 #[test]
