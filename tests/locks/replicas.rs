@@ -238,6 +238,18 @@ fn only_a_close_with_a_timeout_waits_for_replicas_that_are_gone_and_warns() {
     }
 }
 
+#[test]
+fn a_close_does_not_wait_for_the_replicas_after_a_failed_attempt_with_a_minimum_hold_time() {
+    let master = Node::start(&[]);
+    let handle = connect_with(&[master.url() + "?min_replicas=1"], &Options::default());
+    let error = handle.lock(&LockRequest { min_hold_ms: 50_000, ..request("job", 0) }).expect_err("no replica");
+    assert_eq!(error.status, Status::NoQuorum);
+    let begun = Instant::now();
+    handle.close(true, 15_000).expect("the master has confirmed the release");
+    assert!(begun.elapsed().as_secs() < 5, "{:?}", begun.elapsed());
+    assert_eq!((master.get("job"), warnings(&handle)), (None, Vec::new()));
+}
+
 /// Promotes the replica and gives it a replica of its own, which is returned.
 fn promote(replica: &Node) -> Node {
     assert_eq!(replica.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]), "OK");

@@ -188,13 +188,3 @@ fn a_close_does_not_wait_for_an_attempt_with_a_minimum_hold_time_that_reached_no
     takes_ms(0..10, || handle.close(true, 15_000)).expect("nothing is left");
     assert!(warnings(&handle).is_empty());
 }
-
-#[test]
-fn a_close_does_not_wait_for_the_replicas_after_a_failed_attempt_with_a_minimum_hold_time() {
-    let cluster = Cluster::start(1);
-    let handle =
-        Redlock::new(&[format!("{}?min_replicas=1", cluster[0].url())], &Options::default()).expect("valid options");
-    assert_eq!(handle.lock(&scheduled_job()).expect_err("no replica").status, Status::NoQuorum);
-    takes_ms(0..1_000, || handle.close(true, 15_000)).expect("the master has released it");
-    assert_eq!((cluster.holding("job"), warnings(&handle).len()), (0, 0));
-}
