@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use redis::Value;
+use redlock::core::slot;
 use redlock::core::timeouts::Timeouts;
-use redlock::engine::Contact;
+use redlock::engine::{Contact, Options};
 use redlock::redis::url;
 use serde_json::json;
 
-use super::proxy::has_hash_tag;
 use crate::masters;
 use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
@@ -340,4 +340,9 @@ fn offset(probe: &mut Probe) -> Answer<Option<(i64, i64)>> {
     Ok(is_time.then(|| {
         (seconds * 1_000_000 + micros - middle, i64::try_from(after.abs_diff(before)).unwrap_or(i64::MAX) / 2)
     }))
+}
+
+/// Whether the prefix contains a hash tag.
+pub fn has_hash_tag(options: &Options) -> bool {
+    slot::tag(&options.key_prefix).is_some()
 }

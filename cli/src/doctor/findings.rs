@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use redlock::core::timeouts::Timeouts;
 use redlock::engine::{Options, RestartGuard};
 
-use super::exam::{Exam, HiddenMasters, Persistence};
+use super::exam::{Exam, HiddenMasters, Persistence, has_hash_tag};
 use super::finding::{Finding, Severity};
 use super::outage::failover_ttl;
-use super::proxy::{USE_HASH_TAG, has_hash_tag, proxy};
+use super::proxy::{USE_HASH_TAG, proxy};
 use super::refusals::{permissions, refusals, unreachable};
 use super::replicas::{connected, extend_acl_cures, replicas};
 use crate::duration::Milliseconds;

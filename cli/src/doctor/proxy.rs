@@ -1,9 +1,8 @@
 //! Whether a node may be a proxy that spreads keys over several servers.
 
 use redlock::engine::Options;
-use redlock::redis::handshake::Login;
 
-use super::exam::Exam;
+use super::exam::{Exam, has_hash_tag};
 use super::finding::{Finding, Severity};
 
 /// Keeps all locks on one server.
@@ -23,9 +22,4 @@ pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
         Finding::new(Severity::Note, "proxy", vec![node], message)
             .cure(format!("behind such a proxy, enable hash tags there and use {USE_HASH_TAG}"))
     })
-}
-
-/// Whether the prefix contains a hash tag.
-pub fn has_hash_tag(options: &Options) -> bool {
-    Login { key_prefix: options.key_prefix.clone(), ..Login::default() }.has_tag()
 }
