@@ -170,7 +170,8 @@ impl World {
             return self.fail("an old MOVED is ignored", format!("c{client} moves s{slot} because of one"));
         }
         let Some(since_ns) = its.long_circle_ns.filter(|_| self.now < its.circles_until_ns) else { return };
-        known.redirections += 1;
+        // Only the first MOVED of a round counts. How many follow depends on the releases that the client has to repeat.
+        known.redirections += u64::from(of.router.owner(its.number) != known.link);
         if known.redirections > 150 + (self.now - since_ns) / (10 * NS_PER_MS) {
             let detail = format!("c{client} was redirected {} times", known.redirections);
             self.fail("a circle causes little traffic", detail);
