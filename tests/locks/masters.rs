@@ -244,7 +244,7 @@ fn the_replicas_of_a_lock_s_own_master_confirm_it() {
     let handle = confirming_with(&cluster.urls()[..1], options());
     for (name, replica) in NAMES.into_iter().zip(cluster.iter().skip(3)) {
         let _confirmed = handle.lock(&request(name, 20_000)).expect("its master has a replica");
-        assert_eq!(replica.cli(&["DBSIZE"]), "1");
+        assert_eq!(replica.cli(&["KEYS", "*"]), name);
     }
     let error = handle.lock(&request(NAMES[2], 0)).expect_err("its master has none");
     assert!(error.message.contains("replica") && error.message.contains(&address(&cluster[2])), "{error}");
