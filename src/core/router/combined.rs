@@ -236,6 +236,7 @@ impl Router {
         cluster.each(&mut |machine| {
             if let Some(its) = of_masters.next() {
                 (its.has_timeout, its.is_last_release_sent) = (closing.has_timeout, closing.is_last_release_sent);
+                machine.excuse_idle_time(its);
                 is_worth_it |= machine.is_worth_waiting(now, its);
             }
         });

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use super::{Action, Answer, Call, CallId, HoldId, LinkId, Redirection, Router};
 use crate::core::claim::Wish;
-use crate::core::config::Config;
+use crate::core::config::{Config, Patience};
 use crate::core::entropy::Entropy;
 use crate::core::machine::census::Census;
+use crate::core::machine::closing::Closing;
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Input, LockParams, Notice};
 use crate::core::report::{Failure, Status};
@@ -323,4 +324,23 @@ fn a_release_whose_answer_only_waits_for_the_replicas_does_not_travel() {
     assert!(!has_release(&script.oblige(1)), "it would find no key, and report a loss");
     script.oblige(0);
     assert!(matches!(script.result(unlock), Some(Ok(Answer::Done))));
+}
+
+#[test]
+fn a_close_gives_a_whole_node_timeout_to_a_master_that_gets_a_release_late() {
+    let config = Config::new(1);
+    let timeout_ms = config.node_timeout_ms;
+    let mut script = Scripted::connected(config);
+    script.router.each(|machine| machine.set_patience(Patience::None));
+    let (lease, _) = script.lock(0, attempt("a"));
+    let mut closing = Closing::with_timeout(script.now);
+    let mut waits_after = |script: &mut Scripted, ms| {
+        script.pass_ms(ms);
+        script.with(|router, cx| router.is_worth_waiting(cx.now, &mut closing))
+    };
+    script.submit(Call::Unlock { lease });
+    assert!(waits_after(&mut script, 0) && waits_after(&mut script, timeout_ms - 1));
+    script.move_slot("a", 1, true);
+    assert!(waits_after(&mut script, timeout_ms - 1), "the new master has only just been asked");
+    assert!(!waits_after(&mut script, 2), "it is silent");
 }
