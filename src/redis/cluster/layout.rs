@@ -22,8 +22,6 @@ pub(crate) struct Seek {
     pub(crate) id: String,
     /// `None` until the client knows of several masters.
     pub(crate) slot: Option<HashSlot>,
-    /// A cluster has led the client to this server, so it is a member even if it does not tell this user its mode.
-    pub(crate) is_member: bool,
 }
 
 impl Seek {
@@ -176,7 +174,7 @@ mod tests {
         e 10.0.0.5:5@15 slave b 0 0 2 connected\n";
 
     fn port(text: &str, id: &str, slot: Option<HashSlot>) -> Result<Option<u16>, Fault> {
-        Ok(Layout::parse(text)?.way_to(&Seek { id: id.to_owned(), slot, is_member: true })?.map(|place| place.port))
+        Ok(Layout::parse(text)?.way_to(&Seek { id: id.to_owned(), slot })?.map(|place| place.port))
     }
 
     #[test]

@@ -92,8 +92,7 @@ impl Link {
                 second.begin_mono_ns = now.mono_ns;
                 let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
                 let handshake = Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
-                let seek = self.dialer.seek.clone().filter(Seek::is_routed);
-                Box::new(handshake.seeking(seek.map(|seek| Seek { is_member: true, ..seek })))
+                Box::new(handshake.seeking(self.dialer.seek.clone().filter(Seek::is_routed), true))
             }
             Step::Continue(handshake, commands) => {
                 connection.channel.outgoing.extend(commands);
