@@ -15,7 +15,7 @@ use crate::probe::{Answer, Probe, code, is_refusal};
 
 /// How often a survey goes on to masters that the previous ones have named. A failover or a new master needs one such step.
 const STEPS_MAX: usize = 3;
-/// How many keys [`are_hidden`] tries. They are in different slots, so some belong to any master with a fair share.
+/// How many keys [`redirects`] tries. They are in different slots, so some belong to any master with a fair share.
 const SAMPLES: usize = 32;
 
 /// A master that has slots.
@@ -52,13 +52,16 @@ pub fn known(client: &Client) -> Result<Vec<MasterContact>, Error> {
 /// Whether this master shares the locks with others that the library cannot know, because the user may not call
 /// `CLUSTER NODES`. Only redirections show that.
 pub fn are_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
-    if slot::tag(prefix).is_some() {
-        return false;
-    }
+    slot::tag(prefix).is_none() && redirects(probe, prefix) == Some(true) && are_refused(probe)
+}
+
+/// Whether this server sends some keys with this prefix to another one. Returns `None` if it does not tell, as when the user
+/// may not access those keys.
+pub fn redirects(probe: &mut Probe, prefix: &[u8]) -> Option<bool> {
     let keys: Vec<_> = (0..SAMPLES).map(|number| [prefix, format!("redlock:{number}").as_bytes()].concat()).collect();
-    let answers = probe.ask_all::<i64, 2>(&Vec::from_iter(keys.iter().map(|key| [b"PTTL", &key[..]])));
-    answers.iter().flatten().any(|answer| answer.as_ref().is_err_and(|error| code(error) == "MOVED"))
-        && are_refused(probe)
+    let answers = probe.ask_all::<i64, 2>(&Vec::from_iter(keys.iter().map(|key| [b"PTTL", &key[..]]))).ok()?;
+    let is_moved = answers.iter().any(|answer| answer.as_ref().is_err_and(|error| code(error) == "MOVED"));
+    (is_moved || answers.iter().all(Result::is_ok)).then_some(is_moved)
 }
 
 /// Whether the user may not call `CLUSTER NODES`.

@@ -67,7 +67,7 @@ pub struct Exam {
 /// Whether a cluster that refuses `CLUSTER NODES` has other masters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HiddenMasters {
-    /// No other answer shows any.
+    /// No other answer shows whether it has.
     Possible,
     /// `CLUSTER INFO` or a redirection shows that it has.
     Proven,
@@ -223,14 +223,15 @@ fn hidden_masters(
     cluster_size: u32,
 ) -> Option<HiddenMasters> {
     if settings.servers.len() > 1 || has_hash_tag(&settings.options) {
-        None
-    } else if masters::are_hidden(probe, &settings.options.key_prefix) {
-        Some(HiddenMasters::Proven)
-    } else if cluster_size > 1 {
-        masters::are_refused(probe).then_some(HiddenMasters::Proven)
-    } else {
-        (is_cluster && masters::are_refused(probe)).then_some(HiddenMasters::Possible)
+        return None;
     }
+    let hidden = match (masters::redirects(probe, &settings.options.key_prefix), cluster_size) {
+        (Some(true), _) | (_, 2..) => HiddenMasters::Proven,
+        (None, 0) if is_cluster => HiddenMasters::Possible,
+        // It is the only master, so locks need no list of others.
+        _ => return None,
+    };
+    masters::are_refused(probe).then_some(hidden)
 }
 
 /// After how many milliseconds the node's Sentinels take it for failed, if they tell.

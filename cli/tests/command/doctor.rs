@@ -352,6 +352,20 @@ fn the_ttl_that_a_job_needs_follows_from_the_settings_of_sentinel() {
 }
 
 #[test]
+fn the_only_master_of_a_cluster_is_healthy_for_a_user_who_may_not_list_the_members() {
+    let durable = |_| DURABLE.map(str::to_owned).to_vec();
+    let Some(cluster) = support::cluster_mode::configured_members(1, 0, durable) else { return };
+    let doctor = |url: &str| bare(&["--json", "doctor", url]).output().unwrap();
+    let usual = checks(&doctor(&cluster[0].url()));
+    for denied in ["-cluster|nodes", "-cluster"] {
+        let user = ["ACL", "SETUSER", "limited", "reset", "on", "nopass", "~*", "+@all", denied];
+        assert_eq!(cluster[0].cli(&user), "OK");
+        let output = doctor(&cluster[0].url().replace("redis://", "redis://limited@"));
+        assert_eq!((code(&output), &checks(&output)), (0, &usual), "{denied}: {output:?}");
+    }
+}
+
+#[test]
 fn the_ttl_that_a_job_needs_follows_from_the_settings_of_a_cluster() {
     let Some(cluster) = support::cluster_mode::members_with(1, 1) else { return };
     let said = stdout(&bare(&["doctor", &cluster[0].url()]).env("REDLOCK_TTL", "10s").output().unwrap());
