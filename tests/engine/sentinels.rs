@@ -64,18 +64,20 @@ fn a_slow_sentinel_gets_fewer_handshakes() {
 }
 
 #[test]
-fn a_load_balancer_soon_gets_to_replace_a_sentinel_that_keeps_naming_the_old_master() {
-    for (handshake_ms, delay_ms) in [(1, 3_600), (400, 5_600)] {
+fn load_balancers_get_to_replace_a_sentinel_that_keeps_naming_the_old_master() {
+    // With one host in the URL, the next attempt asks another Sentinel, however slow the first one is.
+    for (hosts, handshake_ms, delay_ms) in [(1, 1, 1_200), (1, 400, 1_700), (2, 1, 6_600), (2, 400, 8_000)] {
         for outage_ms in (500..8_000).step_by(700) {
             explore(1, move || {
                 let (cluster, sentinels) = without_master(2);
                 with_tls(&cluster[2], handshake_ms);
                 servers::name_master(cluster[3].port().into(), cluster[NEW].port().into());
-                let waiter = start_waiter(client_of(&sentinels[..1], ""), "job");
+                sentinels[1].lead_to(&cluster[2]);
+                let waiter = start_waiter(client_of(&sentinels[..hosts], ""), "job");
                 sleep(ms(outage_ms));
-                sentinels[0].lead_to(&cluster[3]);
+                sentinels.iter().for_each(|balancer| balancer.lead_to(&cluster[3]));
                 let waited = waiter.join().expect("no panic");
-                assert!(waited < ms(outage_ms + delay_ms), "{waited:?} after {outage_ms} ms");
+                assert!(waited < ms(outage_ms + delay_ms), "{waited:?} after {outage_ms} ms, with {hosts} hosts");
             });
         }
     }

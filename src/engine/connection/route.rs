@@ -179,6 +179,11 @@ impl Route {
         self.sentinels.is_none() && !self.has_met_cluster && self.place.is_none()
     }
 
+    /// Whether the URL lists more than one host.
+    pub(super) fn has_several_hosts(&self) -> bool {
+        self.names.len() > 1
+    }
+
     /// Whether a cluster says where the node is.
     pub(super) fn is_in_cluster(&self) -> bool {
         self.sentinels.is_none() && !self.is_direct()
@@ -243,7 +248,7 @@ impl Route {
             Some(members) => self.remember(members),
             // The URL lists several hosts, but the server is not in a cluster. The user probably meant the hosts as
             // independent nodes, so using only one of them would be unsafe.
-            None if self.names.len() > 1 && self.place.is_none() => {
+            None if self.has_several_hosts() && self.place.is_none() => {
                 return Err(Fault::new(FaultKind::Permanent, SEVERAL));
             }
             None => {}
