@@ -3,13 +3,14 @@
 use std::thread;
 
 use modelled::core::report::Status;
-use modelled::engine::{Error, LockRequest, Redlock};
+use modelled::engine::{Error, LockRequest, Options, Redlock};
 use modelled::explore::explore_long;
 use modelled::net::sys::below;
 use modelled::servers::{self, cluster};
 
 use super::{
-    PATIENCE_MS, assert_held, assert_survive, client, hold, name_on, names_on, sleep_ms, slot_of, try_lock, use_lock,
+    PATIENCE_MS, assert_held, assert_survive, client, client_with, hold, name_on, names_on, sleep_ms, slot_of,
+    try_lock, url, use_lock,
 };
 use crate::{SOON_MS, close, join, request, within};
 
@@ -156,6 +157,30 @@ fn an_importer_that_hangs_or_dies_is_named_and_ends_no_lease_of_the_source() {
             cluster::move_slot(slot_of(&names[1]), masters[0]);
             sleep_ms(PATIENCE_MS);
             close(handle, &[&names[0]]);
+        });
+    }
+}
+
+/// A release is followed by a question for waiters, which gets ASK once the key is gone. Nobody waits for that answer.
+#[test]
+fn a_pause_after_a_release_during_a_migration_fails_no_call() {
+    for (prefix, query, pause_ms) in
+        [("", "", 3_000), ("", "", 30_000), ("", "?timeout=100ms", 300), ("{t}", "?timeout=100ms", 300)]
+    {
+        explore_long(10, move || {
+            let masters = cluster::form(2);
+            let options = Options { key_prefix: prefix.into(), ..Options::default() };
+            let (handle, slot) = (client_with(&(url(masters[0]) + query), &options), slot_of(&format!("{prefix}job")));
+            let importer = masters[usize::from(cluster::owner(slot) == masters[0])];
+            let lease = handle.lock(&request("job")).expect("a free lock");
+            cluster::begin_migration(slot, importer);
+            lease.unlock().expect("a release");
+            sleep_ms(pause_ms);
+            if below(2) == 0 {
+                cluster::move_slot(slot, importer);
+            }
+            try_lock(&handle, "job").expect("a free lock").unlock().expect("a release");
+            close(handle, &[]);
         });
     }
 }
