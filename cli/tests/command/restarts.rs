@@ -100,6 +100,12 @@ fn a_job_that_stops_slowly_frees_its_lock_although_the_connection_breaks() {
 
 /// Returns a command whose attempt has set a key with a minimum hold time, and whose server was cut off before it replied.
 fn lose_grant(arguments: &[&str]) -> (Node, Proxy, Running) {
+    (0..5).find_map(|_| try_to_lose_grant(arguments)).expect("an attempt sets a key")
+}
+
+/// `None`: the machine was so busy that the command timed out before the cut. It cannot be given more time, because it
+/// waits for releases only with the default timeouts.
+fn try_to_lose_grant(arguments: &[&str]) -> Option<(Node, Proxy, Running)> {
     let server = Node::start(&[]);
     let proxy = Proxy::to(server.port());
     // Otherwise the pause would hold up the handshake, which tries this command.
@@ -108,15 +114,15 @@ fn lose_grant(arguments: &[&str]) -> (Node, Proxy, Running) {
     let mut command = isolated();
     command.args(["-S", &proxy.url()]).args(arguments);
     let running = Running::start(command);
-    assert!(wait_for(SOON, || server.cli(&["INFO", "clients"]).contains("blocked_clients:1")), "no attempt arrives");
+    wait_for(SOON, || server.cli(&["INFO", "clients"]).contains("blocked_clients:1")).then_some(())?;
     proxy.refuse_new(true);
     proxy.drop_to_server();
     proxy.drop_to_client();
     server.cli(&["CLIENT", "UNPAUSE"]);
-    assert!(wait_for(SOON, || server.get("job").is_some()), "the attempt sets no key");
+    server.get("job")?;
     proxy.reset_all();
     proxy.release();
-    (server, proxy, running)
+    Some((server, proxy, running))
 }
 
 #[test]
