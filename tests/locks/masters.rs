@@ -1,18 +1,18 @@
 //! A cluster of several masters as the only node, without a hash tag in the prefix: each lock is on the master of its slot.
 
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
 use redlock::core::report::Status;
 use redlock::engine::{Credentials, LockRequest, Options, Protocol, Redlock};
 
-use super::cluster_mode::{members, members_with, set_node_timeout};
+use super::cluster_mode::{fail_over, members};
 use super::credentials::{provided_with, rotate, with_provider};
 use super::replicas::confirming_with;
 use crate::behaviour::event_loop::{next_lease, submit};
 use crate::behaviour::kinds;
 use crate::locking::*;
-use support::cluster_mode::{join, move_slot};
+use support::cluster_mode::{join, members_with, move_slot};
 use support::{Cluster, Node, SOON, wait_for};
 
 /// A name for each of three masters, in their order. The slots are 3300, 7365 and 15495.
@@ -81,12 +81,13 @@ fn every_kind_of_lock_works_on_every_master() {
 fn a_master_gets_a_connection_when_it_is_first_needed() {
     let Some(cluster) = members(3) else { return };
     let connections = |node: &Node| node.client_list().len();
-    let before = connections(&cluster[2]);
+    // A connection of the fixture stays open for as long as a process that another test is starting has a copy of it.
+    assert!(wait_for(SOON, || connections(&cluster[2]) == 0));
     let handle = enter(&cluster);
     lock(&handle, NAMES[1]).unlock().expect("ours");
-    assert_eq!(connections(&cluster[2]), before);
+    assert_eq!(connections(&cluster[2]), 0);
     lock(&handle, NAMES[2]).unlock().expect("ours");
-    assert_eq!(connections(&cluster[2]), before + 1);
+    assert_eq!(connections(&cluster[2]), 1);
 }
 
 #[test]
@@ -185,25 +186,31 @@ fn a_lease_and_the_order_of_its_waiters_survive_the_move_of_their_slot() {
 #[test]
 fn no_call_fails_while_a_master_joins_and_leaves() {
     let Some(cluster) = members(3) else { return };
-    let [holder, worker] = [(); 2].map(|()| enter(&cluster));
+    let [holder, worker, idler] = [(); 3].map(|()| enter(&cluster));
     let lease = lock(&holder, NAMES[0]);
-    let is_over = AtomicBool::new(false);
+    let (is_over, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
     thread::scope(|scope| {
         let _end = OnDrop(|| is_over.store(true, SeqCst));
         scope.spawn(|| {
             while !is_over.load(SeqCst) {
                 lock(&worker, "{b}:free").unlock().expect("ours");
                 assert_taken(&worker, NAMES[0]);
+                rounds.fetch_add(1, SeqCst);
                 thread::sleep(std::time::Duration::from_millis(5));
             }
         });
         let added = join(&cluster);
         move_slot(NAMES[0], &cluster[0], &added);
         lease.extend(TTL_MS).expect("on a master that the handle did not know");
+        assert_taken(&idler, NAMES[0]);
         move_slot(NAMES[0], &added, &cluster[1]);
         lease.extend(TTL_MS).expect("on the second master");
+        // A request that is in flight when its server is killed may fail.
+        let begun = rounds.load(SeqCst);
+        assert!(wait_for(SOON, || rounds.load(SeqCst) > begun + 1), "the worker has stopped");
     });
-    // The master that had joined is gone.
+    // The master that had joined is gone, and one handle has not heard that its slot has left.
+    assert_taken(&idler, NAMES[0]);
     lease.unlock().expect("ours");
     lock(&worker, NAMES[0]).unlock().expect("ours");
 }
@@ -224,13 +231,9 @@ fn a_cluster_with_one_master_can_grow() {
 fn a_lease_survives_the_crash_of_its_master() {
     let Some(cluster) = members_with(3, 3) else { return };
     let (master, replica) = (&cluster[1], &cluster[4]);
-    master.await_replica();
     let handle = confirming_with(&cluster.urls()[..1], options());
     let lease = handle.lock(&request(NAMES[1], 20_000)).expect("free");
-    set_node_timeout(&cluster, "2000");
-    master.kill();
-    assert!(wait_for(2 * SOON, || replica.cli(&["INFO", "replication"]).contains("role:master")), "no failover");
-    set_node_timeout(&cluster, "60000");
+    fail_over(&cluster, master, replica);
     master.restart();
     assert!(wait_for(2 * SOON, || lease.extend(TTL_MS).is_ok()), "the replica has the lock: {lease:?}");
     assert_eq!(replica.get(NAMES[1]).as_deref(), Some(lease.token()));
@@ -240,7 +243,6 @@ fn a_lease_survives_the_crash_of_its_master() {
 #[test]
 fn the_replicas_of_a_lock_s_own_master_confirm_it() {
     let Some(cluster) = members_with(3, 2) else { return };
-    cluster.iter().take(2).for_each(Node::await_replica);
     let handle = confirming_with(&cluster.urls()[..1], options());
     for (name, replica) in NAMES.into_iter().zip(cluster.iter().skip(3)) {
         let _confirmed = handle.lock(&request(name, 20_000)).expect("its master has a replica");

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::nemesis::Fault;
 use crate::plan::{LIMITED, TAGGED_PREFIX, Topology};
-use support::cluster_mode::{members_with, move_slot};
+use support::cluster_mode::{members_with, move_slot, set_node_timeout};
 use support::rng::Rng;
 use support::{Cluster, Node, Sentinel, wait_for};
 
@@ -17,6 +17,9 @@ const SETTLING: Duration = Duration::from_secs(90);
 
 /// For so long a master that was replaced lives on beside its successor.
 const RIVALRY: Duration = Duration::from_secs(2);
+
+/// After this time, the members of a cluster take a silent one for dead.
+const NODE_TIMEOUT_MS: &str = "1500";
 
 /// The end of the keys that test whether a server takes writes.
 pub const PROBE_SUFFIX: &str = ":probe";
@@ -40,7 +43,9 @@ impl Replicated {
         let replicated = match topology {
             Topology::Masters => return None,
             Topology::TaggedCluster | Topology::Cluster => {
-                Replicated { servers: members_with(3, 3).expect("Redis 7 or later"), sentinel: None, probes }
+                let servers = members_with(3, 3).expect("Redis 7 or later");
+                set_node_timeout(&servers, NODE_TIMEOUT_MS);
+                Replicated { servers, sentinel: None, probes }
             }
             Topology::Sentinel => {
                 let start = |more: &[&str]| Node::start(&[&["--repl-diskless-sync-delay", "0"], more].concat());
@@ -111,6 +116,9 @@ impl Replicated {
                 master.kill();
                 takes_over();
                 master.restart();
+                if self.sentinel.is_none() {
+                    set_node_timeout(&self.servers, NODE_TIMEOUT_MS);
+                }
             }
             Fault::MasterStopped => {
                 master.stop();

@@ -42,10 +42,6 @@ impl Shards {
             skipped("the scenarios on a cluster, which need version 7 of the server");
             return None;
         };
-        for member in members.iter() {
-            // On a busy machine, the members must not take each other for dead.
-            assert_eq!(member.cli(&["CONFIG", "SET", "cluster-node-timeout", "600000"]), "OK");
-        }
         let shards = Shards { members, tls };
         for (tag, master) in ["{b}", "{c}", "{a}"].into_iter().zip(shards.members.iter()) {
             assert_eq!(shards.master_of(tag).port(), master.port());

@@ -5,7 +5,7 @@ use std::process::Output;
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use support::cluster_mode::configured_members;
+use support::cluster_mode::{begin_move, configured_members, detect_failure, finish_move, join, move_key, move_slot};
 use support::spawn::free_port;
 use support::tls::{Certificates, server_has_tls};
 use support::{Cluster, Node, SOON, wait_for};
@@ -80,36 +80,6 @@ fn one<'a>(severity: &str, servers: impl IntoIterator<Item = &'a Node>) -> Vec<(
     vec![(severity.to_owned(), addresses(servers))]
 }
 
-/// Adds a master without slots.
-fn join(cluster: &Cluster) -> Node {
-    let bus = free_port().to_string();
-    let added = Node::start(&["--cluster-enabled", "yes", "--cluster-node-timeout", "1500", "--cluster-port", &bus]);
-    cluster.iter().for_each(|member| set(member, &format!("CLUSTER MEET 127.0.0.1 {} {bus}", added.port())));
-    let ids: Vec<_> = cluster.iter().chain([&added]).map(|member| member.cli(&["CLUSTER", "MYID"])).collect();
-    let knows_all = |node: &Node| {
-        let members = node.cli(&["CLUSTER", "NODES"]);
-        ids.iter().all(|id| members.lines().any(|line| line.starts_with(id)))
-            && node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok")
-    };
-    assert!(wait_for(SOON, || cluster.iter().chain([&added]).all(knows_all)));
-    added
-}
-
-/// Begins to move the slot of a key, and moves that key. Returns the slot.
-fn begin_move(key: &str, from: &Node, to: &Node) -> String {
-    let (slot, id) = (from.cli(&["CLUSTER", "KEYSLOT", key]), |node: &Node| node.cli(&["CLUSTER", "MYID"]));
-    set(to, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(from)));
-    set(from, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(to)));
-    set(from, &format!("MIGRATE 127.0.0.1 {} {key} 0 30000", to.port()));
-    slot
-}
-
-fn finish_move(slot: &str, from: &Node, to: &Node) {
-    for node in [to, from] {
-        set(node, &format!("CLUSTER SETSLOT {slot} NODE {}", to.cli(&["CLUSTER", "MYID"])));
-    }
-}
-
 #[test]
 fn every_command_works_for_a_name_on_any_master() {
     let Some(cluster) = start(3, 0, "") else { return };
@@ -175,7 +145,8 @@ fn the_locks_of_all_masters_are_listed_whatever_braces_their_names_have() {
     // In the middle of a migration, the key is on a master that does not have its slot yet.
     let at = cluster.iter().position(|master| master.cli(&["EXISTS", "a}b"]) == "1").expect("it is held");
     let (from, to) = (&cluster[at], &cluster[(at + 1) % 3]);
-    let slot = begin_move("a}b", from, to);
+    begin_move("a}b", from, to);
+    move_key("a}b", from, to);
     for is_finished in [false, true] {
         let status = run(&url, "--json status");
         assert_eq!(each(&json(&status)["locks"], "name"), names);
@@ -185,15 +156,16 @@ fn the_locks_of_all_masters_are_listed_whatever_braces_their_names_have() {
         let moving = found(&run(&url, "--json doctor"), "moving-slot");
         assert_eq!(moving, if is_finished { vec![] } else { one("warning", [from, to]) });
         if !is_finished {
-            finish_move(&slot, from, to);
+            finish_move("a}b", from, to);
         }
     }
 
     // A new master is not searched until it has a slot.
     let added = join(&cluster);
-    let slot = begin_move("b", &cluster[0], &added);
+    begin_move("b", &cluster[0], &added);
+    move_key("b", &cluster[0], &added);
     let status = run(&url, "--json status");
-    assert!(code(&status) == 69 && stderr(&status).contains(&format!("slot {slot} is moving")), "{status:?}");
+    assert!(code(&status) == 69 && stderr(&status).contains("slot 3300 is moving"), "{status:?}");
     assert_eq!(json(&status)["complete"], false);
 }
 
@@ -231,6 +203,8 @@ fn a_master_that_hangs_or_is_dead_is_named_and_the_rest_is_shown() {
     failed.stop();
     check(&url);
     failed.kill();
+    let has_noticed = |member: &Node| member.cli(&["CLUSTER", "NODES"]).contains("master,fail ");
+    detect_failure(&cluster, || cluster.iter().take(2).all(has_noticed));
     check(&format!("{},{}", failed.url(), address(&cluster[1])));
 }
 
@@ -255,7 +229,7 @@ fn a_running_top_follows_a_new_master_and_a_failover() {
     await_update(&[]);
 
     let added = join(&cluster);
-    finish_move(&begin_move("c", &cluster[0], &added), &cluster[0], &added);
+    move_slot("c", &cluster[0], &added);
     await_update(&[&cluster[0], &added]);
 
     let knows_move = || cluster[1].cli(&["CLUSTER", "INFO"]).contains("cluster_size:2");
@@ -276,7 +250,9 @@ fn the_doctor_names_the_member_with_a_problem_and_says_common_things_once() {
     assert_eq!(said.matches("has only one replica").count(), 1, "{said}");
     assert!(said.contains("note: each master: has only one replica"), "{said}");
     assert!(cluster.iter().all(|member| said.contains(&format!(" {}: ", address(member)))), "{said}");
-    assert!(cluster.iter().all(|member| member.cli(&["DBSIZE"]) == "0"), "nothing is left behind");
+    let is_empty = |member: &Node| member.cli(&["DBSIZE"]) == "0";
+    assert!(cluster.iter().take(2).all(is_empty), "nothing is left behind");
+    assert!(wait_for(SOON, || cluster.iter().all(is_empty)), "the replicas follow");
 
     set(&cluster[0], "CONFIG SET min-replicas-to-write 2");
     set(&cluster[1], "CONFIG SET maxmemory 1");
@@ -284,6 +260,7 @@ fn the_doctor_names_the_member_with_a_problem_and_says_common_things_once() {
     cluster.iter().for_each(|member| set(member, "CONFIG SET appendonly no"));
     let flawed = doctor("--json ");
     let mut refusing: Vec<_> = found(&flawed, "refusal").into_iter().flat_map(|(_, servers)| servers).collect();
+    refusing.sort();
     refusing.dedup();
     assert_eq!(refusing, addresses(cluster.iter().take(2)), "each has been tried with a key of its own: {flawed:?}");
     assert_eq!(found(&flawed, "eviction"), one("warning", [&cluster[2]]));

@@ -368,6 +368,7 @@ fn the_only_master_of_a_cluster_is_healthy_for_a_user_who_may_not_list_the_membe
 #[test]
 fn the_ttl_that_a_job_needs_follows_from_the_settings_of_a_cluster() {
     let Some(cluster) = support::cluster_mode::members_with(1, 1) else { return };
+    support::cluster_mode::set_node_timeout(&cluster, "1500");
     let said = stdout(&bare(&["doctor", &cluster[0].url()]).env("REDLOCK_TTL", "10s").output().unwrap());
     assert!(said.contains("about 6 s (cluster-node-timeout 1500)") && said.contains("REDLOCK_TTL=23s"), "{said}");
 }
