@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use modelled::core::report::Status;
 use modelled::engine::{Canceller, Event, LockRequest, Redlock, Value};
@@ -16,6 +17,8 @@ use crate::{Holders, SOON_MS, close, join, request, within};
 
 /// Longer than a call takes that a migration refuses once, so that it tries again after the retry delay.
 const MOVING_MS: u64 = 400;
+/// How long a place in a lock's queue lasts unless it is renewed.
+const PLACE_MS: u64 = 2_000;
 
 #[test]
 fn a_call_that_is_cancelled_at_any_point_leaves_no_key() {
@@ -127,7 +130,11 @@ fn futures_of_two_clients_take_turns() {
             thread::spawn(move || {
                 for _ in 0..2 {
                     let call = handle.start_lock(&request("job")).expect("an open handle");
-                    let lease = within(2 * MOVING_MS, || shuttle::future::block_on(call)).expect("a lock");
+                    let begun = Instant::now();
+                    let lease = shuttle::future::block_on(call).expect("a lock");
+                    // If the cluster refuses a waiter's leaving, its place holds up the others until it expires.
+                    let limit_ms = 2 * MOVING_MS + PLACE_MS * cluster::refusals("TRYAGAIN").min(1);
+                    assert!(begun.elapsed() <= Duration::from_millis(limit_ms), "{:?}", begun.elapsed());
                     holders.begin(&lease);
                     stagger();
                     holders.end(&lease);

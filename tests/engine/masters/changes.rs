@@ -117,7 +117,8 @@ fn an_idle_client_finds_the_slots_of_a_drained_master_at_the_first_call() {
         drain();
         sleep_ms(60_000);
         names.iter().for_each(|name| use_lock(handle, name));
-        assert!(cluster::refusals("MOVED") <= 2, "each slot is learned by itself");
+        // A second name can be tried, and cleaned up, while the list of slots is on its way.
+        assert!(cluster::refusals("MOVED") <= 4, "each slot is learned by itself");
     });
 }
 

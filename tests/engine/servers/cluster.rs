@@ -204,7 +204,9 @@ impl Network {
                 let slot = slot::of(keys(&words).first()?);
                 self.note_use(slot);
                 let mut refusal = self.refusal(server, proxy, &words, is_asking)?;
-                if [TRYAGAIN, NON_LOCAL].contains(&refusal.as_str()) && self.hasten_move(slot) {
+                // An importer answers ASK if it has got the slot and begun to pass it on, all within one round trip.
+                let is_passed_on = is_asking && refusal.starts_with("ASK");
+                if (is_passed_on || [TRYAGAIN, NON_LOCAL].contains(&refusal.as_str())) && self.hasten_move(slot) {
                     refusal = self.refusal(server, proxy, &words, is_asking)?;
                 }
                 *self.cluster.refusals.entry(refusal.split(' ').next()?.to_owned()).or_default() += 1;
