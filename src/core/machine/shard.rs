@@ -48,6 +48,10 @@ impl Machine {
         let counters = self.nodes[0].counters;
         (self.nodes[0], self.cleared) = (Node::new(self.config.limits), NodeSet::EMPTY);
         (self.nodes[0].counters, self.nodes[0].is_shard) = (counters, true);
+        // The extension of a lease that its owner has freed has not left with its slot, and nothing else would end it.
+        for op in self.ops_that(|op| matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))) {
+            self.take_op(op);
+        }
     }
 
     pub(crate) fn timeouts(&self) -> &Timeouts {

@@ -143,7 +143,7 @@ impl Machine {
         Some(call)
     }
 
-    fn take_op(&mut self, id: OpId) -> Option<MovedCall> {
+    pub(super) fn take_op(&mut self, id: OpId) -> Option<MovedCall> {
         let due_mono_ns = self.timers.of(Sleeper::Op(id));
         self.timers.set(Sleeper::Op(id), None);
         Some(MovedCall { id, op: self.ops.remove(id)?, due_mono_ns })
