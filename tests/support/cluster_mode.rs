@@ -45,7 +45,8 @@ pub fn configured_members(count: u16, replicas: u16, arguments: impl Fn(usize) -
     let guests = if members.len() == 1 { masters } else { &masters[1..] };
     guests.iter().for_each(|master| meet(master, masters[0], &buses[0]));
     await_agreement(&members);
-    masters[..replicas.len()].iter().copied().for_each(await_confirmations);
+    // Unlike a write to a key, this one works on a master with any slots. There are no keys yet.
+    masters[..replicas.len()].iter().for_each(|master| master.await_replica_of(&[&[b"FLUSHALL"]], PATIENCE));
     Some(cluster)
 }
 
@@ -155,16 +156,6 @@ fn view(member: &Node) -> Vec<String> {
     let mut lines = Vec::from_iter(member.cli(&["CLUSTER", "NODES"]).lines().map(describe));
     lines.sort();
     lines
-}
-
-/// Like [`Node::await_replica`] for a master with any slots, which must have no keys yet.
-fn await_confirmations(master: &Node) {
-    let confirms = || {
-        let mut conn = master.connect();
-        conn.query(&[b"FLUSHALL"]).expect("a reply");
-        conn.query(&[b"WAIT", b"1", b"200"]).expect("a reply").int() == 1
-    };
-    assert!(wait_for(PATIENCE, || confirms() && confirms()), "no replica follows");
 }
 
 fn is_ready(member: &Node) -> bool {
