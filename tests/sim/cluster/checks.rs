@@ -67,11 +67,18 @@ pub struct Fate {
     pub is_ticket: bool,
     /// Another client has released it, and its owner does not know that.
     pub is_released_by_other: bool,
+    /// Another client has extended it by its token. Its owner repeats the release only for the TTL that it knows of.
+    pub is_extended_by_other: bool,
     /// The library does not promise to delete its key.
     pub may_stay: bool,
     /// A master has executed its release right after it had denied having the slot. The client has sent the release
     /// again by then, and is told that the key is gone.
     pub is_released_twice: bool,
+}
+
+/// The dummy write of `min_replicas` has a lease's token, but a TTL of one millisecond.
+fn is_dummy_write(request: &Request) -> bool {
+    matches!(request, Request::Grant { ttl_ms: 1, .. })
 }
 
 impl World {
@@ -197,8 +204,7 @@ impl World {
         match request {
             Request::Grant { token, how: How::Lock, .. } if is_done => {
                 let fate = self.fate(slot, TokenId::of(token));
-                // The dummy write of `min_replicas` has a lease's token, but a TTL of one millisecond.
-                if !matches!(request, Request::Grant { ttl_ms: 1, .. }) {
+                if !is_dummy_write(request) {
                     fate.granted_ns = now;
                 }
                 fate.wanted_until_ns = fate.wanted_until_ns.max(now + GRACE_NS);
@@ -222,6 +228,12 @@ impl World {
                 for (_, since_ns) in tickets.filter(|(its, _)| *its == TokenId::of(ticket)) {
                     since_ns.get_or_insert(now);
                 }
+                // The slot has left this master and returned while the request was on its way. The waiter may have left
+                // the queue on the other master by now, and then this place stays until it expires.
+                let ticket = TokenId::of(ticket);
+                let of = &self.clients[ticket.client];
+                let is_overtaken = of.slots[slot].link != of.link_to(self.conns[conn].master);
+                self.fate(slot, ticket).may_stay |= is_overtaken;
             }
             _ => {}
         }
@@ -233,7 +245,8 @@ impl World {
         let Some(slot) = key_of(request).map(|key| self.slot_of(key)) else { return };
         let known = &mut self.clients[client].slots[slot];
         known.sighted_until_ns = 0;
-        if known.link.is_some() {
+        // The router ends a chase only after a reply that something depends on.
+        if known.link.is_some() && !is_dummy_write(request) {
             known.pauses = 0;
         }
         let is_inconclusive = *reply == Reply::Remaining(Remaining::Absent)
@@ -413,7 +426,7 @@ impl World {
         let has_ended = self.clients[token.client].has_ended;
         let mut is_excused = fate.may_stay || fate.is_ticket && has_ended;
         if self.is_troubled(slot) {
-            is_excused |= fate.is_chosen || fate.is_ticket || has_ended;
+            is_excused |= fate.is_chosen || fate.is_ticket || fate.is_extended_by_other || has_ended;
             let calm_ns = (self.knobs.stormy_ns + FAULT_MAX_NS).max(self.slots[slot].circles_until_ns);
             until_ns = until_ns.max(calm_ns + RECOVERY_NS);
         }

@@ -156,6 +156,7 @@ impl World {
             0 => (Asked::Extend(holder), Call::Extend { lease, ttl_ms }),
             1 => {
                 client = self.any_client(client);
+                self.fate(slot, self.holders[holder].token).is_extended_by_other |= client != thread.0;
                 (Asked::Extend(holder), Call::ExtendToken { key, token, ttl_ms })
             }
             2 => (Asked::Inspect, Call::Inspect { key }),
