@@ -37,6 +37,9 @@ function tlsOf(s) {
   return s.tls && set({ ca: pem("ca"), cert: pem("cert"), key: pem("key"), passphrase: s.tls_key_password, rejectUnauthorized: s.tls_verify });
 }
 
+/** Without this, a cluster client of ioredis checks the certificate against an IP address. */
+const keepHostName = (/** @type {string} */ host, /** @type {Function} */ done) => done(null, host);
+
 /** Returns a function that builds a client, or nothing if the library has no such setting. @param {any} library */
 const withIoredis = (library) => (/** @type {Settings} */ s) => {
   const { host, port, path, db, username, password, sentinels } = s;
@@ -48,7 +51,8 @@ const withIoredis = (library) => (/** @type {Settings} */ s) => {
     return new (load(String("ioredis-mock")))(options);
   }
   if (s.kind === "cluster") {
-    return new library.Cluster(s.members, set({ redisOptions: options, natMap: s.address_map && {}, lazyConnect: true }));
+    const dnsLookup = s.tls && keepHostName;
+    return new library.Cluster(s.members, set({ redisOptions: options, natMap: s.address_map && {}, dnsLookup, lazyConnect: true }));
   }
   const all = { ...options, ...set({ sentinels, name: s.master, sentinelPassword: s.sentinel_password, role: s.role && "slave" }) };
   return s.url ? new library.Redis(s.url, all) : new library.Redis(all);
@@ -128,8 +132,8 @@ async function check(theirs, expect) {
 /** Clients change their settings while they connect. @param {any} theirs @param {Settings} expect */
 async function checkAfterUse(theirs, expect) {
   theirs.on("error", () => undefined);
-  await theirs.connect();
   try {
+    await theirs.connect();
     await theirs.get("any");
     await check(theirs, expect);
   } finally {
@@ -159,9 +163,8 @@ const lazy = (/** @type {object} */ options) => new ioredis.Redis({ lazyConnect:
 
 test("cluster_members_may_be_urls_and_ports", async () => {
   const port = values["cluster.port"];
-  const dnsLookup = (/** @type {string} */ host, /** @type {Function} */ done) => done(null, host);
   for (const member of [`redis://127.0.0.1:${port}`, `127.0.0.1:${port}`, port]) {
-    const theirs = new ioredis.Cluster([member], { lazyConnect: true, dnsLookup, redisOptions: { password, keyPrefix: "k:" } });
+    const theirs = new ioredis.Cluster([member], { lazyConnect: true, dnsLookup: keepHostName, redisOptions: { password, keyPrefix: "k:" } });
     await check(theirs, { server: "cluster", key_prefix: "k:" });
   }
   await check(redis.createCluster({ rootNodes: [{ url: `redis://127.0.0.1:${port}` }], defaults: { password } }), { server: "cluster" });
