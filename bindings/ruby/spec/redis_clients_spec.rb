@@ -50,8 +50,10 @@ module RedisClients
     end
 
     # A client learns addresses with its first command. Returns false if it cannot send one: redis-rb 4 reads no certificate file.
+    # With redis-rb 6, a cluster client speaks TLS to the plain ports of members that have both.
     def use(server, settings)
       return false if Hash === server || (settings[:tls_cert_file] && !REDIS_CLIENT)
+      return false if settings[:members] && settings[:tls] && Redis::VERSION.to_i >= 6
 
       case server
       when ConnectionPool then server.with { |client| use(client, settings) }
@@ -197,6 +199,15 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     cluster = REDIS_CLIENT ? Redis::Cluster.new(nodes: [member], password: value("password")) : Redis.new(cluster: [member], password: value("password"))
     [Redis.new(url: url), ConnectionPool.new { Redis.new(url: url) }, { url: url, db: 1 }, cluster].each do |server|
       expect { connect(server).try_lock(fresh) }.to raise_error(Redlock::FFI::NoQuorumError, /replica/)
+    end
+  end
+
+  it "may be a cluster client whose members are down", if: REDIS_CLIENT do
+    member = "redis://127.0.0.1:#{value('closed_port')}"
+    cluster = Redis::Cluster.new(nodes: [member])
+    [cluster, ConnectionPool.new { cluster }, RedisClient.cluster(nodes: [member]).new_pool].each do |server|
+      expect(nodes(server)).to eq [member]
+      expect { Redlock::Client.new([server]) }.not_to raise_error
     end
   end
 
