@@ -209,6 +209,9 @@ impl Network {
                 if (is_passed_on || [TRYAGAIN, NON_LOCAL].contains(&refusal.as_str())) && self.hasten_move(slot) {
                     refusal = self.refusal(server, proxy, &words, is_asking)?;
                 }
+                if refusal.starts_with("MOVED") {
+                    self.note_denial(server, slot);
+                }
                 *self.cluster.refusals.entry(refusal.split(' ').next()?.to_owned()).or_default() += 1;
                 Answer::Error(refusal)
             }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::virtual_time;
 
-use super::{Network, with};
+use super::{LATENCY_NS, Network, with};
 use crate::core::slot::HashSlot;
 use crate::net::sys::below;
 
@@ -17,9 +17,17 @@ const MOVE_ONE_IN: u64 = 3;
 const DELAY_BITS: u64 = 30;
 const STEP_BITS: u64 = 22;
 
-/// The moves that are planned or in progress.
+/// After a master has answered MOVED, the slot does not come to it for a round trip. Otherwise it could execute a release
+/// that the client is already repeating, and the call would report a lost lock. The simulator covers that known limit.
+const DENIAL_NS: u64 = 2 * LATENCY_NS;
+
 #[derive(Debug, Default)]
-pub(super) struct Resharding(BTreeMap<HashSlot, Move>);
+pub(super) struct Resharding {
+    /// The moves that are planned or in progress.
+    moves: BTreeMap<HashSlot, Move>,
+    /// When each server last answered MOVED for a slot.
+    denials_ns: BTreeMap<(usize, HashSlot), u64>,
+}
 
 #[derive(Debug, Clone, Copy)]
 struct Move {
@@ -50,7 +58,7 @@ fn plan(slot: HashSlot, bits: u64) {
 impl Network {
     /// Records that a request for the slot has arrived.
     pub(super) fn note_use(&mut self, slot: HashSlot) {
-        let Some(Resharding(moves)) = &mut self.resharding else { return };
+        let Some(Resharding { moves, .. }) = &mut self.resharding else { return };
         if !moves.contains_key(&slot) && below(MOVE_ONE_IN) == 0 {
             let others: Vec<_> = self.cluster.members.keys().filter(|&&it| it != self.cluster.owner(slot)).collect();
             moves.insert(slot, Move { to: *others[below(others.len() as u64) as usize], next: Step::Begin });
@@ -58,9 +66,16 @@ impl Network {
         }
     }
 
+    /// Records that the server has answered MOVED for the slot.
+    pub(super) fn note_denial(&mut self, server: usize, slot: HashSlot) {
+        if let Some(resharding) = &mut self.resharding {
+            resharding.denials_ns.insert((server, slot), virtual_time::now_ns());
+        }
+    }
+
     /// Completes the move of the slot at once. Returns false if there is none.
     pub(super) fn hasten_move(&mut self, slot: HashSlot) -> bool {
-        let Some(planned) = self.resharding.as_mut().and_then(|it| it.0.get_mut(&slot)) else { return false };
+        let Some(planned) = self.resharding.as_mut().and_then(|it| it.moves.get_mut(&slot)) else { return false };
         planned.next = Step::TellAll;
         let to = planned.to;
         self.move_slot(slot, to);
@@ -68,9 +83,11 @@ impl Network {
     }
 
     fn continue_move(&mut self, slot: HashSlot) {
-        let Some(Move { to, next }) = self.resharding.as_mut().and_then(|it| it.0.remove(&slot)) else { return };
+        let Some(Move { to, next }) = self.resharding.as_mut().and_then(|it| it.moves.remove(&slot)) else { return };
         let from = self.cluster.owner(slot);
+        let denial_ns = self.resharding.as_ref().and_then(|it| it.denials_ns.get(&(to, slot)).copied());
         let next = match next {
+            _ if denial_ns.is_some_and(|denial_ns| virtual_time::now_ns() < denial_ns + DENIAL_NS) => next,
             Step::Begin if [from, to].iter().any(|&it| !self.nodes[it].is_up || self.nodes[it].is_paused) => return,
             Step::Begin if below(2) == 0 => return self.move_slot(slot, to),
             Step::Begin => {
@@ -88,7 +105,7 @@ impl Network {
             }
             Step::TellAll => return self.move_slot(slot, to),
         };
-        self.resharding.get_or_insert_default().0.insert(slot, Move { to, next });
+        self.resharding.get_or_insert_default().moves.insert(slot, Move { to, next });
         plan(slot, STEP_BITS);
     }
 }
