@@ -90,8 +90,8 @@ fn waiters_whose_tracking_is_switched_off_in_the_middle_of_a_wait_win() {
         let took = pushes::hand_over(&holder, &waiter, "untracked", || {
             for (node, proxy) in cluster.iter().zip(&proxies).take(switched_off) {
                 assert_eq!(tracked(node, "waiter"), 1);
-                proxy.execute_unseen(b"*3\r\n$6\r\nCLIENT\r\n$8\r\nTRACKING\r\n$3\r\nOFF\r\n", b"+OK\r\n");
-                assert_eq!(tracked(node, "waiter"), 0);
+                proxy.execute_unseen(b"*3\r\n$6\r\nCLIENT\r\n$8\r\nTRACKING\r\n$3\r\nOFF\r\n");
+                assert!(wait_for(SOON, || tracked(node, "waiter") == 0), "tracking stays on");
             }
         });
         println!("off on {switched_off} of 3: {took:?}");

@@ -26,7 +26,6 @@ struct Direction {
     drops_pushes: AtomicBool,
     hates: Mutex<Vec<&'static str>>,
     bytes: AtomicU64,
-    dropped_bytes: AtomicU64,
     injected: Mutex<Injected>,
 }
 
@@ -158,16 +157,10 @@ impl Proxy {
         inject(&self.shared.to_client, bytes);
     }
 
-    /// Makes the server execute a command on every connection as if the client had sent it, and hides the answer, which
-    /// must be `answer`, from the client. Only for connections without requests in flight, because all other data
-    /// received in the meantime is discarded.
-    pub fn execute_unseen(&self, command: &[u8], answer: &[u8]) {
-        let dropped_bytes = || self.shared.to_client.dropped_bytes.load(SeqCst);
-        let all = dropped_bytes() + (self.open() * answer.len()) as u64;
-        self.drop_to_client();
-        inject(&self.shared.to_server, command);
-        assert!(wait_for(SOON, || dropped_bytes() >= all), "no answer");
-        self.shared.to_client.is_dropped.store(false, SeqCst);
+    /// Makes the server execute a command on every connection as if the client had sent it, but without an answer. It
+    /// returns at once.
+    pub fn execute_unseen(&self, command: &[u8]) {
+        inject(&self.shared.to_server, &[b"CLIENT REPLY SKIP\r\n", command].concat());
     }
 
     /// Resets (RST) every connection on both sides and discards held data. When this returns, the connections are
@@ -336,7 +329,7 @@ fn pump(
                         held.push_back((due, bytes));
                     }
                 }
-                Ok(count) => drop(direction.dropped_bytes.fetch_add(count as u64, SeqCst)),
+                Ok(_) => {}
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 Err(_) => ending = Some(Ending::Reset),
             }
