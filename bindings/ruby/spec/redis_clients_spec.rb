@@ -205,7 +205,8 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
   it "may be a cluster client whose members are down", if: REDIS_CLIENT do
     member = "redis://127.0.0.1:#{value('closed_port')}"
     cluster = Redis::Cluster.new(nodes: [member])
-    [cluster, ConnectionPool.new { cluster }, RedisClient.cluster(nodes: [member]).new_pool].each do |server|
+    config = RedisClient.cluster(nodes: [member])
+    [cluster, ConnectionPool.new { cluster }, config.new_pool, ConnectionPool::Wrapper.new { config.new_client }].each do |server|
       expect(nodes(server)).to eq [member]
       expect { Redlock::Client.new([server]) }.not_to raise_error
     end
