@@ -95,7 +95,8 @@ fn a_job_with_its_own_handler_gets_signals_that_the_caller_ignores() {
         return;
     }
     let cluster = Cluster::start(1);
-    let handler = "$SIG{QUIT} = sub { exit 4 }; $| = 1; print 1; sleep 30";
+    // Perl defers its handlers, so a signal that arrives just before a sleep is only handled after it.
+    let handler = "$SIG{QUIT} = sub { exit 4 }; $| = 1; print 1; sleep 1 for 1..30";
     let inner = redlock(&cluster, &["run", &resource("job"), "perl", "-e", handler]);
     let mut command = std::process::Command::new("env");
     command.arg("--ignore-signal=QUIT").arg(inner.get_program()).args(inner.get_args());
