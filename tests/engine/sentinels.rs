@@ -36,7 +36,7 @@ fn client_of(sentinels: &[Proxy], query: &str) -> Redlock {
 
 #[test]
 fn quick_sentinels_get_a_handshake_for_every_third_question() {
-    for (count, query) in [(1, ""), (3, ""), (3, "?connect_timeout=300ms")] {
+    for (count, query) in [(2, ""), (3, ""), (3, "?connect_timeout=300ms")] {
         explore(3, move || {
             let (cluster, sentinels) = without_master(count);
             let handle = client_of(&sentinels, query);
@@ -51,13 +51,25 @@ fn quick_sentinels_get_a_handshake_for_every_third_question() {
 }
 
 #[test]
-fn a_slow_sentinel_gets_fewer_handshakes() {
+fn behind_one_address_a_sentinel_that_names_the_wrong_master_is_asked_only_once() {
     explore(3, || {
-        let (cluster, sentinels) = without_master(1);
-        with_tls(&cluster[2], 1_500);
+        let (cluster, sentinels) = without_master(2);
+        servers::name_master(cluster[3].port().into(), cluster[NEW].port().into());
+        let handle = client_of(&sentinels[..1], "");
+        handle.wait_ready(100, None).expect_err("the first Sentinel names a dead master");
+        sentinels[0].lead_to(&cluster[3]);
+        handle.wait_ready(200, None).expect("the load balancer has chosen another Sentinel");
+    });
+}
+
+#[test]
+fn slow_sentinels_get_fewer_handshakes() {
+    explore(3, || {
+        let (cluster, sentinels) = without_master(2);
+        cluster.iter().skip(2).for_each(|sentinel| _ = with_tls(sentinel, 1_500));
         let waiter = start_waiter(client_of(&sentinels, ""), "job");
         sleep(ms(60_000));
-        assert_eq!(servers::handshakes(), 4);
+        assert_eq!(servers::handshakes(), 8);
         name_master(&cluster, NEW);
         waiter.join().expect("no panic");
     });
@@ -104,19 +116,19 @@ fn an_answer_that_has_waited_on_a_kept_connection_is_not_believed() {
 fn a_connection_to_a_sentinel_is_replaced_if_it_ends_or_falls_silent() {
     for (is_silent, delay_ms) in [(false, 1_100), (true, 3_100)] {
         explore(5, move || {
-            let (cluster, sentinels) = without_master(1);
+            let (cluster, sentinels) = without_master(2);
             let waiter = start_waiter(client_of(&sentinels, ""), "job");
-            sleep(ms(5_000));
+            sleep(ms(3_000));
             if is_silent {
-                sentinels[0].drop_to_server();
+                sentinels.iter().for_each(Proxy::drop_to_server);
                 sleep(ms(1_100));
             } else {
-                lead_nowhere(&sentinels[0]);
+                sentinels.iter().for_each(lead_nowhere);
             }
-            sentinels[0].release();
+            sentinels.iter().for_each(Proxy::release);
             name_master(&cluster, NEW);
             let waited = waiter.join().expect("no panic");
-            assert!(waited < ms(5_000 + u64::from(is_silent) * 1_100 + delay_ms), "{waited:?}");
+            assert!(waited < ms(3_000 + u64::from(is_silent) * 1_100 + delay_ms), "{waited:?}");
         });
     }
 }
