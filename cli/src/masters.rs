@@ -146,14 +146,7 @@ pub fn ask(client: &Client, probe: &mut Probe) -> Answer<Report> {
     let view = client.cluster_view(&answer).map_err(|error| error.message.clone())?;
     let own = view.masters.iter().find(|master| master.id == view.own_id);
     let slots = own.map(|master| master.slots.clone()).unwrap_or_default();
-    Ok(Report { view, share: Share { slots, moving: answer.split_whitespace().filter_map(moving_slot).collect() } })
-}
-
-/// Parses `[93->-ID]` or `[93-<-ID]`, which a server lists only for itself.
-fn moving_slot(word: &str) -> Option<(HashSlot, String)> {
-    let inner = word.strip_prefix('[')?.strip_suffix(']')?;
-    let (slot, id) = inner.split_once("->-").or_else(|| inner.split_once("-<-"))?;
-    Some((slot.parse().ok()?, id.to_owned()))
+    Ok(Report { share: Share { slots, moving: view.open_slots.iter().cloned().collect() }, view })
 }
 
 impl Master {

@@ -22,8 +22,8 @@ pub(super) struct Master {
     pub(super) machine: Machine,
     /// Its host and port, for messages.
     pub(super) address: Box<str>,
-    /// A slot has arrived since the host last asked this master for its slots.
-    pub(super) has_arrivals: bool,
+    /// A slot has arrived since the host last asked this master for the topology, so the answer may predate that move.
+    pub(super) is_refresh_stale: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -49,7 +49,7 @@ pub(super) struct Cluster {
 
 impl Master {
     pub(super) fn new(machine: Machine) -> Master {
-        Master { machine, address: Box::default(), has_arrivals: false }
+        Master { machine, address: Box::default(), is_refresh_stale: false }
     }
 }
 
@@ -177,10 +177,6 @@ impl Cluster {
             (!machine.is_connected(0), !have_slots[number], machine.concern(now), !machine.is_connecting())
         };
         self.masters.iter().enumerate().min_by_key(rank).map_or(0, |(number, _)| number)
-    }
-
-    pub(super) fn has_slots(&self, master: LinkId) -> bool {
-        self.last_slot(master).is_some()
     }
 
     /// One of the master's slots, which may be waiting to be tried there.

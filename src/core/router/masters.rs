@@ -1,13 +1,11 @@
-//! The methods through which a host tells the router what it has learned of a cluster's masters and their slots. Without
+//! The steps from which `assignment.rs` builds its decisions, and which a host or a test needs too. Without
 //! [`Router::begin_cluster`], they do nothing.
 
 use super::calls::LinkId;
 use super::cluster::{Cluster, ROOM};
-use super::moves::Redirection;
 use super::{Machines, Router};
 use crate::core::config::Config;
 use crate::core::machine::{Context, Machine};
-use crate::core::request::ServerInfo;
 use crate::core::slot::{self, HashSlot};
 
 impl Router {
@@ -29,7 +27,7 @@ impl Router {
         Some(cluster)
     }
 
-    fn cluster_mut(&mut self) -> Option<&mut Cluster> {
+    pub(super) fn cluster_mut(&mut self) -> Option<&mut Cluster> {
         let Machines::Cluster(cluster) = &mut self.0 else { return None };
         Some(cluster)
     }
@@ -58,48 +56,20 @@ impl Router {
         self.cluster()?.last_slot(master)
     }
 
-    /// Handles a redirection, in place of `Input::Reply`. If it names no known master, the machine of `from` closes its
-    /// connection gracefully, and the slot's requests wait for the next one.
-    pub fn redirected(&mut self, cx: &mut Context<'_>, from: LinkId, redirection: Redirection) {
-        if let Some(cluster) = self.cluster_mut() {
-            cluster.redirected(cx, from, redirection);
-        }
-    }
-
     /// Gives `slots`, which belong to `from` and are in ascending order, to the master `to`. Either `from` has no connection,
     /// or its latest reply says that it has lost them. Unless the move `is_intact`, it counts as a restart.
     pub fn move_slots(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slots: &[HashSlot], is_intact: bool) {
         if let Some(cluster) = self.cluster_mut() {
             debug_assert!(slots.is_sorted() && slots.iter().all(|&slot| cluster.owner(slot) == from));
-            cluster.follow_map(cx, from, to, slots, is_intact);
+            cluster.move_listed_slots(cx, from, to, slots, is_intact);
         }
     }
 
-    /// Whether the slots that a master has lost since its last connection have all their keys. `info` describes the server
-    /// that is the master now, if that has reported the loss itself.
-    #[must_use]
-    pub fn is_intact(&self, master: LinkId, info: Option<&ServerInfo>) -> bool {
-        self.at(master).0.is_intact(info)
-    }
-
-    /// Records that the host is asking a connected master for its slots.
-    pub fn begin_survey(&mut self, master: LinkId) {
+    /// Records that the host is asking a connected master for the topology.
+    pub fn begin_refresh(&mut self, master: LinkId) {
         if let Some(cluster) = self.cluster_mut() {
-            cluster.masters[master].has_arrivals = false;
+            cluster.masters[master].is_refresh_stale = false;
         }
-    }
-
-    /// Whether the answer to that question can be believed. It cannot if a slot has arrived in the meantime, because the
-    /// answer may be older than that move.
-    #[must_use]
-    pub fn is_survey_current(&self, master: LinkId) -> bool {
-        self.cluster().is_some_and(|cluster| !cluster.masters[master].has_arrivals)
-    }
-
-    /// Whether the master has no slots, and no request that is unanswered or yet to be sent.
-    #[must_use]
-    pub fn is_unused(&self, master: LinkId) -> bool {
-        self.cluster().is_some_and(|cluster| cluster.masters[master].machine.is_idle() && !cluster.has_slots(master))
     }
 
     /// Forgets the server of a master without slots, whose link the host has closed. The number can then be used for

@@ -5,7 +5,7 @@
 //! and moves a slot's leases and calls when the cluster moves the slot (`moves.rs`).
 //!
 //! Most methods have the names of those of [`Machine`]. This file has those that pick one machine, `combined.rs` those that
-//! ask all, and `masters.rs` those through which the host says which master has which slots.
+//! ask all, and `assignment.rs` those through which the host passes on what the cluster says about its slots.
 #![allow(missing_docs, reason = "the items mirror those of `Machine` and `operation.rs`")]
 
 use self::calls::recast;
@@ -20,10 +20,12 @@ use crate::core::report::{Failure, Status};
 use crate::core::request::{Bytes, NodeId};
 use crate::core::time::Now;
 
+pub use self::assignment::{LinkStep, MasterLink, Redirect};
 pub use self::calls::{Action, Answer, Call, CallId, Emitted, HoldId, LinkId};
 pub use self::links::{LinkSet, MASTERS_MAX};
-pub use self::moves::Redirection;
+pub use self::topology::{Member, ServerAddress, SoughtMaster, Topology};
 
+mod assignment;
 mod calls;
 mod chases;
 mod cluster;
@@ -35,6 +37,7 @@ mod moves;
 mod naming;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 /// The state machines of a handle.
 #[derive(Debug, Clone)]

@@ -17,18 +17,6 @@ use crate::core::slot::{HASH_SLOTS, HashSlot};
 /// A handshake that moves at most this many slots counts as a redirection of each.
 const CHASED_SLOTS_MAX: usize = 64;
 
-/// The answer MOVED, or another one that says that the server does not have the slot.
-#[derive(Debug, Clone)]
-pub struct Redirection {
-    pub slot: HashSlot,
-    /// The master that the answer names. `None` if it names a server without a link, or none.
-    pub to: Option<LinkId>,
-    /// The request had several commands, and an earlier one was executed.
-    pub is_partial: bool,
-    /// What the server has said.
-    pub text: Box<str>,
-}
-
 impl Cluster {
     /// Adds a master without slots, and returns its number. `None` if there are [`MASTERS_MAX`] already.
     pub(super) fn add_master(&mut self) -> Option<LinkId> {
@@ -38,9 +26,18 @@ impl Cluster {
         })
     }
 
-    /// Handles a redirection in place of the reply to the oldest request of the master `from`.
-    pub(super) fn redirected(&mut self, cx: &mut Context<'_>, from: LinkId, redirection: Redirection) {
-        let Redirection { slot, to, is_partial, text } = redirection;
+    /// Handles a redirection in place of the reply to the oldest request of the master `from`. If it names no known master
+    /// `to`, the machine of `from` closes its connection gracefully, and the slot's requests wait for the next one.
+    /// `is_partial`: the request had several commands, and an earlier one was executed.
+    pub(super) fn redirected(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        slot: HashSlot,
+        to: Option<LinkId>,
+        text: Box<str>,
+        is_partial: bool,
+    ) {
         let fault = Fault::new(FaultKind::Refused, text).because(Cause::Moved);
         let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
         self.machine(from).note_redirection();
@@ -63,7 +60,7 @@ impl Cluster {
 
     /// Moves slots as a master's list of slots says. Two masters without other slots can pass one back and forth by their
     /// handshakes alone, and no request ever gets a MOVED.
-    pub(super) fn follow_map(
+    pub(super) fn move_listed_slots(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
@@ -139,7 +136,7 @@ impl Cluster {
     ) {
         slots.iter().for_each(|&slot| self.owners[usize::from(slot)] = to as u8);
         if let Some(master) = self.masters.get_mut(to) {
-            master.has_arrivals = true;
+            master.is_refresh_stale = true;
         }
         let departure = Departure { is_intact, redirection, ..self.departure(from, slots) };
         self.hand_over(cx, from, to, departure);

@@ -1,7 +1,7 @@
 //! Adds a master's address to messages. To a caller, the whole cluster is node 1, and its URL may name another master.
 
 use crate::core::report::{Failure, Outcome};
-use crate::core::request::FAULT_TEXT_MAX;
+use crate::core::request::shortened;
 
 /// Puts the address before a text that does not have it yet.
 pub(super) fn name_in_text(text: &mut Box<str>, address: &str) {
@@ -9,11 +9,7 @@ pub(super) fn name_in_text(text: &mut Box<str>, address: &str) {
         .match_indices(address)
         .any(|(at, _)| !text[at + address.len()..].starts_with(|next: char| next.is_ascii_digit()));
     if !address.is_empty() && !is_named {
-        let mut named = format!("master {address}: {text}");
-        while named.len() > FAULT_TEXT_MAX {
-            named.pop();
-        }
-        *text = named.into();
+        *text = shortened(format!("master {address}: {text}"));
     }
 }
 

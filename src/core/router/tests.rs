@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Action, Answer, Call, CallId, HoldId, LinkId, Redirection, Router};
+use super::{Action, Answer, Call, CallId, HoldId, LinkId, Router};
 use crate::core::claim::Wish;
 use crate::core::config::{Config, Patience};
 use crate::core::entropy::Entropy;
@@ -138,8 +138,16 @@ impl Scripted {
         while let Some(from) = (0..2).find(|&master| !self.asked[master].is_empty()) {
             let request = self.asked[from].pop_front().expect("it was asked");
             let slot = slot::of(request.key().expect("it is about a lock"));
-            let redirection = Redirection { slot, to: Some(1 - from), is_partial: false, text: "MOVED".into() };
-            self.with(|router, cx| router.redirected(cx, from, redirection));
+            self.with(|router, cx| {
+                router.cluster_mut().expect("a cluster").redirected(
+                    cx,
+                    from,
+                    slot,
+                    Some(1 - from),
+                    "MOVED".into(),
+                    false,
+                );
+            });
         }
     }
 

@@ -37,6 +37,8 @@ pub struct MasterContact {
 pub struct ClusterView {
     /// The id of the member that has answered.
     pub own_id: String,
+    /// The slots that this member is migrating or importing, each with the id of the other master.
+    pub open_slots: Vec<(HashSlot, String)>,
     /// The masters that have slots.
     pub masters: Vec<ListedMaster>,
     /// If the member is a master: its replicas, including those that have failed.

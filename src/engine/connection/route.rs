@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::core::request::{FAULT_TEXT_MAX, Fault, FaultKind, ServerInfo};
+use crate::core::request::{Fault, FaultKind, ServerInfo, shortened};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::stream::Endpoint;
 use crate::net::tls::TlsContext;
@@ -36,7 +36,7 @@ pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 pub(super) struct Seed {
     host: String,
     port: u16,
-    endpoint: Arc<Endpoint>,
+    pub(super) endpoint: Arc<Endpoint>,
 }
 
 impl Seed {
@@ -46,6 +46,15 @@ impl Seed {
 
     pub(super) fn unix(endpoint: Endpoint) -> Seed {
         Seed { host: "localhost".to_owned(), port: 0, endpoint: Arc::new(endpoint) }
+    }
+
+    /// The host and port, for messages.
+    pub(super) fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    fn is_at(&self, other: &Seed) -> bool {
+        self.host == other.host && self.port == other.port
     }
 }
 
@@ -86,10 +95,11 @@ pub(super) struct Route {
     has_met_master: bool,
     has_met_cluster: bool,
     /// Where the cluster last said that this master is.
-    pub(super) home: Option<ServerAddress>,
-    /// The current connection attempt goes to `home`, which may be outdated.
-    is_guess: bool,
-    is_among_masters: bool,
+    pub(super) last_address: Option<ServerAddress>,
+    /// The current connection attempt goes to `last_address`, which may be outdated.
+    is_at_last_address: bool,
+    /// The route is for one of several masters.
+    is_routed: bool,
 }
 
 impl Route {
@@ -111,9 +121,9 @@ impl Route {
             replica_since_mono_ns: None,
             has_met_master: false,
             has_met_cluster: false,
-            home: None,
-            is_guess: false,
-            is_among_masters: false,
+            last_address: None,
+            is_at_last_address: false,
+            is_routed: false,
         }
     }
 
@@ -124,21 +134,15 @@ impl Route {
     }
 
     /// Lets the next connection to one of several masters try its last address, and the URL at once if that fails.
-    pub(super) fn go_home(&mut self) {
-        (self.hops, self.place, self.next, self.is_among_masters) = (0, None, None, true);
-        self.is_guess = self.home.clone().is_some_and(|home| self.send_on(home, 0).is_ok());
-    }
-
-    /// The last address of this master as text, and the endpoint for it.
-    pub(super) fn home_endpoint(&self) -> Option<(String, Arc<Endpoint>)> {
-        let (host, port) = self.address_of(self.home.clone()?);
-        let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
-        Some((format!("{host}:{port}"), endpoint))
+    pub(super) fn try_last_address(&mut self) {
+        (self.hops, self.place, self.next, self.is_routed) = (0, None, None, true);
+        self.is_at_last_address =
+            self.last_address.clone().is_some_and(|last_address| self.send_on(last_address, 0).is_ok());
     }
 
     /// Records the members of a cluster of several masters that a server has listed before it sent the client on, unless
     /// some are known. The first master may never be reached, and the others must not depend on the URL alone.
-    pub(super) fn know_of(&mut self, members: Vec<ServerAddress>) {
+    pub(super) fn remember_first_members(&mut self, members: Vec<ServerAddress>) {
         if self.seeds.len() == self.names.len() {
             self.remember(members);
         }
@@ -146,11 +150,10 @@ impl Route {
 
     /// Makes `master` the first of the members to ask, unless it is among them. Those that the route has learned may all have
     /// left the cluster since.
-    pub(super) fn hear_of(&mut self, master: ServerAddress) {
-        let ((host, port), own) = (self.address_of(master), self.names.len());
-        if !self.seeds.iter().any(|seed| seed.host == host && seed.port == port) {
-            let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
-            self.seeds.insert(own, Seed { host, port, endpoint });
+    pub(super) fn remember_member(&mut self, master: ServerAddress) {
+        let (new, own) = (self.seed_at(&master), self.names.len());
+        if !self.seeds.iter().any(|seed| seed.is_at(&new)) {
+            self.seeds.insert(own, new);
             self.seeds.truncate(own + MEMBERS_MAX);
         }
     }
@@ -168,7 +171,7 @@ impl Route {
             return next;
         }
         self.hops = 0;
-        (self.place, self.is_guess) = (None, false);
+        (self.place, self.is_at_last_address) = (None, false);
         self.master_for_s = 0;
         self.last = self.current;
         Arc::clone(&self.seeds[self.last].endpoint)
@@ -202,13 +205,13 @@ impl Route {
         if self.hops > HOPS_MAX {
             return Err(Fault::new(FaultKind::Refused, "the servers of the cluster redirect the client in a loop"));
         }
-        let (host, port) = self.address_of(place);
+        let Seed { host, port, endpoint } = self.seed_at(&place);
         if self.sentinel_login().is_some() {
             self.failed = 0;
             self.current = (self.current + 1) % self.seeds.len();
         }
         self.master_for_s = master_for_s;
-        self.next = Some(Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names)));
+        self.next = Some(endpoint);
         self.place = Some((host, port));
         Ok(())
     }
@@ -216,19 +219,18 @@ impl Route {
     /// Returns a route that leads only to `place`, the cluster server that an ASK redirection names. The connection to
     /// that server uses this route's TLS settings.
     pub(super) fn for_importer(&self, place: ServerAddress) -> Route {
-        let (host, port) = self.address_of(place);
-        let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
-        Route::through(vec![Seed { host, port, endpoint }], None)
+        Route::through(vec![self.seed_at(&place)], None)
     }
 
     /// Returns the host and port to dial for `place`, an address that a Sentinel or cluster server has reported. An
     /// empty host stands for the host of the reporting server. If `place` has both a host name and an IP address, the
     /// name is chosen if the client reached the reporting server by name, because TLS certificates may require names.
-    fn address_of(&self, place: ServerAddress) -> (String, u16) {
+    pub(super) fn seed_at(&self, place: &ServerAddress) -> Seed {
         let current = self.place.as_ref().map_or(&self.seeds[self.last].host, |(host, _)| host);
-        let name = place.name.filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
-        let host = name.unwrap_or(place.host);
-        (if host.is_empty() { current.clone() } else { host }, place.port)
+        let name = place.name.as_ref().filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
+        let host = Some(name.unwrap_or(&place.host)).filter(|host| !host.is_empty()).unwrap_or(current).clone();
+        let endpoint = Arc::new(Endpoint::known_as(&host, place.port, self.tls.clone(), &self.names));
+        Seed { host, port: place.port, endpoint }
     }
 
     /// Called after a handshake, to check that the connected server can serve as the node. This can fail because the
@@ -259,13 +261,12 @@ impl Route {
     /// Adds the members of the cluster to the addresses at which a connection can start. If no host in the URL answers
     /// later, these members may know which server has the node's hash slot.
     fn remember(&mut self, members: Vec<ServerAddress>) {
-        let members: Vec<_> = members.into_iter().map(|member| self.address_of(member)).collect();
+        let members: Vec<_> = members.iter().map(|member| self.seed_at(member)).collect();
         (self.last, self.current, self.failed) = (0, 0, 0);
         self.seeds.truncate(self.names.len());
-        for (host, port) in members {
-            if !self.seeds.iter().any(|seed| seed.host == host && seed.port == port) {
-                let endpoint = Arc::new(Endpoint::known_as(&host, port, self.tls.clone(), &self.names));
-                self.seeds.push(Seed { host, port, endpoint });
+        for new in members {
+            if !self.seeds.iter().any(|seed| seed.is_at(&new)) {
+                self.seeds.push(new);
             }
         }
     }
@@ -298,7 +299,7 @@ impl Route {
     /// hosts.
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
-        let is_pass_over = !self.is_among_masters || self.place.is_some() || self.failed + 1 == self.pass_length();
+        let is_pass_over = !self.is_routed || self.place.is_some() || self.failed + 1 == self.pass_length();
         if self.sentinels.is_none() && self.last >= own && is_pass_over {
             // Rotate the cluster members that are not in the URL, so that a different one is asked next time. The one
             // that was just tried may be cut off from the cluster, and may keep reporting a master that is down.
@@ -306,7 +307,7 @@ impl Route {
         }
         if self.place.is_some() {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
-            return std::mem::take(&mut self.is_guess);
+            return std::mem::take(&mut self.is_at_last_address);
         }
         let count = self.pass_length();
         self.current = (self.current + 1) % count;
@@ -320,7 +321,7 @@ impl Route {
     }
 
     fn pass_length(&self) -> usize {
-        self.seeds.len().min(self.names.len() + if self.is_among_masters { MEMBERS_ASKED_MAX } else { 1 })
+        self.seeds.len().min(self.names.len() + if self.is_routed { MEMBERS_ASKED_MAX } else { 1 })
     }
 
     /// Adds the address of the server that failed to the text of `fault`, unless the route has only one address. If all
@@ -335,12 +336,8 @@ impl Route {
         };
         let place = format!("{host}:{port}");
         let is_named = fault.text.contains(&place);
-        let mut text =
-            if is_named { format!("{intro}{}", fault.text) } else { format!("{intro}{place}: {}", fault.text) };
-        while text.len() > FAULT_TEXT_MAX {
-            text.pop();
-        }
-        Fault::new(fault.kind, text)
+        let text = if is_named { format!("{intro}{}", fault.text) } else { format!("{intro}{place}: {}", fault.text) };
+        Fault::new(fault.kind, shortened(text))
     }
 }
 
@@ -472,7 +469,7 @@ mod tests {
         for (host, expected) in [("10.0.0.9", "10.0.0.1"), ("cluster.example", "one.example")] {
             let mut route = Route::through(vec![Seed::tcp(host, 1, None)], None);
             let member = ServerAddress { host: "10.0.0.1".into(), name: Some("one.example".into()), port: 1 };
-            assert_eq!(route.address_of(member.clone()).0, expected);
+            assert_eq!(route.seed_at(&member).host, expected);
             route.send_on(member, 0).unwrap();
             assert!(format!("{:?}", route.depart()).contains(expected));
         }

@@ -4,6 +4,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::core::entropy::Entropy;
+use crate::core::machine::Context;
 use crate::core::request::{Bytes, TICKET_BYTES};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::sys;
@@ -59,11 +60,12 @@ impl SystemEntropy {
         }
     }
 
-    /// Records the current time and returns `self`. The time decides whether the random bytes that were fetched in
-    /// advance are too old to use for the next owner token.
-    pub(crate) fn at(&mut self, now: Now) -> &mut SystemEntropy {
+    /// Returns the context for a call of the state machine. The time also decides whether the random bytes that were
+    /// fetched in advance are too old to use for the next owner token.
+    #[inline(always)]
+    pub(crate) fn context(&mut self, now: Now) -> Context<'_> {
         self.now_mono_ns = now.mono_ns;
-        self
+        Context { now, entropy: self }
     }
 
     /// Returns the random bytes for one owner token. The same bytes are never handed out twice.

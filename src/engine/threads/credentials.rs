@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::core::report::Status;
+use crate::core::router::MasterLink as _;
 use crate::core::time::Now;
 use crate::net::sys::{self, EventFd, Interest, PollFd, Polled, SignalsOnlyInSleeps};
 

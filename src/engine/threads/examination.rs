@@ -2,10 +2,11 @@
 
 use super::shared::Shared;
 use crate::core::report::Status;
-use crate::core::slot::HASH_SLOTS;
+use crate::core::request::FaultKind;
+use crate::core::router::{MasterLink as _, Member};
 use crate::engine::connection::{ClusterView, Contacts, Link, ListedMaster};
 use crate::engine::error::Error;
-use crate::redis::cluster::layout::{Layout, Shard};
+use crate::redis::cluster::nodes;
 
 impl Shared {
     pub(crate) fn contacts(&self) -> Result<Vec<Contacts>, Error> {
@@ -17,37 +18,31 @@ impl Shared {
             let connected = state.links.iter().position(Link::is_ready).unwrap_or(0);
             contacts = vec![Contacts { masters, ..contacts.swap_remove(connected) }];
         } else {
-            contacts[0].is_lone_master = !state.links[0].master_id().is_empty();
+            contacts[0].is_lone_master = !state.links[0].sought().id.is_empty();
         }
         self.leave(state);
         Ok(contacts)
     }
 
     pub(crate) fn cluster_view(&self, answer: &str) -> Result<ClusterView, Error> {
-        let layout = Layout::parse(answer).map_err(|fault| Error::plain(Status::Config, &*fault.text))?;
+        let topology = nodes::parse(answer);
+        if let Some(fault) = topology.check_usable().err().filter(|fault| fault.kind == FaultKind::Permanent) {
+            return Err(Error::plain(Status::Config, fault.text));
+        }
         let state = self.enter_quietly()?;
-        // This link never connects. It chooses between a member's host name and IP address as the handle's links do.
-        let mut link = state.links[0].sibling();
+        // This link never connects. It chooses between a member's host name and IP address as a new link would.
+        let link = state.links[0].sibling();
         self.leave(state);
-        let mut contact = |shard: &Shard| {
-            link.lead_to(shard);
-            link.master_contact()
+        let listed = |master: &Member| {
+            let slots = topology.slots().filter(|&(_, owner)| topology.members()[owner].id == master.id);
+            let contact = master.address.as_ref().map(|address| link.contact_for(address));
+            ListedMaster { id: master.id.clone(), contact, slots: slots.map(|(slot, _)| slot).collect() }
         };
-        let listed = |shard: &Shard| ListedMaster { id: shard.id.clone(), contact: contact(shard), slots: Vec::new() };
-        let mut masters: Vec<ListedMaster> = layout.shards.iter().map(listed).collect();
-        for slot in 0..HASH_SLOTS {
-            if let Some(owner) = layout.owner(slot) {
-                masters[owner].slots.push(slot);
-            }
-        }
-        let mut replicas = Vec::new();
-        if let Some(mut shard) = layout.with_id(&layout.own_id).cloned() {
-            for place in layout.replicas {
-                shard.place = Some(place);
-                replicas.extend(contact(&shard));
-            }
-        }
-        Ok(ClusterView { own_id: layout.own_id, masters, replicas })
+        let myself = topology.myself().cloned().unwrap_or_default();
+        let replicas = topology.own_replicas().filter(|_| !myself.slots.is_empty());
+        let replicas = replicas.map(|address| link.contact_for(address)).collect();
+        let masters = topology.masters().map(listed).collect();
+        Ok(ClusterView { own_id: myself.id, open_slots: myself.open_slots, masters, replicas })
     }
 
     pub(crate) fn has_unfinished_work(&self) -> Result<bool, Error> {

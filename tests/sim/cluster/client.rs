@@ -4,10 +4,11 @@ use redlock::core::claim::Claim;
 use redlock::core::machine::Machine;
 use redlock::core::machine::closing::Closing;
 use redlock::core::redial::Redial;
-use redlock::core::router::{CallId, LinkId, Router};
+use redlock::core::router::{self, CallId, LinkId, MasterLink, Router, ServerAddress, SoughtMaster};
+use redlock::core::slot::HashSlot;
 
 use super::knobs::{Knobs, ORDINARY_TTL_MAX_MS};
-use super::masters::Member;
+use super::masters::{Member, address, member_with_id};
 use crate::rng::{Chance, Rng, TokenId};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -31,6 +32,7 @@ pub enum Phase {
 pub struct Link {
     /// `None` once the link has retired.
     pub member: Option<Member>,
+    pub sought: SoughtMaster,
     pub phase: Phase,
     pub redial: Redial,
     /// Its machine has met a process of the master.
@@ -50,6 +52,36 @@ impl Link {
             Phase::Resting { until_ns } | Phase::Greeting { until_ns, .. } => Some(until_ns),
             Phase::Dormant | Phase::Ready { .. } => None,
         }
+    }
+}
+
+impl MasterLink for Link {
+    fn sibling(&self) -> Link {
+        Link::default()
+    }
+
+    fn is_dormant(&self) -> bool {
+        self.phase == Phase::Dormant
+    }
+
+    fn sought(&self) -> &SoughtMaster {
+        &self.sought
+    }
+
+    fn set_sought_slot(&mut self, slot: HashSlot) {
+        self.sought.slot = Some(slot);
+    }
+
+    fn set_master(&mut self, master: &router::Member) {
+        (self.member, self.sought.id) = (member_with_id(&master.id), master.id.clone());
+    }
+
+    fn master_address(&self) -> String {
+        self.member.map(|member| format!("{}:6379", address(member).host)).unwrap_or_default()
+    }
+
+    fn is_at(&self, named: &ServerAddress) -> bool {
+        self.member.is_some_and(|member| address(member) == *named)
     }
 }
 

@@ -1,14 +1,15 @@
-//! The host of one client. Like the engine, it connects, reads and sends for the router, and tells it where the slots are.
+//! The host of one client. Like the engine, it connects, reads and sends for the router, and passes on what the masters
+//! say about their slots.
 
 use redlock::core::config::CONNECT_TIMEOUT_MS;
 use redlock::core::machine::Context;
 use redlock::core::operation::Input;
-use redlock::core::request::{Fault, FaultKind, Request, ServerInfo};
-use redlock::core::router::{Action, LinkId, Redirection, Router};
+use redlock::core::request::{Fault, FaultKind, Reply, Request, ServerInfo};
+use redlock::core::router::{Action, LinkId, LinkStep, MasterLink as _, Redirect, Router, Topology};
 use redlock::core::time::NS_PER_MS;
 
 use super::client::{Link, Phase};
-use super::masters::{Conn, Item, Map, Member, Message, key_of};
+use super::masters::{Conn, Item, Member, Message, address, key_of};
 use super::{Event, UPTIME_NS, World};
 use crate::trace::{describe, short};
 use crate::world::tell;
@@ -16,16 +17,21 @@ use crate::world::tell;
 /// If a schedule has more connections than this, a client makes them in a loop.
 const CONNECTIONS_MAX: usize = 1_000;
 
-/// The address by which messages name a master.
-pub fn address((master, address): Member) -> String {
-    format!("10.0.{master}.{address}:6379")
-}
-
 impl World {
     /// Calls the client's router. The outputs stay there until [`World::settle`].
     pub(super) fn with<T>(&mut self, client: usize, call: impl FnOnce(&mut Router, &mut Context<'_>) -> T) -> T {
         let (now, of) = (self.clocks(), &mut self.clients[client]);
         call(&mut of.router, &mut Context { now, entropy: &mut of.chance })
+    }
+
+    /// Like [`World::with`], for the router's decisions about the links.
+    fn decide(
+        &mut self,
+        client: usize,
+        call: impl FnOnce(&mut Router, &mut Context<'_>, &mut Vec<Link>) -> LinkStep,
+    ) -> LinkStep {
+        let (now, of) = (self.clocks(), &mut self.clients[client]);
+        call(&mut of.router, &mut Context { now, entropy: &mut of.chance }, &mut of.links)
     }
 
     fn handle(&mut self, client: usize, input: Input) {
@@ -110,6 +116,7 @@ impl World {
         self.conns.push(Conn::new(client, link, master));
         self.handle(client, Input::Dialing { node: link });
         self.transmit(conn, Item::Hello);
+        self.prepare_reconnect(client, link);
     }
 
     /// Closes the link's connection. The server may still execute what was sent.
@@ -128,12 +135,22 @@ impl World {
         let was_greeting = matches!(self.clients[client].links[link].phase, Phase::Greeting { .. });
         self.give_up(client, link);
         if was_greeting && let Some(other) = (0..self.masters.len()).find(|&other| self.is_sound(other)) {
-            let is_intact = self.clients[client].router.is_intact(link, None);
-            self.follow_map(client, link, &self.map_of(other), is_intact);
+            let (topology, info) = (self.topology_of((other, self.masters[other].address)), self.info(other));
+            tell!(self, "c{client} asks m{other} instead");
+            let step = self.decide(client, |router, cx, links| router.on_handshake(cx, links, link, &topology, &info));
+            self.take_step(client, link, step);
         }
-        self.handle(client, Input::Down { node: link, fault: Fault::new(FaultKind::Unreachable, "no connection") });
-        if was_greeting && self.clients[client].router.last_slot(link).is_none() {
-            self.retire(client, link);
+        if !self.clients[client].links[link].is_dormant() {
+            let fault = Fault::new(FaultKind::Unreachable, "no connection");
+            self.handle(client, Input::Down { node: link, fault });
+            self.prepare_reconnect(client, link);
+        }
+    }
+
+    fn prepare_reconnect(&mut self, client: usize, link: LinkId) {
+        if self.clients[client].router.is_cluster() {
+            let step = self.decide(client, |router, _, links| router.prepare_reconnect(links, link));
+            self.take_step(client, link, step);
         }
     }
 
@@ -158,17 +175,13 @@ impl World {
     fn receive(&mut self, conn: usize, message: Message) {
         let Conn { client, link, master, .. } = self.conns[conn];
         match message {
-            Message::Welcome(info, map) => self.welcome(conn, *info, &map),
-            Message::Map(map) => {
-                self.conns[conn].is_surveying = false;
-                if self.clients[client].router.is_survey_current(link) {
-                    self.follow_map(client, link, &map, true);
-                    self.note_handovers(client, self.is_current(conn));
-                    self.settle(client);
-                }
-                if self.clients[client].router.is_unused(link) {
-                    self.retire(client, link);
-                }
+            Message::Welcome(info, topology) => self.welcome(conn, *info, &topology),
+            Message::Topology(topology) => {
+                tell!(self, "c{client} <- m{master} its topology");
+                self.conns[conn].is_refreshing = false;
+                let step = self.decide(client, |router, cx, links| router.on_refresh(cx, links, link, &topology));
+                self.note_handovers(client, self.is_current(conn));
+                self.take_step(client, link, step);
             }
             Message::Reply(request, reply) => {
                 tell!(self, "c{client} <- m{master} {}: {}", describe(&request), short(&reply));
@@ -193,80 +206,56 @@ impl World {
         }
     }
 
-    fn welcome(&mut self, conn: usize, info: ServerInfo, map: &Map) {
+    fn welcome(&mut self, conn: usize, info: ServerInfo, topology: &Topology) {
         let Conn { client, link, master, .. } = self.conns[conn];
-        let (now, member) = (self.clocks(), (master, self.conns[conn].address));
-        tell!(self, "c{client} is connected to m{}, run {}", member.0, info.run_id);
-        self.with(client, |router, cx| router.begin_cluster(cx));
-        let of = &mut self.clients[client];
-        of.router.name_master(link, &address(member));
-        let is_intact = of.router.is_intact(link, Some(&info));
-        self.follow_map(client, link, map, is_intact);
+        tell!(self, "c{client} is connected to m{master}, run {}", info.run_id);
+        let is_elsewhere = topology.locate(self.clients[client].links[link].sought()) != Ok(None);
+        let step = self.decide(client, |router, cx, links| router.on_handshake(cx, links, link, topology, &info));
         self.note_handovers(client, self.is_current(conn));
-        self.settle(client);
-        if self.clients[client].router.last_slot(link).is_none() {
-            return self.retire(client, link);
+        self.take_step(client, link, step);
+        if step == LinkStep::Retire {
+            return;
         }
-        let its = &mut self.clients[client].links[link];
-        (its.member, its.phase, its.has_connected) = (Some(member), Phase::Ready { conn }, true);
+        if is_elsewhere {
+            return self.dial(client, link);
+        }
+        let (now, its) = (self.clocks(), &mut self.clients[client].links[link]);
+        (its.phase, its.has_connected) = (Phase::Ready { conn }, true);
         its.redial.is_up(now.mono_ns);
         self.handle(client, Input::Up { node: link, info });
-    }
-
-    /// Moves the slots of a link that the map gives to other masters.
-    fn follow_map(&mut self, client: usize, from: LinkId, map: &Map, is_intact: bool) {
-        let own = self.clients[client].links[from].member.map(|(master, _)| master);
-        for master in (0..self.masters.len()).filter(|&master| Some(master) != own) {
-            let has_left = |&slot: &usize| {
-                map[slot].0 == master && self.clients[client].router.owner(self.slots[slot].number) == Some(from)
-            };
-            let left: Vec<usize> = (0..map.len()).filter(has_left).collect();
-            let Some(&first) = left.first() else { continue };
-            tell!(self, "c{client} learns that m{master} has the slots {left:?}, intact: {is_intact}");
-            let mut numbers: Vec<_> = left.iter().map(|&slot| self.slots[slot].number).collect();
-            numbers.sort_unstable();
-            let to = self.clients[client].link_to(master).unwrap_or_else(|| self.add_link(client, map[first]));
-            self.with(client, |router, cx| router.move_slots(cx, from, to, &numbers, is_intact));
-        }
-    }
-
-    fn add_link(&mut self, client: usize, member: Member) -> LinkId {
-        let of = &mut self.clients[client];
-        let link = of.links.iter().position(|link| link.member.is_none()).unwrap_or_else(|| {
-            of.links.push(Link::default());
-            of.router.add_master().expect("there is room")
-        });
-        of.links[link].member = Some(member);
-        of.router.name_master(link, &address(member));
-        link
-    }
-
-    fn retire(&mut self, client: usize, link: LinkId) {
-        tell!(self, "c{client} retires its link to {:?}", self.clients[client].links[link].member);
-        self.with(client, |router, cx| router.retire(cx, link));
-        self.settle(client);
-        self.give_up(client, link);
-        self.clients[client].links[link] = Link::default();
     }
 
     fn redirected(&mut self, conn: usize, slot: usize, named: Member, handovers: u64) {
         let Conn { client, link, master, .. } = self.conns[conn];
         tell!(self, "c{client} <- m{master} MOVED s{slot} {named:?}");
-        let (number, of) = (self.slots[slot].number, &mut self.clients[client]);
-        of.links[link].redial.was_of_use();
-        let to = of.links.iter().position(|link| link.member == Some(named));
-        let text = format!("MOVED {number} {}", address(named)).into();
-        self.with(client, |router, cx| {
-            router.redirected(cx, link, Redirection { slot: number, to, is_partial: false, text });
-        });
+        self.clients[client].links[link].redial.was_of_use();
+        let (number, named) = (self.slots[slot].number, address(named));
+        let text: Box<str> = format!("MOVED {number} {}:{}", named.host, named.port).into();
+        let reply = Reply::Refused(Fault::new(FaultKind::Refused, text.clone()));
+        let redirect = Redirect { moved: Some((number, named)), text };
+        let step = self.decide(client, |router, cx, links| router.on_redirect(cx, links, link, redirect, reply));
         self.check_redirection(client, slot, handovers);
         self.note_handovers(client, self.is_current(conn));
+        self.take_step(client, link, step);
+    }
+
+    /// Performs the router's outputs, and then what it has decided about the link.
+    fn take_step(&mut self, client: usize, link: LinkId, step: LinkStep) {
         self.settle(client);
-        let is_open = self.clients[client].links[link].conn() == Some(conn);
-        if to.is_some() && is_open && !self.conns[conn].is_surveying {
-            self.conns[conn].is_surveying = true;
-            self.clients[client].router.begin_survey(link);
-            self.transmit(conn, Item::Survey);
+        match (step, self.clients[client].links[link].phase) {
+            (LinkStep::Refresh { .. }, Phase::Ready { conn }) if !self.conns[conn].is_refreshing => {
+                self.conns[conn].is_refreshing = true;
+                self.clients[client].router.begin_refresh(link);
+                self.transmit(conn, Item::Refresh);
+            }
+            (LinkStep::Retire, _) => {
+                tell!(self, "c{client} retires its link to {:?}", self.clients[client].links[link].member);
+                self.with(client, |router, cx| router.retire(cx, link));
+                self.settle(client);
+                self.give_up(client, link);
+                self.clients[client].links[link] = Link::default();
+            }
+            _ => {}
         }
     }
 }

@@ -1,14 +1,15 @@
 //! The masters of the cluster and the connections to them. A master executes the requests for its own slots, and redirects
 //! the others.
 //!
-//! Only the few slots that have locks are modelled. All others stay with the first master.
+//! Only the few slots that have locks are modelled. The first master also has the last slot, and the others have no master.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use keyspace::Keyspace;
 use redlock::core::invalidation::Invalidation;
 use redlock::core::request::{Bytes, Reply, Request, ServerInfo};
-use redlock::core::slot::{self, HashSlot};
+use redlock::core::router::{self, ServerAddress, Topology};
+use redlock::core::slot::{self, HASH_SLOTS, HashSlot};
 use redlock::core::time::NS_PER_MS;
 use redlock::redis::dialect::Dialect;
 
@@ -93,8 +94,18 @@ impl Slot {
 /// A master as others name it: its number and its address.
 pub type Member = (usize, u32);
 
-/// The master of each slot.
-pub type Map = Vec<Member>;
+pub fn address((master, address): Member) -> ServerAddress {
+    ServerAddress { host: format!("10.0.{master}.{address}"), name: None, port: 6379 }
+}
+
+fn id_of((master, address): Member) -> String {
+    format!("{master}@{address}")
+}
+
+pub fn member_with_id(id: &str) -> Option<Member> {
+    let (master, address) = id.split_once('@')?;
+    master.parse().ok().zip(address.parse().ok())
+}
 
 /// A message to a server.
 #[derive(Debug)]
@@ -102,15 +113,15 @@ pub enum Item {
     Hello,
     /// With how often its slot had changed machines in the client when the request was sent.
     Request(Request, u64),
-    /// The question for the master's slots.
-    Survey,
+    /// The question for the topology.
+    Refresh,
 }
 
 /// A message to a client.
 #[derive(Debug)]
 pub enum Message {
-    Welcome(Box<ServerInfo>, Map),
-    Map(Map),
+    Welcome(Box<ServerInfo>, Topology),
+    Topology(Topology),
     Reply(Request, Reply),
     Moved {
         slot: usize,
@@ -143,7 +154,7 @@ pub struct Conn {
     pub waits: Option<(u64, Request, bool)>,
     /// The client reads no further while it follows an ASK.
     pub is_following: bool,
-    pub is_surveying: bool,
+    pub is_refreshing: bool,
     /// When the server last said that it does not have each slot.
     pub denied_ns: [Option<u64>; 4],
     tracks_next: bool,
@@ -231,9 +242,9 @@ impl World {
             match self.conns[conn].to_server.pop_front().expect("it has arrived").1 {
                 Item::Hello => self.greet(conn),
                 _ if !self.conns[conn].is_server_open => {}
-                Item::Survey => {
-                    let map = self.map_for(conn);
-                    self.answer(conn, Message::Map(map));
+                Item::Refresh => {
+                    let topology = self.topology_for(conn);
+                    self.answer(conn, Message::Topology(topology));
                 }
                 Item::Request(request, handovers) => self.route(conn, request, handovers),
             }
@@ -259,15 +270,15 @@ impl World {
         (self.conns[conn].is_server_open, self.conns[conn].run) = (true, self.masters[master].run);
         self.conns[conn].address = self.masters[master].address;
         let info = ServerInfo { is_previous_closed: true, ..self.info(master) };
-        let map = self.map_for(conn);
-        self.answer(conn, Message::Welcome(Box::new(info), map));
+        let topology = self.topology_for(conn);
+        self.answer(conn, Message::Welcome(Box::new(info), topology));
     }
 
-    fn info(&self, master: usize) -> ServerInfo {
+    pub(super) fn info(&self, master: usize) -> ServerInfo {
         let Master { run, address, is_promoted, started_ns, .. } = self.masters[master];
         ServerInfo {
             run_id: format!("{master}.{run}"),
-            member_id: format!("{master}@{address}"),
+            member_id: id_of((master, address)),
             uptime_s: started_ns.map_or(86_400, |started_ns| (self.now - started_ns) / (1_000 * NS_PER_MS)),
             time_us: self.time_us(),
             promotion: if is_promoted { run.to_string() } else { String::new() },
@@ -285,17 +296,34 @@ impl World {
         (believed, self.masters[believed].address)
     }
 
-    pub(super) fn map_of(&self, master: usize) -> Map {
-        (0..self.slots.len()).map(|slot| self.believed_master(master, slot)).collect()
+    /// What a server says about the cluster. It is a replica if its master has another address by now.
+    pub(super) fn topology_of(&self, myself: Member) -> Topology {
+        let current = |master: usize| (master, self.masters[master].address);
+        let all = (0..self.masters.len()).map(current).chain([myself]);
+        let mut slots: BTreeMap<Member, Vec<HashSlot>> = all.map(|member| (member, Vec::new())).collect();
+        slots.entry(current(0)).or_default().push(HASH_SLOTS - 1);
+        for (at, slot) in self.slots.iter().enumerate() {
+            slots.entry(self.believed_master(myself.0, at)).or_default().push(slot.number);
+        }
+        let describe = |(member, slots): (Member, Vec<HashSlot>)| router::Member {
+            id: id_of(member),
+            master_id: id_of(current(member.0)),
+            address: Some(address(member)),
+            is_myself: member == myself,
+            slots: slots.into_iter().map(|slot| slot..=slot).collect(),
+            ..router::Member::default()
+        };
+        Topology::new(slots.into_iter().map(describe).collect())
     }
 
-    fn map_for(&mut self, conn: usize) -> Map {
-        let map = self.map_of(self.conns[conn].master);
-        let on = &mut self.conns[conn];
-        for (slot, _) in map.iter().enumerate().filter(|(_, (master, _))| *master != on.master) {
-            on.denied_ns[slot] = Some(self.now);
+    fn topology_for(&mut self, conn: usize) -> Topology {
+        let Conn { master, address, .. } = self.conns[conn];
+        for slot in 0..self.slots.len() {
+            if self.believed_master(master, slot).0 != master {
+                self.conns[conn].denied_ns[slot] = Some(self.now);
+            }
         }
-        map
+        self.topology_of((master, address))
     }
 
     fn route(&mut self, conn: usize, request: Request, handovers: u64) {

@@ -13,7 +13,6 @@ use std::mem;
 use super::{Connection, Link, LinkEvent};
 use crate::core::request::{Fault, FaultKind};
 use crate::core::time::Now;
-use crate::redis::cluster::layout::Seek;
 use crate::redis::command::SentScripts;
 use crate::redis::handshake::{Greeting, Handshake};
 
@@ -92,7 +91,7 @@ impl Link {
                 second.begin_mono_ns = now.mono_ns;
                 let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
                 let handshake = Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
-                Box::new(handshake.seeking(self.dialer.seek.clone().filter(Seek::is_routed), true))
+                Box::new(handshake.seeking(self.dialer.is_routed().then(|| self.dialer.sought.clone()), true))
             }
             Step::Continue(handshake, commands) => {
                 connection.channel.outgoing.extend(commands);

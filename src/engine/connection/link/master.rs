@@ -1,68 +1,70 @@
 //! A link to one of several masters of a cluster. It passes on what its servers say about hash slots, and
-//! `engine/state/masters.rs` decides which master it leads to.
+//! `core/router/assignment.rs` decides which master it is for.
 
 use super::{Connection, Link};
 use crate::core::request::{Cause, Fault, FaultKind, Reply, RequestKind, ServerInfo};
+use crate::core::router::{MasterLink, Member, Redirect, ServerAddress, SoughtMaster, Topology};
 use crate::core::slot::HashSlot;
 use crate::core::time::Now;
 use crate::engine::connection::contacts::MasterContact;
-use crate::redis::cluster::ServerAddress;
-use crate::redis::cluster::layout::{self, Disowned, Layout, Seek, Shard};
+use crate::redis::cluster::{self, redirect};
 use crate::redis::reply::Incoming;
 
-/// The minimum time between two questions for a master's slots, so that a resharding does not flood it with them.
-const SURVEY_INTERVAL_MS: u64 = 1_000;
+/// The minimum time between two refreshes of the topology, so that a resharding does not flood a master with them.
+const REFRESH_INTERVAL_MS: u64 = 1_000;
 
-/// For this long after an importer has refused a slot, another such refusal counts as an ordinary error.
-const BOUNCE_INTERVAL_MS: u64 = 1_000;
+/// For this long after an importer has answered MOVED for a slot, another such answer counts as an ordinary error.
+const IMPORTER_REFUSAL_MS: u64 = 1_000;
 
-/// What a link knows about its place in a cluster.
+/// The state that a link has only in a cluster.
 #[derive(Default)]
-pub(super) struct Membership {
+pub(super) struct ClusterState {
     /// The link does not connect until a lock needs it.
     is_dormant: bool,
     /// In a cluster with one master: the replicas of that master. MOVED to any other server shows a second master. `None`
     /// for all other servers.
     replicas: Option<Vec<ServerAddress>>,
     /// The server does not have the slot of the request that it is answering.
-    disowned: Option<Disowned>,
-    /// The answer to the last question for the master's slots.
-    surveyed: Option<Box<Layout>>,
-    next_survey_mono_ns: u64,
-    /// The slot that an importer has last refused, and until when that is remembered.
-    bounce: Option<(HashSlot, u64)>,
+    redirect: Option<Redirect>,
+    /// The answer to the last refresh.
+    refreshed: Option<Box<Topology>>,
+    next_refresh_mono_ns: u64,
+    /// The slot for which an importer has last answered MOVED, and until when that is remembered.
+    importer_refusal: Option<(HashSlot, u64)>,
 }
 
-impl Membership {
+impl ClusterState {
     /// Returns whether `frame`, an error, is a redirection that the router follows, and then keeps it.
-    pub(super) fn takes(&mut self, frame: &[u8], is_routed: bool) -> bool {
-        let is_second_master = |disowned: &Disowned| match (&self.replicas, &disowned.to) {
-            (Some(replicas), Some((_, place))) => !replicas.iter().any(|replica| replica.is_named_by(place)),
+    pub(super) fn note_redirect(&mut self, frame: &[u8], is_routed: bool) -> bool {
+        let is_second_master = |redirect: &Redirect| match (&self.replicas, &redirect.moved) {
+            (Some(replicas), Some((_, named))) => !replicas.iter().any(|replica| replica.is_named_by(named)),
             _ => false,
         };
-        let disowned = Disowned::of_frame(frame).filter(|disowned| is_routed || is_second_master(disowned));
-        disowned.map(|disowned| self.disowned = Some(disowned)).is_some()
+        let redirect = redirect::parse(frame).filter(|redirect| is_routed || is_second_master(redirect));
+        redirect.map(|redirect| self.redirect = Some(redirect)).is_some()
     }
 
     /// Handles the answer of the server to which ASK has sent a request. If that server refuses the slot, the migration has
     /// just ended or been aborted, so the request begins again. But if only the importer has ended it, the two servers name
     /// each other until an operator steps in. Then the request fails, and the slot's existing keys stay usable.
     pub(super) fn note_importers_answer(&mut self, now: Now, frame: &[u8], incoming: &mut Incoming) {
-        let Some(disowned @ Disowned { to: Some((slot, _)), .. }) = Disowned::of_frame(frame) else { return };
+        let Some(redirect @ Redirect { moved: Some((slot, _)), .. }) = redirect::parse(frame) else { return };
         let text = format!("the migration of slot {slot} was interrupted; `redis-cli --cluster fix` ends it");
         *incoming = Incoming::Reply(Reply::Refused(Fault::new(FaultKind::Refused, text).because(Cause::Moved)));
-        if self.bounce.is_none_or(|(last, until_mono_ns)| last != slot || until_mono_ns <= now.mono_ns) {
-            (self.bounce, self.disowned) = (Some((slot, now.mono_after_ms(BOUNCE_INTERVAL_MS))), Some(disowned));
+        if self.importer_refusal.is_none_or(|(last, until_mono_ns)| last != slot || until_mono_ns <= now.mono_ns) {
+            self.importer_refusal = Some((slot, now.mono_after_ms(IMPORTER_REFUSAL_MS)));
+            self.redirect = Some(redirect);
         }
     }
 
-    pub(super) fn note_survey(&mut self, frame: &[u8]) {
-        self.surveyed = Layout::of_frame(frame).map(Box::new);
+    /// Keeps the answer to a refresh, unless it is an error or of no use.
+    pub(super) fn note_refresh(&mut self, frame: &[u8]) {
+        self.refreshed = cluster::parse_topology(frame).filter(|it| it.check_usable().is_ok()).map(Box::new);
     }
 
     /// Forgets what the connection that has ended has said.
     pub(super) fn disconnected(&mut self) {
-        (self.disowned, self.surveyed) = (None, None);
+        (self.redirect, self.refreshed) = (None, None);
     }
 
     pub(super) fn closed(&mut self) {
@@ -77,109 +79,94 @@ pub(super) fn follows_ask(is_routed: bool, request: Option<RequestKind>) -> bool
 }
 
 /// Marks the errors of a routed connection that concern only a migrating slot.
-pub(super) fn blame_migration(incoming: &mut Incoming) {
+pub(super) fn mark_if_migrating(incoming: &mut Incoming) {
     if let Incoming::Reply(Reply::Refused(fault) | Reply::Unclear(fault)) = incoming {
-        layout::blame_migration(fault);
+        redirect::mark_if_migrating(fault);
+    }
+}
+
+impl MasterLink for Link {
+    fn sibling(&self) -> Link {
+        let mut link = Link::with_dialer(self.dialer.sibling());
+        link.cluster.is_dormant = true;
+        link
+    }
+
+    fn is_dormant(&self) -> bool {
+        self.cluster.is_dormant
+    }
+
+    fn sought(&self) -> &SoughtMaster {
+        &self.dialer.sought
+    }
+
+    fn set_sought_slot(&mut self, slot: HashSlot) {
+        self.dialer.sought.slot = Some(slot);
+    }
+
+    fn set_master(&mut self, master: &Member) {
+        self.dialer.sought.id.clone_from(&master.id);
+        self.dialer.route.last_address.clone_from(&master.address);
+    }
+
+    fn master_address(&self) -> String {
+        self.master_contact().map(|contact| contact.address).unwrap_or_default()
+    }
+
+    fn is_at(&self, named: &ServerAddress) -> bool {
+        self.last_address().is_some_and(|address| address.is_named_by(named))
     }
 }
 
 impl Link {
     /// Lets the link accept a cluster of several masters. Only a handle's only node may.
-    pub(in crate::engine) fn among_masters(mut self) -> Link {
-        self.dialer.seek = Some(Seek::default());
+    pub(in crate::engine) fn accepting_several_masters(mut self) -> Link {
+        self.dialer.accepts_several_masters = true;
         self
     }
 
-    /// Returns a dormant link with the same settings and credentials.
-    pub(crate) fn sibling(&self) -> Link {
-        let mut link = Link::with_dialer(self.dialer.sibling());
-        link.membership.is_dormant = true;
-        link
-    }
-
-    /// Whether the link does not connect until a lock needs it.
-    pub(crate) fn is_dormant(&self) -> bool {
-        self.membership.is_dormant
-    }
-
     pub(super) fn wake(&mut self, now: Now) {
-        if std::mem::take(&mut self.membership.is_dormant) {
+        if std::mem::take(&mut self.cluster.is_dormant) {
             self.dialer.wake(now);
         }
     }
 
-    /// The id of the link's master in its cluster. Empty if it has none.
-    pub(crate) fn master_id(&self) -> &str {
-        self.dialer.seek.as_ref().map_or("", |seek| &seek.id)
-    }
-
-    /// Whether a redirection to `named` means the link's master.
-    pub(crate) fn is_at(&self, named: &ServerAddress) -> bool {
-        self.dialer.home().is_some_and(|home| home.is_named_by(named))
-    }
-
     /// Where the cluster last said that the link's master is.
-    pub(crate) fn home(&self) -> Option<&ServerAddress> {
-        self.dialer.home()
+    pub(crate) fn last_address(&self) -> Option<&ServerAddress> {
+        self.dialer.route.last_address.as_ref()
     }
 
     /// Tells the link of another master, which it can ask if its own does not answer.
-    pub(crate) fn hear_of(&mut self, master: ServerAddress) {
-        self.dialer.hear_of(master);
+    pub(crate) fn remember_member(&mut self, master: ServerAddress) {
+        self.dialer.route.remember_member(master);
     }
 
-    /// Fills in the host of an address that the link's master has named. It leaves out its own.
-    pub(crate) fn complete(&self, named: &mut ServerAddress) {
-        if let Some(home) = self.dialer.home().filter(|_| named.host.is_empty()) {
-            named.host.clone_from(home.name.as_ref().filter(|_| home.host.is_empty()).unwrap_or(&home.host));
-        }
-    }
-
-    /// The master in `layout` that the link looks for. It may be a replica that has taken over.
-    pub(crate) fn sought_in<'a>(&self, layout: &'a Layout) -> Option<&'a Shard> {
-        layout.find(self.dialer.seek.as_ref()?)
-    }
-
-    /// Makes `shard` the link's master, and returns its address.
-    pub(crate) fn lead_to(&mut self, shard: &Shard) -> String {
-        self.dialer.seek.get_or_insert_default().id.clone_from(&shard.id);
-        self.dialer.set_home(shard.place.clone());
-        self.master_address()
-    }
-
-    /// The host and port of the link's master. Empty if they are unknown.
-    pub(crate) fn master_address(&self) -> String {
-        self.dialer.master_contact().map(|contact| contact.address).unwrap_or_default()
+    /// How the CLI can connect to a member of the link's cluster.
+    pub(crate) fn contact_for(&self, member: &ServerAddress) -> MasterContact {
+        self.dialer.contact_for(member)
     }
 
     pub(crate) fn master_contact(&self) -> Option<MasterContact> {
-        self.dialer.master_contact()
+        self.last_address().map(|address| self.contact_for(address))
     }
 
     /// Records what a server has said whose cluster has at most one master.
-    pub(crate) fn note_lone_master(&mut self, layout: Layout) {
-        self.membership.replicas = None;
-        if let Some(shard) = layout.with_id(&layout.own_id) {
-            self.lead_to(shard);
-            self.membership.replicas = Some(layout.replicas);
-        }
-    }
-
-    /// Sets the slot by which the link finds its master after a failover.
-    pub(crate) fn seek_slot(&mut self, slot: HashSlot) {
-        self.dialer.seek.get_or_insert_default().slot = Some(slot);
+    pub(crate) fn note_single_master(&mut self, topology: &Topology) {
+        let myself = topology.masters().find(|master| master.is_myself);
+        myself.into_iter().for_each(|myself| self.set_master(myself));
+        self.cluster.replicas = myself.map(|_| topology.own_replicas().cloned().collect());
     }
 
     /// Closes the link and makes it dormant, because its master has no slots.
     pub(crate) fn retire(&mut self, now: Now) {
         self.give_up(now);
         self.dialer.retire(&mut self.registration);
-        self.membership = Membership { is_dormant: true, ..Membership::default() };
+        self.cluster = ClusterState { is_dormant: true, ..ClusterState::default() };
     }
 
     /// What the server of the last handshake has said about its cluster and about itself.
-    pub(crate) fn take_layout(&mut self) -> Option<Box<(Layout, ServerInfo)>> {
-        self.dialer.layout.take()
+    pub(crate) fn take_topology(&mut self) -> Option<Box<(Topology, ServerInfo)>> {
+        self.dialer.topology.take()
     }
 
     /// Whether the next reply will come from an importer.
@@ -188,26 +175,33 @@ impl Link {
     }
 
     /// Set if the server does not have the slot of the request that it has just answered.
-    pub(crate) fn take_disowned(&mut self) -> Option<Disowned> {
-        self.membership.disowned.take()
+    pub(crate) fn take_redirect(&mut self) -> Option<Redirect> {
+        let mut redirect = self.cluster.redirect.take()?;
+        // A server leaves out the host if it is the same as its own.
+        if let (Some((_, named)), Some(own)) = (&mut redirect.moved, self.last_address())
+            && named.host.is_empty()
+        {
+            named.host.clone_from(own.name.as_ref().filter(|_| own.host.is_empty()).unwrap_or(&own.host));
+        }
+        Some(redirect)
     }
 
-    /// Asks the master for its slots, behind the requests in flight, unless it was asked recently and the question is not
-    /// urgent. Returns whether it did.
-    pub(crate) fn survey(&mut self, now: Now, is_urgent: bool) -> bool {
+    /// Asks the master for the topology, behind the requests in flight, unless it was asked recently and the refresh is
+    /// not urgent. Returns whether it did.
+    pub(crate) fn refresh(&mut self, now: Now, is_urgent: bool) -> bool {
         let Some(Connection { channel, relogin, second_handshake: None, .. }) = &mut self.connection else {
             return false;
         };
-        let is_due = is_urgent || self.membership.next_survey_mono_ns <= now.mono_ns;
-        let is_asked = is_due && relogin.survey(&mut channel.outgoing);
+        let is_due = is_urgent || self.cluster.next_refresh_mono_ns <= now.mono_ns;
+        let is_asked = is_due && relogin.refresh(&mut channel.outgoing);
         if is_asked {
-            self.membership.next_survey_mono_ns = now.mono_after_ms(SURVEY_INTERVAL_MS);
+            self.cluster.next_refresh_mono_ns = now.mono_after_ms(REFRESH_INTERVAL_MS);
         }
         is_asked
     }
 
-    /// The answer to that question, once it has arrived.
-    pub(crate) fn take_survey(&mut self) -> Option<Box<Layout>> {
-        self.membership.surveyed.take()
+    /// The answer to the refresh, once it has arrived.
+    pub(crate) fn take_refresh(&mut self) -> Option<Box<Topology>> {
+        self.cluster.refreshed.take()
     }
 }

@@ -5,7 +5,7 @@
 //! the replies that come before them. If the server refuses the AUTH, the connection keeps its previous login
 //! (<https://redis.io/docs/latest/commands/auth/>).
 //!
-//! The question for a master's slots is hidden from the state machine in the same way, and takes turns with the logins.
+//! A refresh of a cluster's topology is hidden from the state machine in the same way, and takes turns with the logins.
 
 use super::{Connection, Link};
 use crate::core::request::{Fault, FaultKind};
@@ -36,7 +36,7 @@ pub(super) struct Relogin {
     /// The connection uses RESP3, so the HELLO that follows an AUTH must ask for RESP3 to keep the protocol.
     is_resp3: bool,
     /// What is awaited is not a login, but the answer to `CLUSTER NODES`.
-    is_survey: bool,
+    is_refresh: bool,
 }
 
 impl Relogin {
@@ -51,18 +51,18 @@ impl Relogin {
     }
 
     /// Appends `CLUSTER NODES` to `out`, unless a login or an earlier such question is unanswered. Returns whether it did.
-    pub(super) fn survey(&mut self, out: &mut Vec<u8>) -> bool {
+    pub(super) fn refresh(&mut self, out: &mut Vec<u8>) -> bool {
         let is_free = self.awaited_at.is_none();
         if is_free {
             pack(&[b"CLUSTER", b"NODES"], out);
-            (self.awaited_at, self.is_survey) = (Some(self.asked), true);
+            (self.awaited_at, self.is_refresh) = (Some(self.asked), true);
         }
         is_free
     }
 
     /// Called if [`Relogin::is_next`]. Returns whether the next reply is that to `CLUSTER NODES`, and then stops awaiting it.
-    pub(super) fn end_survey(&mut self) -> bool {
-        self.awaited_at.take_if(|_| std::mem::take(&mut self.is_survey)).is_some()
+    pub(super) fn end_refresh(&mut self) -> bool {
+        self.awaited_at.take_if(|_| std::mem::take(&mut self.is_refresh)).is_some()
     }
 
     /// Increments the count of answered requests if `incoming` is the final answer to a request. Returns `incoming`

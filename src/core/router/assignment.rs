@@ -1,0 +1,208 @@
+//! Decides which link leads to which master of a cluster, and which hash slots go to which link.
+//!
+//! Every handshake with a member yields a [`Topology`], and a master that has answered MOVED is asked for a new one. That
+//! is a *refresh*. A topology is applied only to the slots of the link on which it came, and to those of dormant links,
+//! because other links may have requests in flight that their masters will still execute.
+//!
+//! After MOVED to a known master, only that slot moves, and the connection stays. MOVED to any other server may mean a
+//! failover or a new master. So the connection is closed gracefully, and the next handshake shows which it was.
+
+use std::collections::BTreeMap;
+
+use super::Router;
+use super::calls::LinkId;
+use super::cluster::Cluster;
+use super::topology::{Member, ServerAddress, SoughtMaster, Topology};
+use crate::core::machine::Context;
+use crate::core::operation::Input;
+use crate::core::request::{Reply, ServerInfo};
+use crate::core::slot::{HASH_SLOTS, HashSlot};
+
+/// What the router needs from a link to one master. None of these methods does any I/O.
+pub trait MasterLink {
+    /// Returns a dormant link with the same settings, and without a master.
+    #[must_use]
+    fn sibling(&self) -> Self;
+    /// Whether the link does not connect until a lock needs it.
+    fn is_dormant(&self) -> bool;
+    fn sought(&self) -> &SoughtMaster;
+    /// Sets the slot by which the link finds its master after a failover.
+    fn set_sought_slot(&mut self, slot: HashSlot);
+    /// Records the id and the address of the link's master.
+    fn set_master(&mut self, master: &Member);
+    /// The host and port of the link's master, for messages. Empty if they are unknown.
+    fn master_address(&self) -> String;
+    /// Whether a redirection to `named` means the link's master.
+    fn is_at(&self, named: &ServerAddress) -> bool;
+}
+
+/// What to do with a link after carrying out the router's outputs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum LinkStep {
+    Keep,
+    /// Ask its master for the topology, and call [`Router::begin_refresh`]. Unless that is urgent, it may be skipped.
+    Refresh {
+        is_urgent: bool,
+    },
+    /// Its master has no slots left. Call [`Router::retire`], and make the link dormant.
+    Retire,
+}
+
+/// A server's answer that it does not have the slot of a request: MOVED, or `CLUSTERDOWN Hash slot not served`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Redirect {
+    /// The slot and the server that MOVED names. `None` if the server knows of no master for the slot.
+    pub moved: Option<(HashSlot, ServerAddress)>,
+    /// What the server has said.
+    pub text: Box<str>,
+}
+
+impl Router {
+    /// Applies the topology from a handshake on `link`, before its machine learns how the connection attempt ends.
+    /// `info` describes the answering server, which may be the link's master or any other member.
+    pub fn on_handshake<L: MasterLink>(
+        &mut self,
+        cx: &mut Context<'_>,
+        links: &mut Vec<L>,
+        link: LinkId,
+        topology: &Topology,
+        info: &ServerInfo,
+    ) -> LinkStep {
+        let Some(master) = topology.find(links[link].sought()) else { return LinkStep::Keep };
+        let cluster = self.route_by_slot(cx, links);
+        let is_intact = cluster.masters[link].machine.is_intact(Some(info).filter(|_| master.is_myself));
+        let successor = link_to(links, master).unwrap_or(link);
+        cluster.assign(links, successor, master);
+        cluster.apply(cx, links, link, topology, is_intact, true);
+        if successor != link {
+            // The slots that no master has must not keep a second link to that master alive.
+            let rest: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| cluster.owner(slot) == link).collect();
+            cluster.move_listed_slots(cx, link, successor, &rest, is_intact);
+        }
+        self.prepare_reconnect(links, link)
+    }
+
+    /// Applies a connected master's answer to a refresh.
+    pub fn on_refresh<L: MasterLink>(
+        &mut self,
+        cx: &mut Context<'_>,
+        links: &mut Vec<L>,
+        link: LinkId,
+        topology: &Topology,
+    ) -> LinkStep {
+        let cluster = self.route_by_slot(cx, links);
+        if !cluster.masters[link].is_refresh_stale {
+            // If the master has no slots left, an unknown one may have replaced it. Only a handshake can show that.
+            let may_add_links = topology.masters().any(|master| master.is_myself);
+            cluster.apply(cx, links, link, topology, true, may_add_links);
+        }
+        let machine = &cluster.masters[link].machine;
+        match cluster.last_slot(link) {
+            None if machine.is_idle() => LinkStep::Retire,
+            // Nothing else would make the link retire once its last requests are answered.
+            None if machine.awaited(0).is_some() => LinkStep::Refresh { is_urgent: true },
+            _ => LinkStep::Keep,
+        }
+    }
+
+    /// Handles a `reply` that contains a redirection, in place of [`Input::Reply`].
+    pub fn on_redirect<L: MasterLink>(
+        &mut self,
+        cx: &mut Context<'_>,
+        links: &mut [L],
+        link: LinkId,
+        Redirect { moved, text }: Redirect,
+        reply: Reply,
+    ) -> LinkStep {
+        let slot = moved.as_ref().map(|&(slot, _)| slot).or(self.at(link).0.awaited_slot());
+        let (Some(slot), Reply::Refused(_) | Reply::Unclear(_)) = (slot, &reply) else {
+            // Nothing depends on the answer, or the first command of the request has already decided it.
+            self.handle(cx, Input::Reply { node: link, reply });
+            return LinkStep::Keep;
+        };
+        let cluster = self.route_by_slot(cx, links);
+        let to = moved.and_then(|(_, named)| links.iter().position(|other| other.is_at(&named)));
+        cluster.redirected(cx, link, slot, to, text, matches!(reply, Reply::Unclear(_)));
+        if to.is_some() { LinkStep::Refresh { is_urgent: false } } else { LinkStep::Keep }
+    }
+
+    /// Tells a link by which slot it finds its master after a failover. If it has no slot, it need not connect again.
+    pub fn prepare_reconnect<L: MasterLink>(&self, links: &mut [L], link: LinkId) -> LinkStep {
+        let Some(slot) = self.last_slot(link) else { return LinkStep::Retire };
+        links[link].set_sought_slot(slot);
+        LinkStep::Keep
+    }
+
+    /// Like [`Router::begin_cluster`], and makes the only link the one to the first master.
+    fn route_by_slot<L: MasterLink>(&mut self, cx: &mut Context<'_>, links: &mut [L]) -> &mut Cluster {
+        if !self.is_cluster() {
+            self.begin_cluster(cx);
+            self.name_master(0, &links[0].master_address());
+            links[0].set_sought_slot(HASH_SLOTS - 1);
+        }
+        self.cluster_mut().expect("it has just begun")
+    }
+}
+
+impl Cluster {
+    /// Moves the slots of `link` and of the dormant links to the masters that `topology` names. With `may_add_links`, a
+    /// master without a link gets one, and otherwise its slots stay where they are. `is_intact` applies to those of `link`.
+    fn apply<L: MasterLink>(
+        &mut self,
+        cx: &mut Context<'_>,
+        links: &mut Vec<L>,
+        link: LinkId,
+        topology: &Topology,
+        is_intact: bool,
+        may_add_links: bool,
+    ) {
+        for master in topology.masters() {
+            if let Some(dormant) = link_to(links, master).filter(|&known| links[known].is_dormant()) {
+                self.assign(links, dormant, master);
+            }
+        }
+        let mut moves: BTreeMap<(LinkId, usize), Vec<HashSlot>> = BTreeMap::new();
+        let links_of_members: Vec<_> = topology.members().iter().map(|member| link_to(links, member)).collect();
+        for (slot, master) in topology.slots() {
+            let from = self.owner(slot);
+            let may_move = from == link || links.get(from).is_some_and(L::is_dormant);
+            if may_move && links_of_members[master] != Some(from) {
+                moves.entry((from, master)).or_default().push(slot);
+            }
+        }
+        for ((from, master), slots) in moves {
+            let master = &topology.members()[master];
+            let to = match link_to(links, master) {
+                None if may_add_links => self.add_link(links, link, topology, master),
+                known => known,
+            };
+            if let Some(to) = to.filter(|&to| to != from) {
+                self.move_listed_slots(cx, from, to, &slots, is_intact || from != link);
+            }
+        }
+    }
+
+    /// Gives `master` a link: a dormant one whose master is gone, or a new one with the settings of the link `like`.
+    fn add_link<L: MasterLink>(
+        &mut self,
+        links: &mut Vec<L>,
+        like: LinkId,
+        topology: &Topology,
+        master: &Member,
+    ) -> Option<LinkId> {
+        let unused = links.iter().position(|link| link.is_dormant() && topology.master(&link.sought().id).is_none());
+        let link = unused.or_else(|| self.add_master().inspect(|_| links.push(links[like].sibling())))?;
+        self.assign(links, link, master);
+        Some(link)
+    }
+
+    fn assign<L: MasterLink>(&mut self, links: &mut [L], link: LinkId, master: &Member) {
+        links[link].set_master(master);
+        self.masters[link].address = links[link].master_address().into();
+    }
+}
+
+fn link_to<L: MasterLink>(links: &[L], master: &Member) -> Option<LinkId> {
+    links.iter().position(|link| link.sought().id == master.id)
+}

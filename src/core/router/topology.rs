@@ -1,0 +1,168 @@
+//! The topology of a cluster as one of its members sees it: who the members are, and which master has which hash slots.
+//!
+//! The cluster specification says "node" where this code says "member", because a node is an entry in the client's list
+//! of servers, and so the whole cluster.
+
+use std::ops::RangeInclusive;
+
+use super::links::MASTERS_MAX;
+use crate::core::request::{Fault, FaultKind};
+use crate::core::slot::HashSlot;
+
+/// The address of a server, as a Sentinel or a member of a cluster has reported it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServerAddress {
+    /// Host name or address (IPv6 without brackets). Empty: the host of the server that has reported it.
+    pub host: String,
+    /// The host name that the server announces besides its address.
+    pub name: Option<String>,
+    /// Port, never 0.
+    pub port: u16,
+}
+
+impl ServerAddress {
+    /// Whether a redirection to `named` means this server. It may use the server's host name or its IP address.
+    #[must_use]
+    pub fn is_named_by(&self, named: &ServerAddress) -> bool {
+        self.port == named.port && (self.host == named.host || self.name.as_ref() == Some(&named.host))
+    }
+}
+
+/// One server of a cluster, as a line of `CLUSTER NODES` describes it.
+#[derive(Debug, Clone, Default)]
+pub struct Member {
+    pub id: String,
+    /// For a replica, the id of its master. For a master, its own id.
+    pub master_id: String,
+    /// The address under which the cluster knows it, even if it has failed.
+    pub address: Option<ServerAddress>,
+    /// It is the server that has answered.
+    pub is_myself: bool,
+    /// It is flagged PFAIL or FAIL, so the answering server cannot reach it.
+    pub is_unreachable: bool,
+    /// It is flagged FAIL, so most masters agree on that.
+    pub has_failed: bool,
+    pub slots: Vec<RangeInclusive<HashSlot>>,
+    /// The slots that it is migrating or importing, each with the id of the other master. A server lists only its own.
+    pub open_slots: Vec<(HashSlot, String)>,
+}
+
+/// Which master a link is for: the one with this id, or else the one that has taken over this slot.
+#[derive(Debug, Clone, Default)]
+pub struct SoughtMaster {
+    pub id: String,
+    /// `None` until the client knows of several masters.
+    pub slot: Option<HashSlot>,
+}
+
+impl SoughtMaster {
+    /// Whether the client knows of several masters, and so routes its requests by hash slot.
+    #[must_use]
+    pub fn is_routed(&self) -> bool {
+        self.slot.is_some()
+    }
+}
+
+/// What one member says about its cluster. It is empty if the server has not said anything.
+#[derive(Debug, Default)]
+pub struct Topology {
+    members: Vec<Member>,
+    /// The ranges of slots in ascending order and without overlaps, each with the index of its master in `members`.
+    slot_map: Vec<(RangeInclusive<HashSlot>, usize)>,
+}
+
+impl Topology {
+    /// A range that overlaps a lower one is ignored. Only a faulty server lists such a range.
+    #[must_use]
+    pub fn new(members: Vec<Member>) -> Topology {
+        let of_members = members.iter().enumerate();
+        let mut slot_map: Vec<_> =
+            of_members.flat_map(|(index, it)| it.slots.iter().map(move |range| (range.clone(), index))).collect();
+        slot_map.sort_unstable_by_key(|(range, _)| *range.start());
+        slot_map.dedup_by(|(range, _), (lower, _)| range.start() <= lower.end());
+        Topology { members, slot_map }
+    }
+
+    #[must_use]
+    pub fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// The members that have slots. A master without slots is of no use to a client.
+    pub fn masters(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| !member.slots.is_empty())
+    }
+
+    #[must_use]
+    pub fn master(&self, id: &str) -> Option<&Member> {
+        self.masters().find(|master| master.id == id)
+    }
+
+    /// The server that has answered.
+    #[must_use]
+    pub fn myself(&self) -> Option<&Member> {
+        self.members.iter().find(|member| member.is_myself)
+    }
+
+    /// The shard of the server that has answered: one master and its replicas, which may take over from each other.
+    pub fn own_shard(&self) -> impl Iterator<Item = &Member> {
+        let master_id = self.myself().map(|myself| &myself.master_id);
+        self.members.iter().filter(move |member| Some(&member.master_id) == master_id)
+    }
+
+    /// The addresses of the replicas in that shard.
+    pub fn own_replicas(&self) -> impl Iterator<Item = &ServerAddress> {
+        self.own_shard().filter(|member| member.id != member.master_id).filter_map(|replica| replica.address.as_ref())
+    }
+
+    /// Each slot that has a master, in ascending order, with the index of that master in [`Topology::members`].
+    pub fn slots(&self) -> impl Iterator<Item = (HashSlot, usize)> {
+        self.slot_map.iter().flat_map(|(range, master)| range.clone().map(move |slot| (slot, *master)))
+    }
+
+    /// The master that has this slot.
+    #[must_use]
+    pub fn owner(&self, slot: HashSlot) -> Option<&Member> {
+        self.slot_map.iter().find(|(range, _)| range.contains(&slot)).map(|&(_, master)| &self.members[master])
+    }
+
+    /// The master that is sought. If neither its id nor its slot is listed, any master will do, and that of the
+    /// answering server is preferred.
+    #[must_use]
+    pub fn find(&self, sought: &SoughtMaster) -> Option<&Member> {
+        let successor = || self.owner(sought.slot?);
+        let own = || self.master(&self.myself()?.master_id).filter(|master| !master.is_unreachable);
+        let any = || self.masters().find(|master| !master.is_unreachable && master.address.is_some());
+        self.master(&sought.id).or_else(successor).or_else(own).or_else(any)
+    }
+
+    /// Fails unless a client can route its requests by this topology. A server on the minority side of a partition
+    /// refuses all keys, and would not hear of a failover.
+    pub fn check_usable(&self) -> Result<(), Fault> {
+        let masters = self.masters().count();
+        let refused = |text| Err(Fault::new(FaultKind::Refused, text));
+        if masters > MASTERS_MAX {
+            let text = format!(
+                "belongs to a cluster of {masters} masters, and at most {MASTERS_MAX} are supported; set key_prefix to a \
+                 hash tag such as {{locks}}:"
+            );
+            Err(Fault::new(FaultKind::Permanent, text))
+        } else if masters == 0 {
+            refused("knows no master with slots, or does not permit CLUSTER NODES")
+        } else if self.masters().filter(|master| !master.is_unreachable).count() <= masters / 2 {
+            refused("cannot reach most masters of its cluster, so the cluster is down there")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Where the sought master is. `None`: it is the answering server.
+    pub fn locate(&self, sought: &SoughtMaster) -> Result<Option<ServerAddress>, Fault> {
+        self.check_usable()?;
+        match self.find(sought) {
+            Some(Member { is_myself: true, .. }) => Ok(None),
+            Some(Member { address: Some(address), .. }) => Ok(Some(address.clone())),
+            _ => Err(Fault::new(FaultKind::Refused, "does not know the address of the master of the lock's slot")),
+        }
+    }
+}

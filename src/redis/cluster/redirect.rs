@@ -1,0 +1,64 @@
+//! The errors with which a member of a cluster says that a request belongs on another one.
+
+use super::{ServerAddress, parse_address, parse_slot};
+use crate::core::request::{Cause, FAULT_TEXT_MAX, Fault, FaultKind};
+use crate::core::router::Redirect;
+use crate::redis::error;
+
+/// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
+pub(in crate::redis) fn target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
+    let mut words = str::from_utf8(words).ok()?.split(' ');
+    let (code, _slot, address) = (words.next()?, words.next()?, words.next()?);
+    parse_address(address).filter(|_| code.as_bytes() == wanted)
+}
+
+/// Recognises `-MOVED 3999 127.0.0.1:6381` and `-CLUSTERDOWN Hash slot not served`.
+pub(crate) fn parse(frame: &[u8]) -> Option<Redirect> {
+    let words = error::words(frame)?;
+    let moved = || Some((parse_slot(str::from_utf8(words).ok()?.split(' ').nth(1)?)?, target(b"MOVED", words)?));
+    let moved = if words.starts_with(b"CLUSTERDOWN Hash slot not served") { None } else { Some(moved()?) };
+    Some(Redirect { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
+}
+
+/// Marks an error that only the migration of one slot has caused, so that it counts as temporary, and nothing is concluded
+/// about the master's other slots. Scripts get errors of their own if a key that they have not declared has moved.
+pub(crate) fn mark_if_migrating(fault: &mut Fault) {
+    let is_of_script = ["a non local key", "rehashing of slot"].iter().any(|phrase| fault.text.contains(phrase));
+    if is_of_script || fault.text.starts_with("TRYAGAIN") || fault.text.starts_with("ASK ") {
+        (fault.kind, fault.cause) = (FaultKind::Refused, Cause::Moved);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirection_names_a_server() {
+        let at = |host: &str| Some(ServerAddress { host: host.to_owned(), name: None, port: 6381 });
+        for (words, expected) in [
+            ("MOVED 3999 127.0.0.1:6381", at("127.0.0.1")),
+            ("MOVED 3999 ::1:6381", at("::1")),
+            ("MOVED 3999 a-b.example.com:6381", at("a-b.example.com")),
+            ("MOVED 3999 :6381", at("")),
+            ("MOVED 3999 ?:6381", at("")),
+            ("MOVED 3999 h:0", None),
+            ("MOVED 3999 h:x", None),
+            ("MOVED 3999 a/b:1", None),
+            ("MOVED 3999", None),
+            ("ASK 3999 127.0.0.1:6381", None),
+        ] {
+            assert_eq!(target(b"MOVED", words.as_bytes()), expected, "{words}");
+        }
+    }
+
+    #[test]
+    fn only_answers_about_a_missing_slot_are_redirects() {
+        let to = |frame: &[u8]| parse(frame).map(|it| it.moved.map(|(slot, address)| (slot, address.port)));
+        assert_eq!(to(b"-MOVED 3999 127.0.0.1:6381\r\n"), Some(Some((3999, 6381))));
+        assert_eq!(to(b"-CLUSTERDOWN Hash slot not served\r\n"), Some(None));
+        for other in ["-CLUSTERDOWN The cluster is down\r\n", "-ASK 1 h:1\r\n", "-MOVED 16384 h:1\r\n", "+OK\r\n"] {
+            assert_eq!(to(other.as_bytes()), None, "{other}");
+        }
+    }
+}
