@@ -41,7 +41,18 @@ pub(super) struct Seed {
 
 impl Seed {
     pub(super) fn tcp(host: &str, port: u16, tls: Option<Arc<TlsContext>>) -> Seed {
-        Seed { host: host.to_owned(), port, endpoint: Arc::new(Endpoint::tcp(host, port, tls)) }
+        Seed::known_as(host, port, tls, &Arc::default())
+    }
+
+    /// One of the `hosts` of a URL. Several hosts are members of a cluster, which may share one certificate that has only
+    /// the name of the cluster's endpoint. So the certificate of each may be for any of them.
+    pub(super) fn among(host: &str, port: u16, tls: Option<Arc<TlsContext>>, hosts: &[(String, u16)]) -> Seed {
+        let names = hosts.iter().map(|(name, _)| name.clone()).filter(|name| name != host).collect();
+        Seed::known_as(host, port, tls, &names)
+    }
+
+    fn known_as(host: &str, port: u16, tls: Option<Arc<TlsContext>>, names: &Arc<[String]>) -> Seed {
+        Seed { host: host.to_owned(), port, endpoint: Arc::new(Endpoint::known_as(host, port, tls, names)) }
     }
 
     pub(super) fn unix(endpoint: Endpoint) -> Seed {
@@ -228,9 +239,8 @@ impl Route {
     pub(super) fn seed_at(&self, place: &ServerAddress) -> Seed {
         let current = self.place.as_ref().map_or(&self.seeds[self.last].host, |(host, _)| host);
         let name = place.name.as_ref().filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
-        let host = Some(name.unwrap_or(&place.host)).filter(|host| !host.is_empty()).unwrap_or(current).clone();
-        let endpoint = Arc::new(Endpoint::known_as(&host, place.port, self.tls.clone(), &self.names));
-        Seed { host, port: place.port, endpoint }
+        let host = Some(name.unwrap_or(&place.host)).filter(|host| !host.is_empty()).unwrap_or(current);
+        Seed::known_as(host, place.port, self.tls.clone(), &self.names)
     }
 
     /// Called after a handshake, to check that the connected server can serve as the node. This can fail because the
@@ -313,6 +323,14 @@ impl Route {
         self.current = (self.current + 1) % count;
         self.failed = (self.failed + 1) % count;
         self.failed != 0
+    }
+
+    /// After a failure that ends the pass, lets the next connection to a cluster begin at the first host in the URL. It
+    /// would otherwise stay with the address that has failed.
+    pub(super) fn start_over(&mut self) {
+        if self.sentinels.is_none() {
+            (self.current, self.failed) = (0, 0);
+        }
     }
 
     /// Whether another Sentinel or cluster member would be tried at once if the current connection attempt failed.
