@@ -81,15 +81,18 @@ pub(super) struct Route {
     tls: Option<Arc<TlsContext>>,
     /// The login for the Sentinels, if the hosts in the URL are Sentinels.
     pub(super) sentinels: Option<Login>,
-    /// The index in `seeds` of the address that the current connection attempt dialled first, before any redirection.
-    last: usize,
+    /// The address that the current connection attempt dialled first, before any redirection. It is a copy, because
+    /// `seeds` can change during the attempt.
+    start: Seed,
+    /// That address is not in the URL.
+    is_start_remembered: bool,
     /// The index in `seeds` of the address that is dialled next. Sentinels are asked in turn, because a Sentinel that
     /// is cut off from the others keeps reporting the old master after a failover.
     current: usize,
     /// How many addresses in `seeds` have failed in a row during the current pass through that list.
     failed: usize,
     /// The host and port to which the current connection was redirected, if it was.
-    place: Option<(String, u16)>,
+    place: Option<Seed>,
     /// The server that the next connection attempt dials, because the client was redirected there. `None`: the attempt
     /// starts at an address in `seeds`.
     next: Option<Arc<Endpoint>>,
@@ -119,10 +122,11 @@ impl Route {
     pub(super) fn through(seeds: Vec<Seed>, tls: Option<Arc<TlsContext>>) -> Route {
         Route {
             names: seeds.iter().map(|seed| seed.host.clone()).collect(),
+            start: seeds[0].clone(),
+            is_start_remembered: false,
             seeds,
             tls,
             sentinels: None,
-            last: 0,
             current: 0,
             failed: 0,
             place: None,
@@ -184,8 +188,8 @@ impl Route {
         self.hops = 0;
         (self.place, self.is_at_last_address) = (None, false);
         self.master_for_s = 0;
-        self.last = self.current;
-        Arc::clone(&self.seeds[self.last].endpoint)
+        (self.start, self.is_start_remembered) = (self.seeds[self.current].clone(), self.current >= self.names.len());
+        Arc::clone(&self.start.endpoint)
     }
 
     /// Whether the URL alone says where the node is, without Sentinels or a cluster.
@@ -216,14 +220,14 @@ impl Route {
         if self.hops > HOPS_MAX {
             return Err(Fault::new(FaultKind::Refused, "the servers of the cluster redirect the client in a loop"));
         }
-        let Seed { host, port, endpoint } = self.seed_at(&place);
+        let seed = self.seed_at(&place);
         if self.sentinel_login().is_some() {
             self.failed = 0;
             self.current = (self.current + 1) % self.seeds.len();
         }
         self.master_for_s = master_for_s;
-        self.next = Some(endpoint);
-        self.place = Some((host, port));
+        self.next = Some(Arc::clone(&seed.endpoint));
+        self.place = Some(seed);
         Ok(())
     }
 
@@ -237,10 +241,15 @@ impl Route {
     /// empty host stands for the host of the reporting server. If `place` has both a host name and an IP address, the
     /// name is chosen if the client reached the reporting server by name, because TLS certificates may require names.
     pub(super) fn seed_at(&self, place: &ServerAddress) -> Seed {
-        let current = self.place.as_ref().map_or(&self.seeds[self.last].host, |(host, _)| host);
+        let current = &self.dialled().host;
         let name = place.name.as_ref().filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
         let host = Some(name.unwrap_or(&place.host)).filter(|host| !host.is_empty()).unwrap_or(current);
         Seed::known_as(host, place.port, self.tls.clone(), &self.names)
+    }
+
+    /// The address to which the current connection goes.
+    fn dialled(&self) -> &Seed {
+        self.place.as_ref().unwrap_or(&self.start)
     }
 
     /// Called after a handshake, to check that the connected server can serve as the node. This can fail because the
@@ -272,7 +281,7 @@ impl Route {
     /// later, these members may know which server has the node's hash slot.
     fn remember(&mut self, members: Vec<ServerAddress>) {
         let members: Vec<_> = members.iter().map(|member| self.seed_at(member)).collect();
-        (self.last, self.current, self.failed) = (0, 0, 0);
+        (self.is_start_remembered, self.current, self.failed) = (false, 0, 0);
         self.seeds.truncate(self.names.len());
         for new in members {
             if !self.seeds.iter().any(|seed| seed.is_at(&new)) {
@@ -310,7 +319,7 @@ impl Route {
     pub(super) fn tries_another(&mut self) -> bool {
         let own = self.names.len();
         let is_pass_over = !self.is_routed || self.place.is_some() || self.failed + 1 == self.pass_length();
-        if self.sentinels.is_none() && self.last >= own && is_pass_over {
+        if self.sentinels.is_none() && self.is_start_remembered && is_pass_over {
             // Rotate the cluster members that are not in the URL, so that a different one is asked next time. The one
             // that was just tried may be cut off from the cluster, and may keep reporting a master that is down.
             self.seeds[own..].rotate_left(1);
@@ -345,14 +354,11 @@ impl Route {
     /// Adds the address of the server that failed to the text of `fault`, unless the route has only one address. If all
     /// Sentinels have failed, the text says so, but gives only the last Sentinel's address and error.
     pub(super) fn explain(&self, fault: Fault) -> Fault {
-        let last = &self.seeds[self.last];
-        let (intro, host, port) = match &self.place {
-            Some((host, port)) => ("", host, *port),
-            None if self.sentinels.is_some() => ("no Sentinel reports the master's address; ", &last.host, last.port),
-            None if self.seeds.len() > 1 => ("", &last.host, last.port),
-            None => return fault,
-        };
-        let place = format!("{host}:{port}");
+        if self.place.is_none() && self.sentinels.is_none() && self.seeds.len() == 1 {
+            return fault;
+        }
+        let intro = if self.sentinel_login().is_some() { "no Sentinel reports the master's address; " } else { "" };
+        let place = self.dialled().address();
         let is_named = fault.text.contains(&place);
         let text = if is_named { format!("{intro}{}", fault.text) } else { format!("{intro}{place}: {}", fault.text) };
         Fault::new(fault.kind, shortened(text))
@@ -460,6 +466,8 @@ mod tests {
             fail(&mut route, 1, false);
             fail(&mut route, 2, false);
             fail(&mut route, member, true);
+            let fault = route.explain(Fault::new(FaultKind::Unreachable, "no answer"));
+            assert_eq!(*fault.text, format!("127.0.0.1:{member}: no answer"));
         }
         fail(&mut route, 1, false);
         fail(&mut route, 2, false);
