@@ -43,6 +43,8 @@ pub struct Exam {
     pub persistence: Option<Persistence>,
     /// How many masters share the keys; 0 if the server is not in cluster mode.
     pub cluster_size: u32,
+    /// The node's URL lists other servers too.
+    pub has_other_hosts: bool,
     /// Set if the only node is a cluster whose masters the locks would be spread over, but the user may not ask for them.
     pub hidden_masters: Option<HiddenMasters>,
     /// The default user may do everything once it is enabled; `None` if this cannot be read.
@@ -195,6 +197,7 @@ pub fn examine(
         tracks,
         persistence: persistence.or(by_info),
         cluster_size,
+        has_other_hosts: !node.members.is_empty(),
         hidden_masters: hidden_masters(&mut probe, settings, is_cluster, cluster_size),
         default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
         replica_lag_s: setting(&mut probe, "min-replicas-max-lag").and_then(|lag| lag.parse().ok()),

@@ -401,6 +401,7 @@ mod tests {
             tracks: true,
             persistence: Some(Persistence::All),
             cluster_size: 0,
+            has_other_hosts: false,
             hidden_masters: None,
             default_user_is_able: Some(true),
             replica_lag_s: Some(10),

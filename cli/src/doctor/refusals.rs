@@ -123,6 +123,10 @@ pub fn refusals(node: usize, exam: &Exam) -> Vec<Finding> {
             "NOREPLICAS" => "start its replicas, or CONFIG SET min-replicas-to-write 0",
             "BUSY" => "SCRIPT KILL ends the script that blocks the server",
             "LOADING" => "wait until the server has read its data",
+            "CLUSTERDOWN" if exam.has_other_hosts => {
+                "remove it from the URL if it has left the cluster; redis-cli --cluster check HOST:PORT on another member \
+                 shows which slots are not served"
+            }
             "CLUSTERDOWN" => {
                 "CLUSTER ADDSLOTSRANGE 0 16383 if it is alone; otherwise redis-cli --cluster fix HOST:PORT"
             }
