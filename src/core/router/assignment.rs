@@ -8,11 +8,12 @@
 //! failover or a new master. So the connection is closed gracefully, and the next handshake shows which it was.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::Router;
 use super::calls::LinkId;
 use super::cluster::Cluster;
-use super::topology::{Member, ServerAddress, SoughtMaster, Topology};
+use super::topology::{AddressSource, Member, ServerAddress, SoughtMaster, Topology};
 use crate::core::machine::Context;
 use crate::core::operation::Input;
 use crate::core::request::{Reply, ServerInfo};
@@ -34,6 +35,9 @@ pub trait MasterLink {
     fn master_address(&self) -> String;
     /// Whether a redirection to `named` means the link's master.
     fn is_at(&self, named: &ServerAddress) -> bool;
+    /// The latest topology of the client's cluster. The link recognises the members of that cluster by the ids in it.
+    fn known_topology(&self) -> &Topology;
+    fn set_known_topology(&mut self, topology: Arc<Topology>);
 }
 
 /// What to do with a link after carrying out the router's outputs.
@@ -60,13 +64,14 @@ pub struct Redirect {
 
 impl Router {
     /// Applies the topology from a handshake on `link`, before its machine learns how the connection attempt ends.
-    /// `info` describes the answering server, which may be the link's master or any other member.
+    /// `info` describes the answering server, which may be the link's master or any other member. The host must have
+    /// checked with [`Topology::is_of_cluster`] that it belongs to the client's cluster.
     pub fn on_handshake<L: MasterLink>(
         &mut self,
         cx: &mut Context<'_>,
         links: &mut Vec<L>,
         link: LinkId,
-        topology: &Topology,
+        topology: &Arc<Topology>,
         info: &ServerInfo,
     ) -> LinkStep {
         let Some(master) = topology.find(links[link].sought()) else { return LinkStep::Keep };
@@ -89,10 +94,12 @@ impl Router {
         cx: &mut Context<'_>,
         links: &mut Vec<L>,
         link: LinkId,
-        topology: &Topology,
+        topology: &Arc<Topology>,
     ) -> LinkStep {
         let cluster = self.route_by_slot(cx, links);
-        if !cluster.masters[link].is_refresh_stale {
+        // A server keeps its connections when it is removed from the cluster, and may have joined another one since.
+        let is_member = topology.is_of_cluster(links[link].known_topology(), AddressSource::RememberedMaster);
+        if is_member && !cluster.masters[link].is_refresh_stale {
             // If the master has no slots left, an unknown one may have replaced it. Only a handshake can show that.
             let may_add_links = topology.masters().any(|master| master.is_myself);
             cluster.apply(cx, links, link, topology, true, may_add_links);
@@ -153,10 +160,11 @@ impl Cluster {
         cx: &mut Context<'_>,
         links: &mut Vec<L>,
         link: LinkId,
-        topology: &Topology,
+        topology: &Arc<Topology>,
         is_intact: bool,
         may_add_links: bool,
     ) {
+        links.iter_mut().for_each(|link| link.set_known_topology(Arc::clone(topology)));
         for master in topology.masters() {
             if let Some(dormant) = link_to(links, master).filter(|&known| links[known].is_dormant()) {
                 self.assign(links, dormant, master);

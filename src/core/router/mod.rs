@@ -23,7 +23,7 @@ use crate::core::time::Now;
 pub use self::assignment::{LinkStep, MasterLink, Redirect};
 pub use self::calls::{Action, Answer, Call, CallId, Emitted, HoldId, LinkId};
 pub use self::links::{LinkSet, MASTERS_MAX};
-pub use self::topology::{Member, ServerAddress, SoughtMaster, Topology};
+pub use self::topology::{AddressSource, Member, ServerAddress, SoughtMaster, Topology};
 
 mod assignment;
 mod calls;

@@ -63,6 +63,29 @@ impl SoughtMaster {
     }
 }
 
+/// How the client has come by the address of a server. That decides what the server must show before it is believed.
+///
+/// Addresses are reused, for example by the pods of another cluster. The ids of members are not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AddressSource {
+    /// The URL has led to the server. It defines the client's cluster, which may have been rebuilt.
+    Url,
+    /// A member of the client's cluster has just named it.
+    Redirection,
+    /// A member used to have this address, and no host in the URL has led to the master.
+    RememberedMember,
+    /// The link's master used to have this address. It is tried before the URL.
+    RememberedMaster,
+}
+
+impl AddressSource {
+    /// Whether the address is only a hint, so that a failure there says nothing about the client's cluster.
+    #[must_use]
+    pub fn is_remembered(self) -> bool {
+        matches!(self, AddressSource::RememberedMember | AddressSource::RememberedMaster)
+    }
+}
+
 /// What one member says about its cluster. It is empty if the server has not said anything.
 #[derive(Debug, Default)]
 pub struct Topology {
@@ -134,6 +157,20 @@ impl Topology {
         let own = || self.master(&self.myself()?.master_id).filter(|master| !master.is_unreachable);
         let any = || self.masters().find(|master| !master.is_unreachable && master.address.is_some());
         self.master(&sought.id).or_else(successor).or_else(own).or_else(any)
+    }
+
+    /// Whether the answering server belongs to the cluster that the client has last seen as `known`.
+    #[must_use]
+    pub fn is_of_cluster(&self, known: &Topology, source: AddressSource) -> bool {
+        let mut shared = self.members.iter().filter(|member| known.members.iter().any(|old| old.id == member.id));
+        match source {
+            AddressSource::Url => true,
+            AddressSource::Redirection if self.members.is_empty() => true,
+            AddressSource::Redirection | AddressSource::RememberedMember => shared.next().is_some(),
+            // A server keeps its id when it is removed and joins another cluster. So that id alone counts only after
+            // the URL has failed.
+            AddressSource::RememberedMaster => shared.any(|member| !member.is_myself),
+        }
     }
 
     /// Fails unless a client can route its requests by this topology. A server on the minority side of a partition

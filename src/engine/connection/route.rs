@@ -3,11 +3,15 @@
 //! Every connection starts at the URL again, because a failover may have moved the node to another server. Other
 //! members of a cluster are asked only if no host in the URL answers. The exception is one of several masters, which is
 //! first tried at its own address, so that it does not depend on the server in the URL.
+//!
+//! Such a remembered address is only a hint, because it may belong to another cluster by now. The server there counts
+//! only if it lists an id of the client's cluster, and a failure there is never a configuration error.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::core::request::{Fault, FaultKind, ServerInfo, shortened};
+use crate::core::router::{AddressSource, Topology};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::stream::Endpoint;
 use crate::net::tls::TlsContext;
@@ -110,8 +114,10 @@ pub(super) struct Route {
     has_met_cluster: bool,
     /// Where the cluster last said that this master is.
     pub(super) last_address: Option<ServerAddress>,
-    /// The current connection attempt goes to `last_address`, which may be outdated.
-    is_at_last_address: bool,
+    /// How the client has come by the address of the current connection.
+    pub(super) source: AddressSource,
+    /// The latest topology of the client's cluster. Empty if there is none.
+    pub(super) known_topology: Arc<Topology>,
     /// The route is for one of several masters.
     is_routed: bool,
 }
@@ -137,7 +143,8 @@ impl Route {
             has_met_master: false,
             has_met_cluster: false,
             last_address: None,
-            is_at_last_address: false,
+            source: AddressSource::Url,
+            known_topology: Arc::default(),
             is_routed: false,
         }
     }
@@ -145,14 +152,16 @@ impl Route {
     /// Returns a route with the same start addresses, for another master of the cluster.
     pub(super) fn sibling(&self) -> Route {
         let route = Route::through(self.seeds.clone(), self.tls.clone());
-        Route { names: Arc::clone(&self.names), has_met_cluster: true, ..route }
+        let (names, known_topology) = (Arc::clone(&self.names), Arc::clone(&self.known_topology));
+        Route { names, known_topology, has_met_cluster: true, ..route }
     }
 
     /// Lets the next connection to one of several masters try its last address, and the URL at once if that fails.
     pub(super) fn try_last_address(&mut self) {
         (self.hops, self.place, self.next, self.is_routed) = (0, None, None, true);
-        self.is_at_last_address =
-            self.last_address.clone().is_some_and(|last_address| self.send_on(last_address, 0).is_ok());
+        if self.last_address.clone().is_some_and(|address| self.send_on(address, 0).is_ok()) {
+            self.source = AddressSource::RememberedMaster;
+        }
     }
 
     /// Records the members of a cluster of several masters that a server has listed before it sent the client on, unless
@@ -186,9 +195,10 @@ impl Route {
             return next;
         }
         self.hops = 0;
-        (self.place, self.is_at_last_address) = (None, false);
+        self.place = None;
         self.master_for_s = 0;
         (self.start, self.is_start_remembered) = (self.seeds[self.current].clone(), self.current >= self.names.len());
+        self.source = if self.is_start_remembered { AddressSource::RememberedMember } else { AddressSource::Url };
         Arc::clone(&self.start.endpoint)
     }
 
@@ -250,6 +260,18 @@ impl Route {
     /// The address to which the current connection goes.
     fn dialled(&self) -> &Seed {
         self.place.as_ref().unwrap_or(&self.start)
+    }
+
+    /// Fails unless the server that has answered with `topology` belongs to the client's cluster. The client then knows
+    /// the cluster by that topology, and believes where the server sends it.
+    pub(super) fn check_cluster(&mut self, topology: &Arc<Topology>) -> Result<(), Fault> {
+        if !topology.is_of_cluster(&self.known_topology, self.source) {
+            return Err(Fault::new(FaultKind::Refused, "does not belong to the client's cluster any more"));
+        }
+        if !topology.members().is_empty() && self.sentinels.is_none() {
+            (self.known_topology, self.source) = (Arc::clone(topology), AddressSource::Redirection);
+        }
+        Ok(())
     }
 
     /// Called after a handshake, to check that the connected server can serve as the node. This can fail because the
@@ -326,7 +348,7 @@ impl Route {
         }
         if self.place.is_some() {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
-            return std::mem::take(&mut self.is_at_last_address);
+            return self.source == AddressSource::RememberedMaster;
         }
         let count = self.pass_length();
         self.current = (self.current + 1) % count;
@@ -361,8 +383,12 @@ impl Route {
         let place = self.dialled().address();
         let is_named = fault.text.contains(&place);
         let text = if is_named { format!("{intro}{}", fault.text) } else { format!("{intro}{place}: {}", fault.text) };
-        Fault::new(fault.kind, shortened(text))
+        Fault::new(if self.source.is_remembered() { temporary(fault.kind) } else { fault.kind }, shortened(text))
     }
+}
+
+fn temporary(kind: FaultKind) -> FaultKind {
+    if matches!(kind, FaultKind::Permanent | FaultKind::Protocol) { FaultKind::Refused } else { kind }
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Passes what the members of a cluster say about hash slots to the router, and carries out its decisions about the
 //! links (`core/router/assignment.rs`).
 
+use std::sync::Arc;
+
 use crate::core::request::{Reply, ServerInfo};
 use crate::core::router::{LinkId, LinkStep, MasterLink as _, Redirect, Topology};
 use crate::core::time::Now;
@@ -13,7 +15,7 @@ const CONNECTED_MASTERS_MAX: usize = 2;
 impl State {
     /// Handles the topology from a handshake with the server that `info` describes.
     #[cold]
-    pub(super) fn on_topology(&mut self, now: Now, link: LinkId, topology: &Topology, info: &ServerInfo) {
+    pub(super) fn on_topology(&mut self, now: Now, link: LinkId, topology: &Arc<Topology>, info: &ServerInfo) {
         if !self.router.is_cluster() && topology.masters().count() <= 1 {
             return self.links[link].note_single_master(topology);
         }
@@ -23,7 +25,7 @@ impl State {
 
     /// Handles a connected master's answer to a refresh of the topology.
     #[cold]
-    pub(super) fn on_refresh(&mut self, now: Now, link: LinkId, topology: &Topology) {
+    pub(super) fn on_refresh(&mut self, now: Now, link: LinkId, topology: &Arc<Topology>) {
         let step = self.router.on_refresh(&mut self.entropy.context(now), &mut self.links, link, topology);
         self.take_link_step(now, link, step);
     }

@@ -3,7 +3,7 @@
 use super::shared::Shared;
 use crate::core::report::Status;
 use crate::core::request::FaultKind;
-use crate::core::router::{MasterLink as _, Member};
+use crate::core::router::{AddressSource, MasterLink as _, Member};
 use crate::engine::connection::{ClusterView, Contacts, Link, ListedMaster};
 use crate::engine::error::Error;
 use crate::redis::cluster::nodes;
@@ -33,6 +33,9 @@ impl Shared {
         // This link never connects. It chooses between a member's host name and IP address as a new link would.
         let link = state.links[0].sibling();
         self.leave(state);
+        if !topology.is_of_cluster(link.known_topology(), AddressSource::RememberedMember) {
+            return Err(Error::plain(Status::NoQuorum, "does not belong to the client's cluster any more"));
+        }
         let listed = |master: &Member| {
             let slots = topology.slots().filter(|&(_, owner)| topology.members()[owner].id == master.id);
             let contact = master.address.as_ref().map(|address| link.contact_for(address));

@@ -1,10 +1,12 @@
 //! The state of one client: its router, its links, its calls, and what the checks know of it.
 
+use std::sync::Arc;
+
 use redlock::core::claim::Claim;
 use redlock::core::machine::Machine;
 use redlock::core::machine::closing::Closing;
 use redlock::core::redial::Redial;
-use redlock::core::router::{self, CallId, LinkId, MasterLink, Router, ServerAddress, SoughtMaster};
+use redlock::core::router::{self, CallId, LinkId, MasterLink, Router, ServerAddress, SoughtMaster, Topology};
 use redlock::core::slot::HashSlot;
 
 use super::knobs::{Knobs, ORDINARY_TTL_MAX_MS};
@@ -33,6 +35,7 @@ pub struct Link {
     /// `None` once the link has retired.
     pub member: Option<Member>,
     pub sought: SoughtMaster,
+    pub known: Arc<Topology>,
     pub phase: Phase,
     pub redial: Redial,
     /// Its machine has met a process of the master.
@@ -57,7 +60,7 @@ impl Link {
 
 impl MasterLink for Link {
     fn sibling(&self) -> Link {
-        Link::default()
+        Link { known: Arc::clone(&self.known), ..Link::default() }
     }
 
     fn is_dormant(&self) -> bool {
@@ -82,6 +85,14 @@ impl MasterLink for Link {
 
     fn is_at(&self, named: &ServerAddress) -> bool {
         self.member.is_some_and(|member| address(member) == *named)
+    }
+
+    fn known_topology(&self) -> &Topology {
+        &self.known
+    }
+
+    fn set_known_topology(&mut self, topology: Arc<Topology>) {
+        self.known = topology;
     }
 }
 

@@ -1,6 +1,8 @@
 //! The host of one client. Like the engine, it connects, reads and sends for the router, and passes on what the masters
 //! say about their slots.
 
+use std::sync::Arc;
+
 use redlock::core::config::CONNECT_TIMEOUT_MS;
 use redlock::core::machine::Context;
 use redlock::core::operation::Input;
@@ -206,7 +208,7 @@ impl World {
         }
     }
 
-    fn welcome(&mut self, conn: usize, info: ServerInfo, topology: &Topology) {
+    fn welcome(&mut self, conn: usize, info: ServerInfo, topology: &Arc<Topology>) {
         let Conn { client, link, master, .. } = self.conns[conn];
         tell!(self, "c{client} is connected to m{master}, run {}", info.run_id);
         let is_elsewhere = topology.locate(self.clients[client].links[link].sought()) != Ok(None);
@@ -253,7 +255,7 @@ impl World {
                 self.with(client, |router, cx| router.retire(cx, link));
                 self.settle(client);
                 self.give_up(client, link);
-                self.clients[client].links[link] = Link::default();
+                self.clients[client].links[link] = self.clients[client].links[link].sibling();
             }
             _ => {}
         }

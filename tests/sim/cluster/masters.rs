@@ -4,6 +4,7 @@
 //! Only the few slots that have locks are modelled. The first master also has the last slot, and the others have no master.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use keyspace::Keyspace;
 use redlock::core::invalidation::Invalidation;
@@ -120,8 +121,8 @@ pub enum Item {
 /// A message to a client.
 #[derive(Debug)]
 pub enum Message {
-    Welcome(Box<ServerInfo>, Topology),
-    Topology(Topology),
+    Welcome(Box<ServerInfo>, Arc<Topology>),
+    Topology(Arc<Topology>),
     Reply(Request, Reply),
     Moved {
         slot: usize,
@@ -297,7 +298,7 @@ impl World {
     }
 
     /// What a server says about the cluster. It is a replica if its master has another address by now.
-    pub(super) fn topology_of(&self, myself: Member) -> Topology {
+    pub(super) fn topology_of(&self, myself: Member) -> Arc<Topology> {
         let current = |master: usize| (master, self.masters[master].address);
         let all = (0..self.masters.len()).map(current).chain([myself]);
         let mut slots: BTreeMap<Member, Vec<HashSlot>> = all.map(|member| (member, Vec::new())).collect();
@@ -313,10 +314,10 @@ impl World {
             slots: slots.into_iter().map(|slot| slot..=slot).collect(),
             ..router::Member::default()
         };
-        Topology::new(slots.into_iter().map(describe).collect())
+        Arc::new(Topology::new(slots.into_iter().map(describe).collect()))
     }
 
-    fn topology_for(&mut self, conn: usize) -> Topology {
+    fn topology_for(&mut self, conn: usize) -> Arc<Topology> {
         let Conn { master, address, .. } = self.conns[conn];
         for slot in 0..self.slots.len() {
             if self.believed_master(master, slot).0 != master {

@@ -1,11 +1,15 @@
 //! The dialer of one of several masters of a cluster.
 
+use std::sync::Arc;
+
 use super::{Dialer, Phase};
 use crate::core::redial::Redial;
-use crate::core::router::{ServerAddress, SoughtMaster};
+use crate::core::request::Fault;
+use crate::core::router::{ServerAddress, SoughtMaster, Topology};
 use crate::core::time::Now;
 use crate::engine::connection::contacts::{Contact, MasterContact};
 use crate::engine::connection::registration::Registration;
+use crate::redis::handshake::Greeting;
 
 impl Dialer {
     /// Returns a dialer for another master, which does nothing until [`Dialer::wake`] is called.
@@ -18,6 +22,22 @@ impl Dialer {
     /// Whether the client knows of several masters.
     pub(in crate::engine) fn is_routed(&self) -> bool {
         self.sought.is_routed()
+    }
+
+    /// Records what the server of a handshake has said about its cluster. Fails if that is not the client's cluster.
+    pub(super) fn follow_cluster(&mut self, topology: Arc<Topology>, greeting: &mut Greeting) -> Result<(), Fault> {
+        if greeting.elsewhere.is_some() && topology.members().is_empty() {
+            // A Sentinel or MOVED has sent the client on before it could ask. The next server is checked instead.
+            return Ok(());
+        }
+        self.route.check_cluster(&topology).inspect_err(|_| self.answered.server = None)?;
+        if self.accepts_several_masters && !self.login.has_tag() {
+            if greeting.elsewhere.is_some() && topology.masters().count() > 1 {
+                self.route.remember_first_members(greeting.members.take().unwrap_or_default());
+            }
+            self.topology = Some(Box::new((topology, greeting.info.clone())));
+        }
+        Ok(())
     }
 
     /// Schedules the first connection attempt.

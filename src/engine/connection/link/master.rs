@@ -1,6 +1,8 @@
 //! A link to one of several masters of a cluster. It passes on what its servers say about hash slots, and
 //! `core/router/assignment.rs` decides which master it is for.
 
+use std::sync::Arc;
+
 use super::{Connection, Link};
 use crate::core::request::{Cause, Fault, FaultKind, Reply, RequestKind, ServerInfo};
 use crate::core::router::{MasterLink, Member, Redirect, ServerAddress, SoughtMaster, Topology};
@@ -27,7 +29,7 @@ pub(super) struct ClusterState {
     /// The server does not have the slot of the request that it is answering.
     redirect: Option<Redirect>,
     /// The answer to the last refresh.
-    refreshed: Option<Box<Topology>>,
+    refreshed: Option<Arc<Topology>>,
     next_refresh_mono_ns: u64,
     /// The slot for which an importer has last answered MOVED, and until when that is remembered.
     importer_refusal: Option<(HashSlot, u64)>,
@@ -59,7 +61,7 @@ impl ClusterState {
 
     /// Keeps the answer to a refresh, unless it is an error or of no use.
     pub(super) fn note_refresh(&mut self, frame: &[u8]) {
-        self.refreshed = cluster::parse_topology(frame).filter(|it| it.check_usable().is_ok()).map(Box::new);
+        self.refreshed = cluster::parse_topology(frame).filter(|it| it.check_usable().is_ok()).map(Arc::new);
     }
 
     /// Forgets what the connection that has ended has said.
@@ -116,6 +118,14 @@ impl MasterLink for Link {
     fn is_at(&self, named: &ServerAddress) -> bool {
         self.last_address().is_some_and(|address| address.is_named_by(named))
     }
+
+    fn known_topology(&self) -> &Topology {
+        &self.dialer.route.known_topology
+    }
+
+    fn set_known_topology(&mut self, topology: Arc<Topology>) {
+        self.dialer.route.known_topology = topology;
+    }
 }
 
 impl Link {
@@ -165,7 +175,7 @@ impl Link {
     }
 
     /// What the server of the last handshake has said about its cluster and about itself.
-    pub(crate) fn take_topology(&mut self) -> Option<Box<(Topology, ServerInfo)>> {
+    pub(crate) fn take_topology(&mut self) -> Option<Box<(Arc<Topology>, ServerInfo)>> {
         self.dialer.topology.take()
     }
 
@@ -201,7 +211,7 @@ impl Link {
     }
 
     /// The answer to the refresh, once it has arrived.
-    pub(crate) fn take_refresh(&mut self) -> Option<Box<Topology>> {
+    pub(crate) fn take_refresh(&mut self) -> Option<Arc<Topology>> {
         self.cluster.refreshed.take()
     }
 }
