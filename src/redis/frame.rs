@@ -19,6 +19,8 @@ pub const NUMBER_BYTES_MAX: usize = 20;
 /// Maximum number of elements in a frame, at all levels together. The largest legitimate frame is HELLO's map with its
 /// modules.
 pub const ELEMENTS_MAX: usize = 4096;
+/// A frame that may be longer than usual may also have one more element for each this many bytes.
+const EXTRA_BYTES_PER_ELEMENT: usize = 8;
 /// Maximum nesting. HELLO's map contains a list of maps that contain lists: 4.
 pub const DEPTH_MAX: usize = 8;
 
@@ -64,6 +66,11 @@ impl Cutter {
         Cutter { extra_bytes: (usize::from(mebibytes) << 20).saturating_sub(FRAME_BYTES_MAX), ..Cutter::default() }
     }
 
+    /// Returns to the beginning of a frame.
+    pub fn restart(&mut self) {
+        *self = Cutter { extra_bytes: self.extra_bytes, ..Cutter::new() };
+    }
+
     fn bytes_max(&self) -> usize {
         FRAME_BYTES_MAX + self.extra_bytes
     }
@@ -98,7 +105,7 @@ impl Cutter {
             };
             if is_complete {
                 let end = self.at;
-                *self = Cutter { extra_bytes: self.extra_bytes, ..Cutter::new() };
+                self.restart();
                 return Ok(Some(end));
             }
         }
@@ -170,8 +177,9 @@ impl Cutter {
     fn aggregate(&mut self, line: &[u8], per_entry: usize, extra: usize, next: usize) -> Result<bool, Fault> {
         let count = length(line, self.bytes_max())? * per_entry + extra;
         self.elements += count;
-        if self.elements > ELEMENTS_MAX {
-            return Err(protocol(format!("a frame has more than {ELEMENTS_MAX} elements")));
+        let elements_max = ELEMENTS_MAX + self.extra_bytes / EXTRA_BYTES_PER_ELEMENT;
+        if self.elements > elements_max {
+            return Err(protocol(format!("a frame has more than {elements_max} elements")));
         }
         self.move_to(next)?;
         if count == 0 {

@@ -168,8 +168,8 @@ impl Topology {
             AddressSource::Redirection if self.members.is_empty() => true,
             AddressSource::Redirection | AddressSource::RememberedMember => shared.next().is_some(),
             // A server keeps its id when it is removed and joins another cluster. So that id alone counts only after
-            // the URL has failed.
-            AddressSource::RememberedMaster => shared.any(|member| !member.is_myself),
+            // the URL has failed, unless the cluster had no other member.
+            AddressSource::RememberedMaster => shared.any(|member| !member.is_myself || known.members.len() == 1),
         }
     }
 

@@ -7,6 +7,7 @@ use crate::net::Fd;
 use crate::net::read::Read;
 use crate::net::stream::{Progress, Stream};
 use crate::net::sys::Interest;
+use crate::redis::cluster::slots;
 use crate::redis::frame::Cutter;
 
 /// Maximum number of bytes queued for sending to one node. If more accumulate, the connection is abandoned.
@@ -78,6 +79,11 @@ impl Channel {
         &self.incoming[self.consumed..]
     }
 
+    /// Raises the size limit of a frame to that of `CLUSTER SLOTS`, or restores the usual one. Call this between two frames.
+    pub(super) fn allow_long_frames(&mut self, is_allowed: bool) {
+        self.cutter = if is_allowed { Cutter::for_long_frames(slots::MEBIBYTES_MAX) } else { Cutter::new() };
+    }
+
     /// Returns the length of the next frame if it is complete.
     pub(super) fn next_frame(&mut self) -> Result<Option<usize>, Fault> {
         self.cutter.cut(&self.incoming[self.consumed..])
@@ -104,7 +110,7 @@ impl Channel {
     /// may have scanned a part of that frame.
     pub(super) fn consume_uncut(&mut self, length: usize) {
         if self.cutter.has_begun() {
-            self.cutter = Cutter::new();
+            self.cutter.restart();
         }
         self.consume(length);
     }

@@ -15,7 +15,7 @@ pub struct Contacts {
     /// The Sentinel that was asked for it.
     pub sentinel: Option<Contact>,
     /// If the node is a cluster whose locks are spread over its masters: each master that has slots, whether or not the
-    /// handle has connected to it. Otherwise empty.
+    /// handle has connected to it. Empty otherwise, and also if the user may not run `CLUSTER NODES`, which the CLI needs.
     pub masters: Vec<MasterContact>,
     /// The server is the only master of a cluster, and the locks would spread to any master that is added.
     pub is_lone_master: bool,
@@ -63,6 +63,8 @@ pub struct ListedMaster {
 pub struct Contact {
     /// Its address, with the TLS settings and the names that its certificate may have.
     pub endpoint: Arc<Endpoint>,
+    /// The endpoint to try if that one fails, for a member of a cluster that has both an IP address and a name.
+    pub fallback: Option<Arc<Endpoint>>,
     /// The current credentials, and the database.
     pub login: Login,
 }
@@ -83,7 +85,7 @@ impl Answered {
 
     pub(super) fn contacts(&self, login: &Login, sentinel_login: Option<&Login>) -> Contacts {
         let contact = |endpoint: &Option<Arc<Endpoint>>, login: &Login| {
-            endpoint.clone().map(|endpoint| Contact { endpoint, login: login.clone() })
+            endpoint.clone().map(|endpoint| Contact { endpoint, fallback: None, login: login.clone() })
         };
         Contacts {
             server: contact(&self.server, login),

@@ -7,7 +7,6 @@
 //! Such a remembered address is only a hint, because it may belong to another cluster by now. The server there counts
 //! only if it lists an id of the client's cluster, and a failure there is never a configuration error.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::core::request::{Fault, FaultKind, ServerInfo, shortened};
@@ -18,6 +17,11 @@ use crate::net::tls::TlsContext;
 use crate::redis::cluster::{MEMBERS_MAX, ServerAddress};
 use crate::redis::handshake::Login;
 use crate::redis::url::SEVERAL;
+use hosts::HostChoice;
+pub(super) use seed::Seed;
+
+mod hosts;
+mod seed;
 
 /// The maximum number of redirections while connecting. Without a limit, servers of a cluster that disagree would
 /// redirect the client forever.
@@ -34,44 +38,6 @@ const MEMBERS_ASKED_MAX: usize = 4;
 ///
 /// The second is a refused login: a password may be changed on the server before the client gets the new one.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
-
-/// An address that is dialled first to reach a node, before any redirection.
-#[derive(Clone)]
-pub(super) struct Seed {
-    host: String,
-    port: u16,
-    pub(super) endpoint: Arc<Endpoint>,
-}
-
-impl Seed {
-    pub(super) fn tcp(host: &str, port: u16, tls: Option<Arc<TlsContext>>) -> Seed {
-        Seed::known_as(host, port, tls, &Arc::default())
-    }
-
-    /// One of the `hosts` of a URL. Several hosts are members of a cluster, which may share one certificate that has only
-    /// the name of the cluster's endpoint. So the certificate of each may be for any of them.
-    pub(super) fn among(host: &str, port: u16, tls: Option<Arc<TlsContext>>, hosts: &[(String, u16)]) -> Seed {
-        let names = hosts.iter().map(|(name, _)| name.clone()).filter(|name| name != host).collect();
-        Seed::known_as(host, port, tls, &names)
-    }
-
-    fn known_as(host: &str, port: u16, tls: Option<Arc<TlsContext>>, names: &Arc<[String]>) -> Seed {
-        Seed { host: host.to_owned(), port, endpoint: Arc::new(Endpoint::known_as(host, port, tls, names)) }
-    }
-
-    pub(super) fn unix(endpoint: Endpoint) -> Seed {
-        Seed { host: "localhost".to_owned(), port: 0, endpoint: Arc::new(endpoint) }
-    }
-
-    /// The host and port, for messages.
-    pub(super) fn address(&self) -> String {
-        format!("{}:{}", self.host, self.port)
-    }
-
-    fn is_at(&self, other: &Seed) -> bool {
-        self.host == other.host && self.port == other.port
-    }
-}
 
 /// Where the next connection to a node goes.
 pub(super) struct Route {
@@ -120,6 +86,7 @@ pub(super) struct Route {
     pub(super) known_topology: Arc<Topology>,
     /// The route is for one of several masters.
     is_routed: bool,
+    hosts: HostChoice,
 }
 
 impl Route {
@@ -146,12 +113,14 @@ impl Route {
             source: AddressSource::Url,
             known_topology: Arc::default(),
             is_routed: false,
+            hosts: HostChoice::default(),
         }
     }
 
     /// Returns a route with the same start addresses, for another master of the cluster.
     pub(super) fn sibling(&self) -> Route {
-        let route = Route::through(self.seeds.clone(), self.tls.clone());
+        let mut route = Route::through(self.seeds.clone(), self.tls.clone());
+        route.hosts.types = self.hosts.types;
         let (names, known_topology) = (Arc::clone(&self.names), Arc::clone(&self.known_topology));
         Route { names, known_topology, has_met_cluster: true, ..route }
     }
@@ -230,7 +199,7 @@ impl Route {
         if self.hops > HOPS_MAX {
             return Err(Fault::new(FaultKind::Refused, "the servers of the cluster redirect the client in a loop"));
         }
-        let seed = self.seed_at(&place);
+        let seed = self.next_seed_at(&place);
         if self.sentinel_login().is_some() {
             self.failed = 0;
             self.current = (self.current + 1) % self.seeds.len();
@@ -247,19 +216,19 @@ impl Route {
         Route::through(vec![self.seed_at(&place)], None)
     }
 
-    /// Returns the host and port to dial for `place`, an address that a Sentinel or cluster server has reported. An
-    /// empty host stands for the host of the reporting server. If `place` has both a host name and an IP address, the
-    /// name is chosen if the client reached the reporting server by name, because TLS certificates may require names.
-    pub(super) fn seed_at(&self, place: &ServerAddress) -> Seed {
-        let current = &self.dialled().host;
-        let name = place.name.as_ref().filter(|_| place.host.is_empty() || current.parse::<IpAddr>().is_err());
-        let host = Some(name.unwrap_or(&place.host)).filter(|host| !host.is_empty()).unwrap_or(current);
-        Seed::known_as(host, place.port, self.tls.clone(), &self.names)
-    }
-
     /// The address to which the current connection goes.
     fn dialled(&self) -> &Seed {
         self.place.as_ref().unwrap_or(&self.start)
+    }
+
+    pub(super) fn dialled_address(&self) -> ServerAddress {
+        ServerAddress { host: self.dialled().host.clone(), name: None, port: self.dialled().port }
+    }
+
+    /// Whether the server that is being dialled may not be the one that the client means, so that even a permanent error
+    /// there is no reason to stop.
+    pub(super) fn may_be_wrong_server(&self) -> bool {
+        self.source.is_remembered() || self.has_fallback()
     }
 
     /// Fails unless the server that has answered with `topology` belongs to the client's cluster. The client then knows
@@ -270,6 +239,7 @@ impl Route {
         }
         if !topology.members().is_empty() && self.sentinels.is_none() {
             (self.known_topology, self.source) = (Arc::clone(topology), AddressSource::Redirection);
+            self.keep_endpoint_type();
         }
         Ok(())
     }
@@ -285,6 +255,7 @@ impl Route {
         members: Option<Vec<ServerAddress>>,
     ) -> Result<(), Fault> {
         self.hops = 0;
+        self.forget_failed_hosts();
         self.has_met_cluster |= members.is_some();
         match members {
             _ if self.sentinels.is_some() => {}
@@ -338,8 +309,13 @@ impl Route {
     /// once, and false if the failure must be reported first. One pass tries every host in the URL, but only one of the
     /// cluster members that are not in the URL, so that unreachable members do not delay the next try of the URL's
     /// hosts.
-    pub(super) fn tries_another(&mut self) -> bool {
+    pub(super) fn tries_another(&mut self, fault: &Fault) -> bool {
         let own = self.names.len();
+        if let Some(other) = self.fallback_of(&self.start).filter(|_| self.place.is_none())
+            && let Some(member) = self.seeds[own..].iter_mut().find(|member| member.is_at(&self.start))
+        {
+            *member = other;
+        }
         let is_pass_over = !self.is_routed || self.place.is_some() || self.failed + 1 == self.pass_length();
         if self.sentinels.is_none() && self.is_start_remembered && is_pass_over {
             // Rotate the cluster members that are not in the URL, so that a different one is asked next time. The one
@@ -348,7 +324,7 @@ impl Route {
         }
         if self.place.is_some() {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
-            return self.source == AddressSource::RememberedMaster;
+            return self.tries_fallback(fault) || self.source == AddressSource::RememberedMaster;
         }
         let count = self.pass_length();
         self.current = (self.current + 1) % count;
@@ -371,6 +347,11 @@ impl Route {
 
     fn pass_length(&self) -> usize {
         self.seeds.len().min(self.names.len() + if self.is_routed { MEMBERS_ASKED_MAX } else { 1 })
+    }
+
+    /// Returns the failure to report when there is nothing left to try after `fault`.
+    pub(super) fn conclude(&mut self, fault: Fault) -> Fault {
+        self.with_unreported(self.explain(fault))
     }
 
     /// Adds the address of the server that failed to the text of `fault`, unless the route has only one address. If all
@@ -401,6 +382,10 @@ mod tests {
 
     fn through(ports: std::ops::Range<u16>) -> Route {
         Route::through(ports.map(|port| Seed::tcp("127.0.0.1", port, None)).collect(), None)
+    }
+
+    fn refusal() -> Fault {
+        Fault::new(FaultKind::Unreachable, "connection refused")
     }
 
     /// The port to which the next connection goes.
@@ -456,7 +441,7 @@ mod tests {
         let refused = Fault::new(FaultKind::Unreachable, "connection refused (127.0.0.1:3)");
         for (sentinel, is_last) in [(1, false), (2, false), (3, true), (1, false)] {
             assert!(port(&mut route) == sentinel && route.sentinel_login().is_some());
-            assert_eq!(route.tries_another(), !is_last);
+            assert_eq!(route.tries_another(&refusal()), !is_last);
             if is_last {
                 let text = route.explain(refused.clone()).text;
                 assert_eq!(&*text, "no Sentinel reports the master's address; connection refused (127.0.0.1:3)");
@@ -474,7 +459,7 @@ mod tests {
         let mut master = ServerInfo::default();
         route.arrive(Now::default(), &mut master, None).expect("a master");
         assert_eq!(master.master_for_s, 61);
-        assert!(route.sentinel_login().is_none() && !route.tries_another());
+        assert!(route.sentinel_login().is_none() && !route.tries_another(&refusal()));
         assert_eq!(port(&mut route), 3);
     }
 
@@ -486,7 +471,7 @@ mod tests {
         let members = [5, 1, 6].map(place).to_vec();
         route.arrive(Now::default(), &mut master, Some(members)).expect("a master");
         let fail = |route: &mut Route, expected: u16, is_last: bool| {
-            assert_eq!((port(route), route.tries_another()), (expected, !is_last));
+            assert_eq!((port(route), route.tries_another(&refusal())), (expected, !is_last));
         };
         for member in [5, 6] {
             fail(&mut route, 1, false);

@@ -14,7 +14,8 @@ impl Shared {
         let mut contacts: Vec<Contacts> = state.links.iter().map(Link::contacts).collect();
         if state.router.is_cluster() {
             let with_slots = state.links.iter().enumerate().filter(|(link, _)| state.router.last_slot(*link).is_some());
-            let masters = with_slots.filter_map(|(_, link)| link.master_contact()).collect();
+            let can_be_listed = !state.links.iter().any(Link::uses_cluster_slots);
+            let masters = with_slots.filter_map(|(_, link)| link.master_contact().filter(|_| can_be_listed)).collect();
             let connected = state.links.iter().position(Link::is_ready).unwrap_or(0);
             contacts = vec![Contacts { masters, ..contacts.swap_remove(connected) }];
         } else {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use super::{Dialer, Phase};
 use crate::core::redial::Redial;
 use crate::core::request::Fault;
-use crate::core::router::{ServerAddress, SoughtMaster, Topology};
+use crate::core::router::{ServerAddress, SoughtMaster};
 use crate::core::time::Now;
 use crate::engine::connection::contacts::{Contact, MasterContact};
 use crate::engine::connection::registration::Registration;
-use crate::redis::handshake::Greeting;
+use crate::redis::handshake::{Greeting, MasterSearch, Membership};
 
 impl Dialer {
     /// Returns a dialer for another master, which does nothing until [`Dialer::wake`] is called.
@@ -24,13 +24,25 @@ impl Dialer {
         self.sought.is_routed()
     }
 
+    /// What a handshake on the current connection looks for. `None` if several masters need a hash tag.
+    pub(in crate::engine) fn master_search(&self) -> Option<MasterSearch> {
+        self.accepts_several_masters.then(|| MasterSearch {
+            sought: self.sought.clone(),
+            dialled: self.route.dialled_address(),
+            lacks_endpoint_types: self.route.lacks_endpoint_types(),
+        })
+    }
+
     /// Records what the server of a handshake has said about its cluster. Fails if that is not the client's cluster.
-    pub(super) fn follow_cluster(&mut self, topology: Arc<Topology>, greeting: &mut Greeting) -> Result<(), Fault> {
+    pub(super) fn follow_cluster(&mut self, membership: Membership, greeting: &mut Greeting) -> Result<(), Fault> {
+        let topology = Arc::new(membership.topology);
         if greeting.elsewhere.is_some() && topology.members().is_empty() {
             // A Sentinel or MOVED has sent the client on before it could ask. The next server is checked instead.
             return Ok(());
         }
         self.route.check_cluster(&topology).inspect_err(|_| self.answered.server = None)?;
+        self.uses_cluster_slots = membership.is_from_slots;
+        membership.endpoint_types.into_iter().for_each(|types| self.route.set_endpoint_types(types));
         if self.accepts_several_masters && !self.login.has_tag() {
             if greeting.elsewhere.is_some() && topology.masters().count() > 1 {
                 self.route.remember_first_members(greeting.members.take().unwrap_or_default());
@@ -55,9 +67,7 @@ impl Dialer {
 
     pub(in crate::engine) fn contact_for(&self, member: &ServerAddress) -> MasterContact {
         let seed = self.route.seed_at(member);
-        MasterContact {
-            address: seed.address(),
-            contact: Contact { endpoint: seed.endpoint, login: self.login.clone() },
-        }
+        let (address, fallback) = (seed.address(), self.route.fallback_of(&seed).map(|other| other.endpoint));
+        MasterContact { address, contact: Contact { endpoint: seed.endpoint, fallback, login: self.login.clone() } }
     }
 }

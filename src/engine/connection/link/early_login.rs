@@ -91,7 +91,9 @@ impl Link {
                 second.begin_mono_ns = now.mono_ns;
                 let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
                 let handshake = Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
-                Box::new(handshake.seeking(self.dialer.is_routed().then(|| self.dialer.sought.clone()), true))
+                Box::new(
+                    handshake.seeking(self.dialer.master_search().filter(|search| search.sought.is_routed()), true),
+                )
             }
             Step::Continue(handshake, commands) => {
                 connection.channel.outgoing.extend(commands);

@@ -60,8 +60,8 @@ impl ClusterState {
     }
 
     /// Keeps the answer to a refresh, unless it is an error or of no use.
-    pub(super) fn note_refresh(&mut self, frame: &[u8]) {
-        self.refreshed = cluster::parse_topology(frame).filter(|it| it.check_usable().is_ok()).map(Arc::new);
+    pub(super) fn note_refresh(&mut self, frame: &[u8], master_id: &str) {
+        self.refreshed = cluster::parse_topology(frame, master_id).filter(|it| it.check_usable().is_ok()).map(Arc::new);
     }
 
     /// Forgets what the connection that has ended has said.
@@ -116,7 +116,9 @@ impl MasterLink for Link {
     }
 
     fn is_at(&self, named: &ServerAddress) -> bool {
-        self.last_address().is_some_and(|address| address.is_named_by(named))
+        let is_dialled_at =
+            |own: &ServerAddress| own.port == named.port && self.dialer.route.host_of(own) == named.host;
+        self.last_address().is_some_and(|own| own.is_named_by(named) || is_dialled_at(own))
     }
 
     fn known_topology(&self) -> &Topology {
@@ -179,6 +181,11 @@ impl Link {
         self.dialer.topology.take()
     }
 
+    /// Whether the user may not run `CLUSTER NODES`, so that the link has asked for `CLUSTER SLOTS`.
+    pub(crate) fn uses_cluster_slots(&self) -> bool {
+        self.dialer.uses_cluster_slots
+    }
+
     /// Whether the next reply will come from an importer.
     pub(crate) fn is_following_ask(&mut self) -> bool {
         self.connection.as_mut().and_then(Connection::active_redirect).is_some()
@@ -191,7 +198,7 @@ impl Link {
         if let (Some((_, named)), Some(own)) = (&mut redirect.moved, self.last_address())
             && named.host.is_empty()
         {
-            named.host.clone_from(own.name.as_ref().filter(|_| own.host.is_empty()).unwrap_or(&own.host));
+            self.dialer.route.host_of(own).clone_into(&mut named.host);
         }
         Some(redirect)
     }
@@ -203,7 +210,7 @@ impl Link {
             return false;
         };
         let is_due = is_urgent || self.cluster.next_refresh_mono_ns <= now.mono_ns;
-        let is_asked = is_due && relogin.refresh(&mut channel.outgoing);
+        let is_asked = is_due && relogin.refresh(self.dialer.uses_cluster_slots, &mut channel.outgoing);
         if is_asked {
             self.cluster.next_refresh_mono_ns = now.mono_after_ms(REFRESH_INTERVAL_MS);
         }

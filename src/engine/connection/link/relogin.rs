@@ -35,7 +35,7 @@ pub(super) struct Relogin {
     from_file: Option<Secret>,
     /// The connection uses RESP3, so the HELLO that follows an AUTH must ask for RESP3 to keep the protocol.
     is_resp3: bool,
-    /// What is awaited is not a login, but the answer to `CLUSTER NODES`.
+    /// What is awaited is not a login, but the answer to a refresh.
     is_refresh: bool,
 }
 
@@ -50,17 +50,18 @@ impl Relogin {
         self.awaited_at == Some(self.answered)
     }
 
-    /// Appends `CLUSTER NODES` to `out`, unless a login or an earlier such question is unanswered. Returns whether it did.
-    pub(super) fn refresh(&mut self, out: &mut Vec<u8>) -> bool {
+    /// Appends `CLUSTER NODES` or `CLUSTER SLOTS` to `out`, unless a login or an earlier refresh is unanswered. Returns
+    /// whether it did.
+    pub(super) fn refresh(&mut self, uses_cluster_slots: bool, out: &mut Vec<u8>) -> bool {
         let is_free = self.awaited_at.is_none();
         if is_free {
-            pack(&[b"CLUSTER", b"NODES"], out);
+            pack(&[b"CLUSTER", if uses_cluster_slots { b"SLOTS" } else { b"NODES" }], out);
             (self.awaited_at, self.is_refresh) = (Some(self.asked), true);
         }
         is_free
     }
 
-    /// Called if [`Relogin::is_next`]. Returns whether the next reply is that to `CLUSTER NODES`, and then stops awaiting it.
+    /// Called if [`Relogin::is_next`]. Returns whether the next reply answers a refresh, and then stops awaiting it.
     pub(super) fn end_refresh(&mut self) -> bool {
         self.awaited_at.take_if(|_| std::mem::take(&mut self.is_refresh)).is_some()
     }

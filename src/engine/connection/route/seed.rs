@@ -1,0 +1,62 @@
+//! An address that the client dials, with the endpoint for it.
+
+use std::sync::Arc;
+
+use crate::net::stream::Endpoint;
+use crate::net::tls::TlsContext;
+use crate::redis::cluster::EndpointType;
+
+/// The address of a host in the URL, or of a server that a Sentinel or a cluster has named.
+#[derive(Clone)]
+pub(in crate::engine) struct Seed {
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(in crate::engine) endpoint: Arc<Endpoint>,
+    /// Set for a member of a cluster that may be reachable at another host instead.
+    pub(super) fallback: Option<Fallback>,
+}
+
+/// The other host of a member, for as long as the client does not know which of the two it can reach.
+#[derive(Clone)]
+pub(super) struct Fallback {
+    pub(super) host: String,
+    /// The endpoint types of the seed's own host and of this one.
+    pub(super) types: [EndpointType; 2],
+}
+
+impl Seed {
+    pub(in crate::engine) fn tcp(host: &str, port: u16, tls: Option<Arc<TlsContext>>) -> Seed {
+        Seed::known_as(host, port, tls, &Arc::default())
+    }
+
+    /// One of the `hosts` of a URL. Several hosts are members of a cluster, which may share one certificate that has only
+    /// the name of the cluster's endpoint. So the certificate of each may be for any of them.
+    pub(in crate::engine) fn among(
+        host: &str,
+        port: u16,
+        tls: Option<Arc<TlsContext>>,
+        hosts: &[(String, u16)],
+    ) -> Seed {
+        let names = hosts.iter().map(|(name, _)| name.clone()).filter(|name| name != host).collect();
+        Seed::known_as(host, port, tls, &names)
+    }
+
+    /// A server whose certificate may also be for one of these names.
+    pub(super) fn known_as(host: &str, port: u16, tls: Option<Arc<TlsContext>>, names: &Arc<[String]>) -> Seed {
+        let endpoint = Arc::new(Endpoint::known_as(host, port, tls, names));
+        Seed { host: host.to_owned(), port, endpoint, fallback: None }
+    }
+
+    pub(in crate::engine) fn unix(endpoint: Endpoint) -> Seed {
+        Seed { host: "localhost".to_owned(), port: 0, endpoint: Arc::new(endpoint), fallback: None }
+    }
+
+    /// The host and port, for messages.
+    pub(in crate::engine) fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    pub(super) fn is_at(&self, other: &Seed) -> bool {
+        self.host == other.host && self.port == other.port
+    }
+}

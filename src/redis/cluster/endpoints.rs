@@ -1,0 +1,123 @@
+//! Decides whether the members of a cluster are dialled at their IP addresses, at their announced host names, or at the
+//! host through which the client has come.
+//!
+//! The client dials the others as it has dialled the first one, unless the cluster asks for something else. If that
+//! fails, it tries a second type. Obeying `cluster-preferred-endpoint-type` alone would not do: its default is `ip`, also
+//! in clusters whose certificates or routes fit only the names.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::ServerAddress;
+use crate::core::router::Topology;
+
+/// `CLUSTER SLOTS` repeats a master and its replicas for each range of slots. With more ranges than this, that answer is
+/// too long to ask for a mere preference, so only the IP addresses and the names are tried.
+const RANGES_MAX: usize = 1_024;
+
+/// Which host is dialled for a member. These correspond to the values of `cluster-preferred-endpoint-type`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EndpointType {
+    Ip,
+    Hostname,
+    /// `unknown-endpoint`: the host at which the client has reached another member, such as a load balancer.
+    SameHost,
+}
+
+impl EndpointType {
+    /// The host to dial for `address`. `current` is the host of the server that has reported it.
+    pub(crate) fn host<'a>(self, address: &'a ServerAddress, current: &'a str) -> &'a str {
+        match (self, &address.name) {
+            (EndpointType::SameHost, _) => current,
+            (_, Some(name)) if self == EndpointType::Hostname || address.host.is_empty() => name,
+            _ if address.host.is_empty() => current,
+            _ => &address.host,
+        }
+    }
+}
+
+/// The types to try, in this order, if the client has come through `host` and knows of no preference.
+pub(crate) fn like(host: &str) -> [EndpointType; 2] {
+    use EndpointType::{Hostname, Ip};
+    if host.parse::<IpAddr>().is_ok() { [Ip, Hostname] } else { [Hostname, Ip] }
+}
+
+/// Whether to ask for the cluster's preference. That is unnecessary if the client has reached the answering member at an
+/// address which this member lists, because the others can then be dialled likewise.
+pub(in crate::redis) fn needs_preference(nodes: &Topology, dialled: &ServerAddress) -> bool {
+    let own_address = nodes.myself().and_then(|myself| myself.address.as_ref());
+    let ranges: usize = nodes.masters().map(|master| master.slots.len()).sum();
+    !own_address.is_some_and(|address| address.is_named_by(dialled)) && ranges <= RANGES_MAX
+}
+
+/// The types to try, in this order. `slots` is the answer to `CLUSTER SLOTS`, which has the preferred endpoints.
+///
+/// A preference for IP addresses does not come first. It is the default, and a useless address tends to hang, whereas a
+/// useless name usually fails at once.
+pub(in crate::redis) fn choose(nodes: &Topology, slots: &Topology, dialled: &ServerAddress) -> [EndpointType; 2] {
+    let preference = nodes.masters().filter(|master| !master.is_myself).find_map(|master| {
+        let (address, preferred) = (master.address.as_ref()?, &slots.master(&master.id)?.address.as_ref()?.host);
+        let by_name = (address.name.as_ref() == Some(preferred)).then_some(EndpointType::Hostname);
+        if preferred.is_empty() { Some(EndpointType::SameHost) } else { by_name }
+    });
+    let guess = like(&dialled.host);
+    match preference {
+        Some(EndpointType::Hostname) => [EndpointType::Hostname, EndpointType::Ip],
+        Some(EndpointType::SameHost) if have_own_ports(nodes) => [EndpointType::SameHost, guess[0]],
+        _ => guess,
+    }
+}
+
+/// Whether no two masters have the same port. Otherwise they cannot all be reached at one host.
+fn have_own_ports(nodes: &Topology) -> bool {
+    let mut ports = BTreeSet::new();
+    nodes.masters().filter_map(|master| master.address.as_ref()).all(|address| ports.insert(address.port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::EndpointType::{Hostname, Ip, SameHost};
+    use super::*;
+    use crate::core::router::Member;
+    use crate::redis::cluster::nodes;
+
+    const NODES: &str = "a 10.0.0.1:1@11,one myself,master - 0 0 1 connected 0-99\n\
+                         b 10.0.0.2:2@12,two master - 0 0 2 connected 100-16383\n";
+
+    fn at(host: &str) -> ServerAddress {
+        ServerAddress { host: host.to_owned(), name: None, port: 1 }
+    }
+
+    /// An answer to `CLUSTER SLOTS` that lists the second master at this host.
+    fn preferring(host: &str) -> Topology {
+        let master = Member { id: "b".into(), address: Some(at(host)), slots: vec![100..=100], ..Member::default() };
+        Topology::new(vec![master])
+    }
+
+    #[test]
+    fn the_preference_is_asked_for_only_behind_another_address() {
+        let asks = ["10.0.0.1", "one", "service"].map(|host| needs_preference(&nodes::parse(NODES), &at(host)));
+        assert_eq!(asks, [false, false, true]);
+        let scattered = NODES.replace("0-99", &String::from_iter((0..RANGES_MAX).map(|slot| format!("{slot} "))));
+        assert!(!needs_preference(&nodes::parse(&scattered), &at("service")));
+    }
+
+    #[test]
+    fn a_preference_comes_first_unless_it_is_the_default() {
+        for (preferred, dialled, expected) in [
+            ("10.0.0.2", "service", [Hostname, Ip]),
+            ("10.0.0.2", "10.9.9.9", [Ip, Hostname]),
+            ("two", "10.9.9.9", [Hostname, Ip]),
+            ("", "10.9.9.9", [SameHost, Ip]),
+            ("", "service", [SameHost, Hostname]),
+        ] {
+            assert_eq!(choose(&nodes::parse(NODES), &preferring(preferred), &at(dialled)), expected, "{preferred}");
+        }
+    }
+
+    #[test]
+    fn masters_with_the_same_port_are_not_sought_at_one_host() {
+        let nodes = nodes::parse(&NODES.replace(":2@", ":1@"));
+        assert_eq!(choose(&nodes, &preferring(""), &at("10.9.9.9")), [Ip, Hostname]);
+    }
+}

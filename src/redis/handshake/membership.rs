@@ -1,0 +1,130 @@
+//! The part of the handshake that finds out whether a member of a cluster is the server that the client needs.
+//!
+//! Every member is asked for `CLUSTER NODES`. `CLUSTER SLOTS` follows only if that command is refused, or if it leaves
+//! open at which hosts the other members can be reached.
+
+use std::mem;
+
+use super::{Handshake, Step};
+use crate::core::request::{Fault, FaultKind};
+use crate::core::router::{Member, ServerAddress, SoughtMaster, Topology};
+use crate::redis::cluster::{EndpointType, endpoints, slots};
+use crate::redis::error;
+use crate::redis::pack::pack;
+
+/// What a handshake needs to accept a cluster of several masters, and to look for one of them.
+#[derive(Debug)]
+pub(crate) struct MasterSearch {
+    pub(crate) sought: SoughtMaster,
+    /// The address at which the client has reached the server.
+    pub(crate) dialled: ServerAddress,
+    /// The client has yet to choose at which hosts it dials the members.
+    pub(crate) lacks_endpoint_types: bool,
+}
+
+/// What a handshake has learned about the server's cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Membership {
+    pub(crate) topology: Topology,
+    /// The server has refused `CLUSTER NODES`, so the topology is from `CLUSTER SLOTS`.
+    pub(crate) is_from_slots: bool,
+    /// The types to try for the other members, if the client lacks them and has to dial another member.
+    pub(crate) endpoint_types: Option<[EndpointType; 2]>,
+}
+
+impl Handshake {
+    /// Lets the handshake accept a cluster of several masters. `is_member`: a cluster has led the client to this server.
+    pub(crate) fn seeking(self, search: Option<MasterSearch>, is_member: bool) -> Handshake {
+        let search = search.filter(|_| !self.login.has_tag());
+        Handshake { is_member: is_member && search.is_some(), search, ..self }
+    }
+
+    /// After the handshake, what the server has said about its cluster.
+    pub(crate) fn take_membership(&mut self) -> Membership {
+        mem::take(&mut self.server.membership)
+    }
+
+    /// Whether an answer to `CLUSTER SLOTS`, which may exceed the usual limit of a reply, is outstanding.
+    pub(crate) fn awaits_slots(&self) -> bool {
+        self.awaited.contains(&Step::Slots)
+    }
+
+    /// Some servers call themselves standalone although they share the slots with others, and so send MOVED.
+    pub(super) fn may_be_member(&self) -> bool {
+        self.server.is_in_cluster || self.is_member
+    }
+
+    /// The search, if it has to choose endpoint types because the answering server is not the only master.
+    fn search_without_endpoint_types(&self) -> Option<&MasterSearch> {
+        let has_others = self.server.membership.topology.masters().any(|master| !master.is_myself);
+        self.search.as_ref().filter(|search| search.lacks_endpoint_types && has_others)
+    }
+
+    pub(super) fn needs_slots(&self) -> bool {
+        let topology = &self.server.membership.topology;
+        let lacks_topology = self.search.is_some() && self.may_be_member() && topology.members().is_empty();
+        let needs_preference = |search: &MasterSearch| endpoints::needs_preference(topology, &search.dialled);
+        (lacks_topology || self.search_without_endpoint_types().is_some_and(needs_preference))
+            && !self.answered.or(self.login.leave_out).contains(Step::Slots)
+    }
+
+    pub(super) fn ask_for_slots(&mut self, out: &mut Vec<u8>) {
+        if self.server.membership.topology.members().is_empty() && !self.login.leave_out.contains(Step::ClusterState) {
+            // `CLUSTER SLOTS` does not show that a member is cut off from the others, but it then refuses every key.
+            pack(&[b"PTTL", &self.login.key_prefix], out);
+            self.awaited.push_back(Step::ClusterState);
+        }
+        self.ask(out, Step::Slots, &["CLUSTER", "SLOTS"]);
+    }
+
+    /// Uses the answer to `CLUSTER SLOTS` as the topology if there is no other, and chooses the endpoint types.
+    fn read_slots(&mut self) -> Result<(), Fault> {
+        let Some(MasterSearch { sought, dialled, .. }) = &self.search else { return Ok(()) };
+        let ranges = self.server.slot_ranges.take();
+        let is_dialled =
+            |it: &ServerAddress| it.port == dialled.port && (it.host.is_empty() || it.host == dialled.host);
+        let listed =
+            slots::parse(ranges.as_deref().unwrap_or_default(), |it| it.address.as_ref().is_some_and(is_dialled));
+        let topology = &self.server.membership.topology;
+        if !topology.members().is_empty() {
+            let search = self.search_without_endpoint_types();
+            self.server.membership.endpoint_types = search.map(|it| endpoints::choose(topology, &listed, &it.dialled));
+        } else if self.server.is_in_cluster && ranges.is_some_and(|ranges| ranges.is_empty()) {
+            // This is what `CLUSTER NODES` would say about a server without any slots in sight.
+            self.server.set_topology(Topology::new(vec![Member { is_myself: true, ..Member::default() }]));
+        } else if sought.is_routed() || listed.masters().count() > 1 {
+            // A single master needs no topology, and may be reachable only through the URL.
+            self.server.set_topology(listed);
+            self.server.membership.is_from_slots = true;
+            return self.server.cluster_down.take().map_or(Ok(()), Err);
+        }
+        Ok(())
+    }
+
+    /// The server must know a master with slots. Without a tag, it must also be the master that is sought, or the only
+    /// master of its cluster.
+    pub(super) fn judge_cluster(&mut self) -> Result<(), Fault> {
+        self.read_slots()?;
+        let topology = &self.server.membership.topology;
+        if topology.myself().is_some() && topology.masters().next().is_none() {
+            return topology.check_usable();
+        }
+        if self.login.has_tag() {
+            return Ok(());
+        }
+        let has_several_masters = topology.masters().count() > 1;
+        self.server.elsewhere = match &self.search {
+            Some(MasterSearch { sought, .. }) if sought.is_routed() || has_several_masters => {
+                topology.locate(sought)?
+            }
+            None if has_several_masters => {
+                return Err(Fault::new(FaultKind::Permanent, format!("belongs to {}", error::CLUSTER)));
+            }
+            _ => {
+                let master = topology.own_shard().find(|member| member.id == member.master_id);
+                master.filter(|master| !master.is_myself && !master.has_failed).and_then(|it| it.address.clone())
+            }
+        };
+        Ok(())
+    }
+}
