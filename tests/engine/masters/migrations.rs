@@ -161,6 +161,35 @@ fn an_importer_that_hangs_or_dies_is_named_and_ends_no_lease_of_the_source() {
     }
 }
 
+#[test]
+fn waiters_whose_polls_go_to_a_hanging_importer_cost_the_source_no_lease() {
+    for is_connected in [false, true] {
+        explore_long(3, move || {
+            let masters = cluster::form(3);
+            let (handle, other) = (client(masters[0]), client(masters[0]));
+            let names = Vec::from_iter(names_on(masters[0]).take(3));
+            let short = |name| LockRequest { ttl_ms: 6_000, wait_ms: 0, auto_extend: true, ..request(name) };
+            let leases = [1, 2].map(|at| handle.lock(&short(&names[at])).expect("a free lock"));
+            let wanted = [0, 1, 2].map(|number| format!("{{{}}}{number}", names[0]));
+            let taken = wanted.each_ref().map(|name| other.lock(&LockRequest { ttl_ms: 120_000, ..request(name) }));
+            let waiters = wanted.map(|name| {
+                let handle = handle.clone();
+                thread::spawn(move || handle.lock(&LockRequest { wait_ms: 90_000, ..request(&name) })?.unlock())
+            });
+            sleep_ms(1_000);
+            cluster::begin_migration(slot_of(&names[0]), masters[1]);
+            while cluster::migrate_key(slot_of(&names[0]), masters[1]) {}
+            sleep_ms(if is_connected { 1_000 } else { 0 });
+            servers::pause(masters[1], true);
+            assert_survive(&leases);
+            servers::pause(masters[1], false);
+            cluster::move_slot(slot_of(&names[0]), masters[1]);
+            taken.into_iter().for_each(|lease| lease.expect("a free lock").unlock().expect("a release"));
+            waiters.into_iter().for_each(|waiter| within(PATIENCE_MS, || join(waiter)).expect("its turn"));
+        });
+    }
+}
+
 /// A release is followed by a question for waiters, which gets ASK once the key is gone. Nobody waits for that answer.
 #[test]
 fn a_pause_after_a_release_during_a_migration_fails_no_call() {

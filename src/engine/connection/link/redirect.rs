@@ -14,7 +14,7 @@ use super::super::channel::Channel;
 use super::super::dialer::{Dialer, Dialled};
 use super::super::registration::Registration;
 use crate::core::request::{Fault, FaultKind, Reply, ServerInfo};
-use crate::core::time::Now;
+use crate::core::time::{NS_PER_MS, Now};
 use crate::net::Fd;
 use crate::net::sys::Interest;
 use crate::redis::cluster::ServerAddress;
@@ -24,6 +24,13 @@ use crate::redis::reply::{Incoming, farewell};
 
 /// How many connections to further importers stay open for the next `WAIT`.
 const EARLIER_MAX: usize = 3;
+
+/// A redirection that fails after this long has held up the old server's replies noticeably.
+const STALL_NS: u64 = 100 * NS_PER_MS;
+
+/// For this long after such a failure, redirections to the same importer fail at once. Otherwise the polls of one waiter
+/// could hold up the old server's replies all the time, and its other locks would be lost.
+const SKIP_MS: u64 = 2_000;
 
 /// The state for following ASK redirections while a hash slot migrates: the commands in flight on the server that still
 /// owns the slot, and the connection to the server that is importing the slot.
@@ -36,6 +43,10 @@ pub(super) struct AskRedirect {
     /// The command that an ASK reply has redirected, until it is sent to the server that is importing the slot.
     command: Vec<u8>,
     stage: Stage,
+    /// When the current redirection began, on the wait clock.
+    began_mono_ns: u64,
+    /// An importer that has timed out, and until when it is skipped.
+    pub(super) skipped: Option<(ServerAddress, u64)>,
     other: Option<Other>,
     /// The importers of other slots that have answered commands since the last `WAIT`, which must go to them too.
     earlier: Vec<Other>,
@@ -96,6 +107,10 @@ struct Other {
 }
 
 impl AskRedirect {
+    pub(super) fn skipping(skipped: Option<(ServerAddress, u64)>) -> Box<AskRedirect> {
+        Box::new(AskRedirect { skipped, ..AskRedirect::default() })
+    }
+
     /// Whether a command is currently being redirected to the server that is importing the slot.
     pub(super) fn is_active(&self) -> bool {
         self.stage != Stage::Idle
@@ -155,6 +170,7 @@ impl AskRedirect {
         if self.old_replicas.is_some() {
             self.wait.clone_from(&self.command);
         }
+        let is_skipped = self.skipped.as_ref().is_some_and(|(it, until_ns)| *it == place && now.mono_ns < *until_ns);
         let is_kept = self.turn_to(&place);
         match &mut self.other {
             Some(other) if other.place == place => {
@@ -175,8 +191,18 @@ impl AskRedirect {
         if self.unconfirmed != Unconfirmed::None && is_unconnected && !is_kept {
             self.unconfirmed = Unconfirmed::Lost;
         }
-        self.stage = Stage::Connecting;
+        (self.stage, self.began_mono_ns) = (Stage::Connecting, now.mono_ns);
+        if is_skipped {
+            self.stage = Stage::Failed(Fault::new(FaultKind::Unreachable, "has just timed out"));
+        }
         self.advance(now, registration)
+    }
+
+    /// Records that the current redirection has failed. If that took long, its importer is skipped for a while.
+    pub(super) fn note_failure(&mut self, now: Now) {
+        if now.mono_ns.saturating_sub(self.began_mono_ns) >= STALL_NS {
+            self.skipped = self.other.as_ref().map(|other| (other.place.clone(), now.mono_after_ms(SKIP_MS)));
+        }
     }
 
     /// If `place` is not the last importer, keeps the connection to that one for the next `WAIT`, and takes up an earlier
@@ -262,6 +288,7 @@ impl AskRedirect {
                 // The router would blame the master that has answered ASK.
                 fault.text = format!("importer {importer}: {}", fault.text).into();
             }
+            self.note_failure(now);
             let answer = Incoming::Reply(Reply::Refused(fault));
             return Ok(Some(self.end(registration, answer)));
         }
