@@ -131,7 +131,7 @@ impl Cluster {
         if self.members[at].has_moving_slot {
             let message =
                 "has a half-moved slot (MIGRATING or IMPORTING): its locks can fail until the move is finished";
-            let cure = "wait if a resharding is in progress; otherwise redis-cli --cluster fix HOST:PORT";
+            let cure = "wait if a resharding is in progress; otherwise follow \"Finishing an interrupted move\" in docs/cluster.md";
             found.push(Finding::new(Severity::Warning, "moving-slot", vec![at], message).cure(cure));
         }
         if self.with_master(Some(at)).next().is_none() {

@@ -202,7 +202,7 @@ fn errors_with_advice_are_no_votes_either() {
         (
             "TRYAGAIN Multiple keys request",
             FaultKind::Refused,
-            "try again when the slot has moved; `redis-cli --cluster fix` ends an interrupted move",
+            "try again when the slot has moved; docs/cluster.md says how to finish an interrupted move",
         ),
         ("ASK 3999 127.0.0.1:6381", FaultKind::Refused, "try again"),
     ] {

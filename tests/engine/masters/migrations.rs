@@ -48,7 +48,7 @@ fn a_migration_that_is_aborted_on_the_importer_first_spares_existing_keys_and_ot
         for wait_ms in [0, 3_000] {
             let wanted = LockRequest { wait_ms, ..request(&free) };
             let error = within(wait_ms as u64 + SOON_MS, || handle.lock(&wanted)).expect_err("no server grants it");
-            assert!(error.status == Status::NoQuorum && error.to_string().contains("cluster fix"), "{error}");
+            assert!(error.status == Status::NoQuorum && error.to_string().contains("docs/cluster.md"), "{error}");
             use_lock(&handle, &names_on(masters[0]).nth(1).expect("a name"));
         }
         assert_survive(&leases);

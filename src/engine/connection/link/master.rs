@@ -51,7 +51,7 @@ impl ClusterState {
     /// each other until an operator steps in. Then the request fails, and the slot's existing keys stay usable.
     pub(super) fn note_importers_answer(&mut self, now: Now, frame: &[u8], incoming: &mut Incoming) {
         let Some(redirect @ Redirect { moved: Some((slot, _)), .. }) = redirect::parse(frame) else { return };
-        let text = format!("the migration of slot {slot} was interrupted; `redis-cli --cluster fix` ends it");
+        let text = format!("the migration of slot {slot} was interrupted; docs/cluster.md says how to finish it");
         *incoming = Incoming::Reply(Reply::Refused(Fault::new(FaultKind::Refused, text).because(Cause::Moved)));
         if self.importer_refusal.is_none_or(|(last, until_mono_ns)| last != slot || until_mono_ns <= now.mono_ns) {
             self.importer_refusal = Some((slot, now.mono_after_ms(IMPORTER_REFUSAL_MS)));
