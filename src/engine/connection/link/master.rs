@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{Connection, Link};
-use crate::core::request::{Cause, Fault, FaultKind, Reply, RequestKind, ServerInfo};
+use crate::core::request::{Cause, Fault, FaultKind, Reply, ServerInfo};
 use crate::core::router::{MasterLink, Member, Redirect, ServerAddress, SoughtMaster, Topology};
 use crate::core::slot::HashSlot;
 use crate::core::time::Now;
@@ -49,14 +49,19 @@ impl ClusterState {
     /// Handles the answer of the server to which ASK has sent a request. If that server refuses the slot, the migration has
     /// just ended or been aborted, so the request begins again. But if only the importer has ended it, the two servers name
     /// each other until an operator steps in. Then the request fails, and the slot's existing keys stay usable.
-    pub(super) fn note_importers_answer(&mut self, now: Now, frame: &[u8], incoming: &mut Incoming) {
-        let Some(redirect @ Redirect { moved: Some((slot, _)), .. }) = redirect::parse(frame) else { return };
-        let text = format!("the migration of slot {slot} was interrupted; docs/cluster.md says how to finish it");
-        *incoming = Incoming::Reply(Reply::Refused(Fault::new(FaultKind::Refused, text).because(Cause::Moved)));
+    pub(super) fn note_importers_answer(&mut self, now: Now, frame: &[u8], mut incoming: Incoming) -> Incoming {
+        let Some(redirect @ Redirect { moved: Some((slot, _)), .. }) = redirect::parse(frame) else {
+            if let Incoming::Reply(Reply::Refused(fault) | Reply::Unclear(fault)) = &mut incoming {
+                redirect::mark_if_migrating(fault);
+            }
+            return incoming;
+        };
         if self.importer_refusal.is_none_or(|(last, until_mono_ns)| last != slot || until_mono_ns <= now.mono_ns) {
             self.importer_refusal = Some((slot, now.mono_after_ms(IMPORTER_REFUSAL_MS)));
             self.redirect = Some(redirect);
         }
+        let text = format!("the migration of slot {slot} was interrupted; docs/cluster.md says how to finish it");
+        Incoming::Reply(Reply::Refused(Fault::new(FaultKind::Refused, text).because(Cause::Moved)))
     }
 
     /// Keeps the answer to a refresh, unless it is an error or of no use.
@@ -71,19 +76,6 @@ impl ClusterState {
 
     pub(super) fn closed(&mut self) {
         self.is_dormant = false;
-    }
-}
-
-/// Whether a request is repeated on the importer after ASK. The script of a queue is not, because it would drop the waiters
-/// whose places have yet to arrive there. It counts as refused, and its waiter keeps the place.
-pub(super) fn follows_ask(is_routed: bool, request: Option<RequestKind>) -> bool {
-    !(is_routed && matches!(request, Some(RequestKind::Enqueue | RequestKind::Leave)))
-}
-
-/// Marks the errors of a routed connection that concern only a migrating slot.
-pub(super) fn mark_if_migrating(incoming: &mut Incoming) {
-    if let Incoming::Reply(Reply::Refused(fault) | Reply::Unclear(fault)) = incoming {
-        redirect::mark_if_migrating(fault);
     }
 }
 

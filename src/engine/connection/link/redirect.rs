@@ -13,14 +13,14 @@
 use super::super::channel::Channel;
 use super::super::dialer::{Dialer, Dialled};
 use super::super::registration::Registration;
-use crate::core::request::{Fault, FaultKind, Reply, ServerInfo};
+use crate::core::request::{Fault, FaultKind, Reply, RequestKind, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::Fd;
 use crate::net::sys::Interest;
 use crate::redis::cluster::ServerAddress;
 use crate::redis::handshake::Identity;
 use crate::redis::pack::{first_length, pack};
-use crate::redis::reply::{Incoming, farewell};
+use crate::redis::reply::{Incoming, asked, classify, farewell};
 
 /// How many connections to further importers stay open for the next `WAIT`.
 const EARLIER_MAX: usize = 3;
@@ -133,21 +133,30 @@ impl AskRedirect {
         &self.sent[begin..self.answered]
     }
 
-    /// Returns the address of the server that is importing the slot, if the next `WAIT` must be sent there too. That is
-    /// the case if the server has answered redirected commands since the last `WAIT`.
-    pub(super) fn unconfirmed_place(&self) -> Option<ServerAddress> {
-        self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None).map(|other| other.place.clone())
+    /// Returns the importer to which the oldest command must go, now that the node's own server has answered it with `frame`.
+    ///
+    /// That is the server which ASK names, except for the script of a queue on a routed connection. That script would drop
+    /// the waiters whose places have yet to arrive there, so it counts as refused, and its waiter keeps the place. A `WAIT`
+    /// goes to the last importer too, if that has answered redirected commands since the previous `WAIT`.
+    pub(super) fn importer_for(
+        &mut self,
+        frame: &[u8],
+        awaited: Option<RequestKind>,
+        is_routed: bool,
+    ) -> Result<Option<ServerAddress>, Fault> {
+        if awaited == Some(RequestKind::Confirm)
+            && let Some(other) = self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None)
+            && let Incoming::Reply(Reply::Count(replicas)) = classify(awaited, frame)?
+        {
+            self.old_replicas = Some(replicas);
+            return Ok(Some(other.place.clone()));
+        }
+        Ok(asked(frame).filter(|_| !(is_routed && matches!(awaited, Some(RequestKind::Enqueue | RequestKind::Leave)))))
     }
 
     /// The host and port of the server to which the last command was redirected.
     pub(super) fn importer_address(&self) -> String {
         self.other.as_ref().map(|Other { place, .. }| format!("{}:{}", place.host, place.port)).unwrap_or_default()
-    }
-
-    /// Prepares for sending a `WAIT` to the importing server too, after the node's own server has answered it.
-    /// `old_replicas` is the number of replicas that the node's own server has reported.
-    pub(super) fn confirms_beside(&mut self, old_replicas: u64) {
-        self.old_replicas = Some(old_replicas);
     }
 
     /// Starts to redirect the oldest unanswered command to the server at `place`. The node's own server has answered

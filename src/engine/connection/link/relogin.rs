@@ -61,11 +61,6 @@ impl Relogin {
         is_free
     }
 
-    /// Called if [`Relogin::is_next`]. Returns whether the next reply answers a refresh, and then stops awaiting it.
-    pub(super) fn end_refresh(&mut self) -> bool {
-        self.awaited_at.take_if(|_| std::mem::take(&mut self.is_refresh)).is_some()
-    }
-
     /// Increments the count of answered requests if `incoming` is the final answer to a request. Returns `incoming`
     /// unchanged.
     pub(super) fn count(&mut self, incoming: Incoming) -> Incoming {
@@ -161,11 +156,16 @@ impl Link {
         }
     }
 
-    /// Handles a reply to one of the two commands that log in again on an open connection: the AUTH, or the HELLO after
-    /// it. `is_marker` is true for the reply to the HELLO. The reply's text is left out of errors, because it may quote
-    /// the password.
-    pub(super) fn auth_answered(&mut self, now: Now, is_accepted: bool, is_marker: bool) {
+    /// Handles the next frame, which has `length` bytes and answers a refresh, the AUTH of a new login, or the HELLO after
+    /// it. The text of the last two is left out of errors, because it may quote the password.
+    pub(super) fn take_relogin_reply(&mut self, now: Now, length: usize) {
         let Some(Connection { channel, relogin, .. }) = &mut self.connection else { return };
+        if std::mem::take(&mut relogin.is_refresh) {
+            relogin.awaited_at = None;
+            channel.answer(length, |frame, _| self.cluster.note_refresh(frame, &self.dialer.sought.id));
+            return self.send_new_credentials();
+        }
+        let (is_accepted, is_marker) = channel.answer(length, |it, _| (it.starts_with(b"+"), auth::is_marker(it)));
         let had_verdict = std::mem::replace(&mut relogin.has_verdict, true);
         if !had_verdict {
             let renewal = &mut self.dialer.renewal;
