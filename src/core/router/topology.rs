@@ -187,7 +187,7 @@ impl Topology {
         } else if self.members.is_empty() {
             refused("does not list the masters of its cluster; the user needs CLUSTER NODES or CLUSTER SLOTS")
         } else if masters == 0 {
-            // The layers repeat a call if its error has this word, as they do if the server itself says it.
+            // The word CLUSTERDOWN is fixed, because the layers repeat a call if its error has it.
             refused("knows no master with slots (CLUSTERDOWN), so it has left its cluster or that is not set up yet")
         } else if self.masters().filter(|master| !master.is_unreachable).count() <= masters / 2 {
             refused("cannot reach most masters of its cluster, so the cluster is down there")
