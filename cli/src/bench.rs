@@ -55,7 +55,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     });
     let took = begun.elapsed();
     let samples = Samples::new(workers.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
-    let masters = masters::survey_once(&redlock, masters::known(&redlock)?);
+    let masters = masters::discover_once(&redlock, masters::known(&redlock)?);
     let _ = redlock.close();
     let ping = |probe: Answer<Probe>| probe?.pings(PINGS).map(Samples);
     let masters: Vec<_> = masters.into_iter().map(|(master, probe)| (master.address, ping(probe))).collect();

@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::nodes;
 use crate::probe::{Answer, Probe, code, is_refusal};
 
-/// How often a survey goes on to masters that the previous ones have named. A failover or a new master needs one such step.
+/// How often the discovery goes on to masters that the previous ones have named. A failover or a new master needs one such step.
 const STEPS_MAX: usize = 3;
 /// How many keys [`redirects`] tries. They are in different slots, so some belong to any master with a fair share.
 const SAMPLES: usize = 32;
@@ -69,14 +69,14 @@ pub fn are_refused(probe: &mut Probe) -> bool {
     probe.ask::<String>(&["CLUSTER", "NODES"]).is_err_and(|error| is_refusal(&error))
 }
 
-/// Like [`survey`], for a command that visits the masters only once.
-pub fn survey_once(client: &Client, known: Vec<MasterContact>) -> Vec<(Master, Answer<Probe>)> {
-    survey(client, known.into_iter().map(|master| (master, None)).collect(), |probe| probe)
+/// Like [`discover`], for a command that visits the masters only once.
+pub fn discover_once(client: &Client, known: Vec<MasterContact>) -> Vec<(Master, Answer<Probe>)> {
+    discover(client, known.into_iter().map(|master| (master, None)).collect(), |probe| probe)
 }
 
-/// Returns today's masters, sorted by address, each with a connection or the reason why it has none. The survey begins
+/// Returns today's masters, sorted by address, each with a connection or the reason why it has none. The discovery begins
 /// with the `known` servers, and keeps their connections. `wrap` makes a new connection from a probe.
-pub fn survey<C: AsMut<Probe> + Send>(
+pub fn discover<C: AsMut<Probe> + Send>(
     client: &Client,
     mut known: Vec<(MasterContact, Option<C>)>,
     wrap: impl Fn(Probe) -> C + Sync,

@@ -133,7 +133,7 @@ impl Search {
         let (known, mode) = (known.into_iter().map(|master| (master, None)).chain(former).collect(), self.mode);
         let scanners;
         (self.masters, scanners) =
-            masters::survey(client, known, |probe| Scanner::among_masters(probe, mode)).into_iter().unzip();
+            masters::discover(client, known, |probe| Scanner::among_masters(probe, mode)).into_iter().unzip();
         self.nodes = self.masters.iter().map(|_| Node::new()).collect();
         scanners
     }

@@ -56,7 +56,7 @@ pub fn has_additional_keys(key: &[u8]) -> bool {
 
 /// Returns a key that is in the slot of `key`, and ends with `suffix` or a variation of it. `suffix` has no braces, and
 /// at least five bytes.
-pub(crate) fn beside(key: &[u8], suffix: &[u8]) -> Vec<u8> {
+pub(crate) fn same_slot_key(key: &[u8], suffix: &[u8]) -> Vec<u8> {
     if tag(key).is_some() {
         return [key, suffix].concat();
     }
@@ -73,7 +73,7 @@ pub(crate) fn beside(key: &[u8], suffix: &[u8]) -> Vec<u8> {
 
 /// Says why a cluster cannot grant this lock, if its keys would be in several slots.
 #[must_use]
-pub fn obstacle(claim: &Claim, is_fenced: bool) -> Option<String> {
+pub fn cross_slot_reason(claim: &Claim, is_fenced: bool) -> Option<String> {
     if claim.has_parts() && claim.names().skip(1).any(|name| of(name) != of(claim.key())) {
         return Some(SEVERAL_SLOTS.to_owned());
     }
@@ -105,7 +105,7 @@ mod tests {
         let odd =
             (0..100).flat_map(|number| [format!("a}}{number}"), format!("{{}}{number}"), format!("}}{{{number}")]);
         for key in ["a", "{a}b", "a{b"].map(String::from).into_iter().chain(odd) {
-            let neighbour = beside(key.as_bytes(), b":neighbour");
+            let neighbour = same_slot_key(key.as_bytes(), b":neighbour");
             assert_eq!(of(&neighbour), of(key.as_bytes()), "{key}");
             assert!(neighbour.len() >= key.len() + b":neighbour".len(), "{key}");
         }
@@ -115,7 +115,7 @@ mod tests {
     fn a_lock_whose_keys_would_be_in_several_slots_is_refused_with_its_cause() {
         let why = |names: &[&str], wish: Wish| {
             let (names, is_fenced) = (names.iter().map(|name| name.as_bytes().into()).collect(), wish.is_fenced);
-            obstacle(&Wish { names, ..wish }.claim().expect("valid"), is_fenced).unwrap_or_default()
+            cross_slot_reason(&Wish { names, ..wish }.claim().expect("valid"), is_fenced).unwrap_or_default()
         };
         assert!(why(&["a", "b"], Wish::default()).contains("the same hash tag"));
         assert_eq!(why(&["{x}a", "{x}b"], Wish { is_fenced: true, ..Wish::default() }), "");

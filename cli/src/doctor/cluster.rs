@@ -50,7 +50,7 @@ impl Cluster {
     /// Examines all members at the same time.
     pub fn examine(url: &str, client: &Client, settings: &Settings) -> Result<Cluster, Error> {
         let (mut members, mut visits, mut served) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (master, mut probe) in masters::survey_once(client, masters::known(client)?) {
+        for (master, mut probe) in masters::discover_once(client, masters::known(client)?) {
             let (at, key) = (members.len(), key_in(&master.share, &trial_key(settings)));
             let asking = probe.as_mut().ok().map(|probe| probe.ask::<Value>(&["ASKING"]));
             let refuses_asking = asking.is_some_and(|answer| answer.is_err_and(|error| is_refusal(&error)));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 
-use super::parcel::{MovedCall, Parcel, Renamed};
+use super::slot_state::{MovedCall, Renamed, SlotState};
 use super::{Context, Machine};
 use crate::core::config::RestartGuard;
 use crate::core::operation::{LeaseId, OpId};
@@ -31,9 +31,9 @@ type LeaseIds = HashMap<LeaseId, LeaseId, RandomState>;
 impl Machine {
     /// Continues what [`Machine::take`] has removed from a machine, which may be this one.
     #[cold]
-    pub(crate) fn adopt(&mut self, cx: &mut Context<'_>, parcel: Parcel) -> Renamed {
-        let needs_server = self.must_watch() || parcel.has_work();
-        let Parcel {
+    pub(crate) fn adopt(&mut self, cx: &mut Context<'_>, state: SlotState) -> Renamed {
+        let needs_server = self.guard_needs_connection() || state.has_work();
+        let SlotState {
             is_intact,
             leases,
             releases,
@@ -41,12 +41,12 @@ impl Machine {
             calls,
             others,
             sightings,
-            heritages,
+            inherited_guards,
             ttls,
             highest_fence,
-        } = parcel;
+        } = state;
         let (now, mut renamed) = (cx.now, Renamed::default());
-        self.heritages.append(heritages);
+        self.inherited_guards.append(inherited_guards);
         self.ttls.append(ttls);
         self.highest_fence = self.highest_fence.max(highest_fence);
         self.callers_tokens.has_adopted = true;
@@ -84,13 +84,13 @@ impl Machine {
     }
 
     /// Whether the guard protects only against the restarts that the handle notices, or counts from its first connection.
-    fn must_watch(&self) -> bool {
+    fn guard_needs_connection(&self) -> bool {
         matches!(self.config.restart_guard, RestartGuard::Seen | RestartGuard::Strict)
     }
 
     /// Whether the first connection for such a guard is being made. It must be completed although no call waits for it.
-    pub(crate) fn begins_to_watch(&self) -> bool {
-        self.must_watch() && self.nodes[0].connections == 0 && self.is_connecting()
+    pub(crate) fn is_connecting_for_guard(&self) -> bool {
+        self.guard_needs_connection() && self.nodes[0].connections == 0 && self.is_connecting()
     }
 
     /// Enters a lease. If it is held, its key counts as doubtful until this master has renewed it.

@@ -5,7 +5,7 @@ use super::Machine;
 use crate::core::claim::Claim;
 use crate::core::report::Milliseconds;
 use crate::core::request::ServerInfo;
-use crate::core::state::heritage::{Heritage, Restart};
+use crate::core::state::inherited_guard::{InheritedGuard, Restart};
 use crate::core::state::node::Node;
 use crate::core::state::process::{Past, Process};
 use crate::core::time::{NS_PER_MS, Now};
@@ -13,10 +13,10 @@ use crate::core::time::{NS_PER_MS, Now};
 impl Machine {
     /// The doubts that this master passes on with each slot that it gives away now. Unless the move `is_intact`, it counts
     /// as a restart at this moment.
-    pub(super) fn bequest(&self, now: Now, is_intact: bool) -> Heritage {
+    pub(super) fn guard_to_pass_on(&self, now: Now, is_intact: bool) -> InheritedGuard {
         let Node { process, importers, connections, alive_mono_ns, .. } = &self.nodes[0];
         if *connections == 0 {
-            return Heritage::default();
+            return InheritedGuard::default();
         }
         let rival_left_ns = self.rival_left_ns(now, 0);
         let rival_until_mono_ns = if rival_left_ns > 0 { now.mono_ns.saturating_add(rival_left_ns) } else { 0 };
@@ -24,19 +24,19 @@ impl Machine {
         let known = std::iter::once(process).chain(importers.iter().map(|(_, importer)| importer));
         let processes =
             known.map(|process| (process, self.cleared.contains(0))).chain((!is_intact).then_some((&lost, false)));
-        let heritages =
+        let inherited_guards =
             processes.filter(|(process, _)| self.is_doubtful(now, 0, process)).map(|(process, is_cleared)| {
                 let age_ns = process.age_ns(now, self.is_clock_right(now, 0));
                 let since_mono_ns = signed(now.mono_ns.saturating_add(process.lag_ns)).saturating_sub(signed(age_ns));
-                Heritage { restart: Some(Restart { since_mono_ns, is_cleared }), ..Heritage::default() }
+                InheritedGuard { restart: Some(Restart { since_mono_ns, is_cleared }), ..InheritedGuard::default() }
             });
-        heritages.fold(Heritage { restart: None, rival_until_mono_ns }, Heritage::and)
+        inherited_guards.fold(InheritedGuard { restart: None, rival_until_mono_ns }, InheritedGuard::and)
     }
 
     /// If the restart guard of a former master still applies to the slot of this lock, returns when it ends on the wait
     /// clock. `own_ttl_ms` is as for [`Machine::guarded`].
     pub(super) fn inherited_guard_end(&self, now: Now, claim: &Claim, own_ttl_ms: u64) -> Option<u64> {
-        let restart = self.heritages.of(claim.key())?.restart.filter(|it| own_ttl_ms > 0 || !it.is_cleared)?;
+        let restart = self.inherited_guards.of(claim.key())?.restart.filter(|it| own_ttl_ms > 0 || !it.is_cleared)?;
         let end_mono_ns = restart.since_mono_ns.saturating_add(signed(self.needed_uptime_ns(own_ttl_ms)));
         u64::try_from(end_mono_ns).ok().filter(|&end_mono_ns| end_mono_ns > now.mono_ns)
     }
@@ -49,7 +49,7 @@ impl Machine {
 
     /// For how much longer a replaced master may grant this lock, whose slot has moved on since the failover.
     pub(super) fn inherited_rival_left_ns(&self, now: Now, claim: &Claim) -> u64 {
-        self.heritages.of(claim.key()).map_or(0, |heritage| heritage.rival_until_mono_ns.saturating_sub(now.mono_ns))
+        self.inherited_guards.of(claim.key()).map_or(0, |guard| guard.rival_until_mono_ns.saturating_sub(now.mono_ns))
     }
 }
 

@@ -139,6 +139,7 @@ impl Machine {
 
 /// With several masters, the dummy key must be in the lock's slot, or another master would have to write it.
 fn dummy_write(node: &Node, lock_key: &[u8], token: Bytes) -> Request {
-    let key = if node.is_shard { slot::beside(lock_key, PROBE_SUFFIX) } else { [lock_key, PROBE_SUFFIX].concat() };
+    let key =
+        if node.is_shard { slot::same_slot_key(lock_key, PROBE_SUFFIX) } else { [lock_key, PROBE_SUFFIX].concat() };
     Request::grant(How::Lock, Bytes::from(key).into(), token, 1)
 }

@@ -22,13 +22,13 @@ pub(crate) struct LongestTtls {
     any_ms: u64,
 }
 
-/// How much a master matters to an operator. The handle's notes describe the one that matters most.
+/// The health of a master, from best to worst. The handle's notes describe the least healthy master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Concern {
+pub(crate) enum MasterHealth {
     Unused,
-    Sound,
-    Flawed,
-    Silent,
+    Healthy,
+    Degraded,
+    Unresponsive,
     Failed,
 }
 
@@ -99,7 +99,7 @@ impl Machine {
     }
 
     /// What an operation wants to lock, and whether it wants a fencing token.
-    pub(crate) fn wish_of(&self, op: OpId) -> Option<(&Claim, bool)> {
+    pub(crate) fn claim_of(&self, op: OpId) -> Option<(&Claim, bool)> {
         let Op::Lock(lock) = self.ops.get(op)? else { return None };
         Some((&lock.params.claim, lock.params.fence))
     }
@@ -168,7 +168,7 @@ impl Machine {
     /// Looks for the master again once the requests in flight are answered, because it has named an unknown server.
     pub(crate) fn seek_master(&mut self, cx: &mut Context<'_>, why: Fault) {
         let node = &mut self.nodes[0];
-        node.leave_for_stranger(cx.now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+        node.leave_for_unknown_server(cx.now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
         if node.has_connection() && node.connection.in_flight.is_empty() {
             self.finish_leaving(cx, 0);
         }
@@ -230,16 +230,16 @@ impl Machine {
         self.complete(op, Ok(Completion::Done));
     }
 
-    pub(crate) fn concern(&self, now: Now) -> Concern {
+    pub(crate) fn master_health(&self, now: Now) -> MasterHealth {
         let node = &self.nodes[0];
         if !node.has_connection() {
-            if node.last_fault.is_some() { Concern::Failed } else { Concern::Unused }
+            if node.last_fault.is_some() { MasterHealth::Failed } else { MasterHealth::Unused }
         } else if node.is_suspect() {
-            Concern::Silent
+            MasterHealth::Unresponsive
         } else if node.process.shortfall.is_some() || self.flaw(now, 0).is_some() {
-            Concern::Flawed
+            MasterHealth::Degraded
         } else {
-            Concern::Sound
+            MasterHealth::Healthy
         }
     }
 }

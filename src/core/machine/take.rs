@@ -4,24 +4,25 @@
 //! because their operations and leases are gone. The old master answers them with MOVED. If the slot has returned to it by
 //! then, it executes them instead. That leaves no key behind, because every abandoned attempt is followed by its release.
 
-use super::parcel::{Departure, MovedCall, Parcel};
+use super::slot_state::{MovedCall, SlotMove, SlotState};
 use super::{Context, Machine};
 use crate::core::operation::{LeaseId, OpId};
 use crate::core::request::{Bytes, Reply};
 use crate::core::slot;
-use crate::core::state::heritage::Heritage;
+use crate::core::state::inherited_guard::InheritedGuard;
 use crate::core::state::lease::Lease;
 use crate::core::state::ops::{ExtendOp, Op, Phase};
 use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::state::timers::Sleeper;
 
 impl Machine {
-    /// Removes everything that belongs to the slots of `departure`, for [`Machine::adopt`].
+    /// Removes everything that belongs to the slots of `slot_move`, for [`Machine::adopt`].
     #[cold]
-    pub(crate) fn take(&mut self, cx: &mut Context<'_>, departure: Departure<'_>) -> Parcel {
-        let Departure { slots, ops, leases, is_intact, are_foreign, redirection } = departure;
+    pub(crate) fn take(&mut self, cx: &mut Context<'_>, slot_move: SlotMove<'_>) -> SlotState {
+        let SlotMove { slots, ops, leases, is_intact, is_forwarding, redirection } = slot_move;
         let has_moved = |key: &Bytes| slots.binary_search(&slot::of(key)).is_ok();
-        let bequest = if are_foreign { Heritage::default() } else { self.bequest(cx.now, is_intact) };
+        let passed_on =
+            if is_forwarding { InheritedGuard::default() } else { self.guard_to_pass_on(cx.now, is_intact) };
         let mut sightings = self.sightings.split_off(has_moved);
         if !is_intact {
             let ttl_ms = self.config.max_ttl_ms.unwrap_or(self.largest_ttl_ms);
@@ -35,14 +36,14 @@ impl Machine {
         if !is_intact {
             answered_releases.repeat_all();
         }
-        self.disown_left_places(&has_moved);
+        self.ignore_replies_to_left_places(&has_moved);
         let mut with_call = |op: Option<OpId>| Some((op?, self.take_op(op?)?.op));
         let releases = releases.into_iter().map(|(release, op)| (release, with_call(op))).collect();
 
         // Every field is named, so that the author of a new one has to decide whether it moves with a slot.
         let Machine {
             others,
-            heritages,
+            inherited_guards,
             ttls,
             highest_fence,
             // These were taken above.
@@ -73,7 +74,7 @@ impl Machine {
             lease_ahead_ns: _,
             leapt_mono_ns: _,
         } = self;
-        Parcel {
+        SlotState {
             is_intact,
             leases,
             releases,
@@ -81,7 +82,7 @@ impl Machine {
             calls,
             others: others.split_off(has_moved),
             sightings,
-            heritages: heritages.split_off(slots, bequest),
+            inherited_guards: inherited_guards.split_off(slots, passed_on),
             ttls: ttls.clone(),
             highest_fence: *highest_fence,
         }
@@ -98,7 +99,7 @@ impl Machine {
 
     /// Lets nobody wait for the requests in flight that leave the queues of moved locks. A place keeps its id, so a MOVED
     /// for it would otherwise count again once the slot has returned.
-    fn disown_left_places(&mut self, has_moved: &dyn Fn(&Bytes) -> bool) {
+    fn ignore_replies_to_left_places(&mut self, has_moved: &dyn Fn(&Bytes) -> bool) {
         let moved: Vec<_> = self.others.left_places.iter().filter(|place| has_moved(&place.key)).collect();
         for Pending { reply_to, .. } in &mut self.nodes[0].connection.in_flight {
             if matches!(reply_to, ReplyTo::LeftPlace(id) if moved.iter().any(|place| place.id == *id)) {

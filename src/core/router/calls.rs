@@ -121,29 +121,29 @@ impl Call {
     }
 }
 
-/// The other type of the same id.
-pub(super) trait Twin: Key {
+/// Pairs the type of a machine's id with that of the router's.
+pub(super) trait Recast: Key {
     type Other: Key;
 }
 
-impl Twin for OpId {
+impl Recast for OpId {
     type Other = CallId;
 }
 
-impl Twin for CallId {
+impl Recast for CallId {
     type Other = OpId;
 }
 
-impl Twin for LeaseId {
+impl Recast for LeaseId {
     type Other = HoldId;
 }
 
-impl Twin for HoldId {
+impl Recast for HoldId {
     type Other = LeaseId;
 }
 
 /// Changes only the type of an id. As long as there is one machine, the router uses the numbers of its ids.
 #[inline(always)]
-pub(super) fn recast<K: Twin>(id: K) -> K::Other {
+pub(super) fn recast<K: Recast>(id: K) -> K::Other {
     id.data().into()
 }

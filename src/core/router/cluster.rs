@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
+use super::backoff::Backoffs;
 use super::calls::{Call, CallId, Emitted, HoldId, LinkId, recast};
-use super::chases::Chases;
-use super::ids::{Ids, Place};
+use super::ids::{Ids, Location};
 use super::links::LinkSet;
 use super::naming;
 use crate::core::machine::{Context, Machine};
@@ -14,8 +14,8 @@ use crate::core::request::{Fault, FaultKind};
 use crate::core::slot::{self, HASH_SLOTS, HashSlot};
 use crate::core::time::Now;
 
-/// Stands for the waiting room where the number of a master is expected.
-pub(super) const ROOM: LinkId = u8::MAX as LinkId;
+/// The number of the machine that has the parked slots. It is used wherever the number of a master is expected.
+pub(super) const PARKED: LinkId = u8::MAX as LinkId;
 
 #[derive(Debug, Clone)]
 pub(super) struct Master {
@@ -30,13 +30,13 @@ pub(super) struct Master {
 pub(super) struct Cluster {
     /// Each has the number of its link.
     pub(super) masters: Vec<Master>,
-    /// The waiting room: a machine without a connection, in which slots wait while their masters redirect in a circle.
-    pub(super) room: Master,
-    /// The master of each slot, or [`ROOM`].
+    /// A machine without a connection. A slot is *parked* in it between two tries, while its masters redirect in a circle.
+    pub(super) parked: Master,
+    /// The master of each slot, or [`PARKED`].
     pub(super) owners: Box<[u8]>,
     pub(super) calls: Ids<OpId>,
     pub(super) leases: Ids<LeaseId>,
-    pub(super) chases: Chases,
+    pub(super) backoffs: Backoffs,
     /// The calls that wait for a connection to any master.
     pub(super) awaiting_any: Vec<CallId>,
     /// How often the client has reconnected to the masters that it has forgotten.
@@ -61,16 +61,17 @@ impl Cluster {
         let calls = Ids::new(first.largest_index(), first.calls().map(|op| (op, slot_of(op))));
         let leases =
             Ids::new(first.largest_index(), first.leases_with_keys().map(|(id, key)| (id, Some(slot::of(key)))));
-        let obstacle = |op| first.wish_of(op).and_then(|(claim, is_fenced)| slot::obstacle(claim, is_fenced));
-        let impossible: Vec<_> = first.operations().filter_map(|op| Some((op, obstacle(op)?))).collect();
+        let cross_slot =
+            |op| first.claim_of(op).and_then(|(claim, is_fenced)| slot::cross_slot_reason(claim, is_fenced));
+        let impossible: Vec<_> = first.operations().filter_map(|op| Some((op, cross_slot(op)?))).collect();
         let mut cluster = Cluster {
             awaiting_any: first.waits_for_connections().map(recast).collect(),
-            room: Master::new(first.sibling()),
+            parked: Master::new(first.sibling()),
             masters: vec![Master::new(first)],
             owners: vec![0; HASH_SLOTS.into()].into(),
             calls,
             leases,
-            chases: Chases::default(),
+            backoffs: Backoffs::default(),
             former_reconnects: 0,
             touched: LinkSet::default(),
             out,
@@ -83,22 +84,22 @@ impl Cluster {
     }
 
     pub(super) fn master(&self, number: LinkId) -> &Master {
-        self.masters.get(number).unwrap_or(&self.room)
+        self.masters.get(number).unwrap_or(&self.parked)
     }
 
     /// The machine of a master, for a call that may cause outputs.
     pub(super) fn machine(&mut self, number: LinkId) -> &mut Machine {
-        let Some(master) = self.masters.get_mut(number) else { return &mut self.room.machine };
+        let Some(master) = self.masters.get_mut(number) else { return &mut self.parked.machine };
         self.touched.insert(number);
         &mut master.machine
     }
 
-    /// All masters with their numbers, and then the waiting room.
+    /// All masters with their numbers, and then the machine of the parked slots.
     pub(super) fn all(&self) -> impl Iterator<Item = (LinkId, &Master)> {
-        self.masters.iter().enumerate().chain([(ROOM, &self.room)])
+        self.masters.iter().enumerate().chain([(PARKED, &self.parked)])
     }
 
-    /// Calls `visit` with each machine. The waiting room's is the last.
+    /// Calls `visit` with each machine. That of the parked slots is the last.
     #[inline(never)]
     pub(super) fn each(&mut self, visit: &mut dyn FnMut(&mut Machine)) {
         for (number, master) in self.masters.iter_mut().enumerate() {
@@ -107,7 +108,7 @@ impl Cluster {
                 self.touched.insert(number);
             }
         }
-        visit(&mut self.room.machine);
+        visit(&mut self.parked.machine);
     }
 
     #[inline(never)]
@@ -128,22 +129,22 @@ impl Cluster {
     pub(super) fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
         let by_key = |key: &[u8]| {
             let slot = slot::of(key);
-            Place { master: self.owner(slot), own: LeaseId::default(), slot: Some(slot) }
+            Location { master: self.owner(slot), own: LeaseId::default(), slot: Some(slot) }
         };
-        let Place { master, own: lease, slot } = match &call {
-            Call::Lock(params) => match slot::obstacle(&params.claim, params.fence) {
+        let Location { master, own: lease, slot } = match &call {
+            Call::Lock(params) => match slot::cross_slot_reason(&params.claim, params.fence) {
                 None => by_key(params.claim.key()),
                 Some(why) => {
-                    let id = self.calls.mint(Place::default());
+                    let id = self.calls.allocate(Location::default());
                     self.refuse(id, why);
                     return id;
                 }
             },
             Call::UnlockToken { key, .. } | Call::ExtendToken { key, .. } | Call::Inspect { key } => by_key(key),
             Call::Unlock { lease } | Call::Extend { lease, .. } | Call::WaitLost { lease, .. } => {
-                self.leases.place(*lease)
+                self.leases.location(*lease)
             }
-            Call::Ready { .. } => Place { master: self.readiest(cx.now), ..Place::default() },
+            Call::Ready { .. } => Location { master: self.best_connected(cx.now), ..Location::default() },
         };
         let is_ready = matches!(call, Call::Ready { .. });
         let machine = self.machine(master);
@@ -153,7 +154,7 @@ impl Cluster {
         if longer != ttls {
             self.each(&mut |machine| machine.assume_ttls(longer));
         }
-        let id = self.calls.mint(Place { master, own, slot });
+        let id = self.calls.allocate(Location { master, own, slot });
         if is_ready {
             self.awaiting_any.push(id);
         }
@@ -169,12 +170,12 @@ impl Cluster {
     }
 
     /// The master that is most likely to be connected soon, for a call that waits for any of them.
-    fn readiest(&self, now: Now) -> LinkId {
-        let mut have_slots = [false; ROOM + 1];
+    fn best_connected(&self, now: Now) -> LinkId {
+        let mut have_slots = [false; PARKED + 1];
         self.owners.iter().for_each(|&owner| have_slots[usize::from(owner)] = true);
         let rank = |&(number, master): &(LinkId, &Master)| {
             let machine = &master.machine;
-            (!machine.is_connected(0), !have_slots[number], machine.concern(now), !machine.is_connecting())
+            (!machine.is_connected(0), !have_slots[number], machine.master_health(now), !machine.is_connecting())
         };
         self.masters.iter().enumerate().min_by_key(rank).map_or(0, |(number, _)| number)
     }
@@ -182,7 +183,7 @@ impl Cluster {
     /// One of the master's slots, which may be waiting to be tried there.
     pub(super) fn last_slot(&self, master: LinkId) -> Option<HashSlot> {
         let owned = (0..HASH_SLOTS).rfind(|&slot| self.owner(slot) == master);
-        owned.or_else(|| self.chases.bound_for(master))
+        owned.or_else(|| self.backoffs.parked_for(master))
     }
 
     /// The `node` in `input` is a link.
@@ -199,8 +200,8 @@ impl Cluster {
             Input::Tick => return self.tick(cx),
             Input::Cancel { .. } | Input::Expired { .. } => return debug_assert!(false, "an id of some machine"),
         };
-        if matches!(input, Input::Reply { .. }) && !self.chases.is_empty() {
-            self.chases.answered(cx.now, self.masters[master].machine.awaited_slot());
+        if matches!(input, Input::Reply { .. }) && !self.backoffs.is_empty() {
+            self.backoffs.answered(cx.now, self.masters[master].machine.awaited_slot());
         }
         let is_change = matches!(input, Input::Up { .. } | Input::Down { .. });
         self.pass(cx, master, input);
@@ -211,12 +212,12 @@ impl Cluster {
 
     /// Ends the calls that wait for a connection if any master has one, and otherwise tries the most promising master.
     fn await_any(&mut self, now: Now) {
-        let readiest = self.readiest(now);
-        if !self.masters[readiest].machine.is_connected(0) {
-            return self.machine(readiest).connect(now);
+        let best_connected = self.best_connected(now);
+        if !self.masters[best_connected].machine.is_connected(0) {
+            return self.machine(best_connected).connect(now);
         }
         for call in std::mem::take(&mut self.awaiting_any) {
-            let Place { master, own, .. } = self.calls.place(call);
+            let Location { master, own, .. } = self.calls.location(call);
             self.machine(master).declare_ready(own);
         }
     }
@@ -229,7 +230,7 @@ impl Cluster {
 
     fn tick(&mut self, cx: &mut Context<'_>) {
         self.end_pauses(cx);
-        for master in (0..self.masters.len()).chain([ROOM]) {
+        for master in (0..self.masters.len()).chain([PARKED]) {
             if self.master(master).machine.is_due(cx.now) {
                 self.pass(cx, master, Input::Tick);
             }
@@ -237,7 +238,7 @@ impl Cluster {
     }
 
     pub(super) fn forget(&mut self, now: &dyn Fn() -> Now, lease: HoldId) {
-        let Place { master, own, .. } = self.leases.place(lease);
+        let Location { master, own, .. } = self.leases.location(lease);
         self.machine(master).forget(now, own);
         self.leases.remove(lease);
     }
@@ -256,9 +257,9 @@ impl Cluster {
 
     fn next_output(&mut self) -> Option<Emitted> {
         loop {
-            let master = self.touched.iter().next().unwrap_or(ROOM);
+            let master = self.touched.iter().next().unwrap_or(PARKED);
             let Some(output) = self.machine(master).poll_output() else {
-                if master == ROOM {
+                if master == PARKED {
                     return None;
                 }
                 self.touched.remove(master);
@@ -282,7 +283,7 @@ impl Cluster {
                 let address = &self.master(master).address;
                 match result {
                     Ok(Completion::Locked { lease, .. }) => {
-                        *lease = recast(self.leases.mint(Place { master, own: *lease, slot }));
+                        *lease = recast(self.leases.allocate(Location { master, own: *lease, slot }));
                     }
                     Ok(Completion::Done | Completion::Inspected(_)) => {}
                     Err(failure) => naming::name_in_failure(failure, address),
@@ -295,7 +296,7 @@ impl Cluster {
                 }
             }
             Output::Lease { lease, .. } => *lease = recast(self.leases.public(master, *lease)?),
-            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } if master == ROOM => return None,
+            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } if master == PARKED => return None,
             Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } => {}
         }
         Some(output)

@@ -1,5 +1,5 @@
 //! The router's answers for the handle as a whole. To a caller, a cluster is one node: its counters are the sums of those
-//! of its masters, and its state is that of the master which matters most to an operator.
+//! of its masters, and its state is that of the least healthy master.
 
 use super::calls::{CallId, HoldId, LinkId, recast};
 use super::cluster::Master;
@@ -60,7 +60,7 @@ impl Router {
         match &self.0 {
             Machines::One(machine) => machine.next_deadline(),
             Machines::Cluster(cluster) => {
-                cluster.min(&Machine::next_deadline).into_iter().chain(cluster.chases.next_deadline()).min()
+                cluster.min(&Machine::next_deadline).into_iter().chain(cluster.backoffs.next_deadline()).min()
             }
         }
     }
@@ -72,7 +72,7 @@ impl Router {
             Machines::One(machine) => machine.is_due(now),
             Machines::Cluster(cluster) => {
                 cluster.any(&|machine| machine.is_due(now))
-                    || cluster.chases.next_deadline().is_some_and(|due| due <= now.mono_ns)
+                    || cluster.backoffs.next_deadline().is_some_and(|due| due <= now.mono_ns)
             }
         }
     }
@@ -83,8 +83,8 @@ impl Router {
         match &self.0 {
             Machines::One(machine) => machine.has_unfinished_work(),
             Machines::Cluster(cluster) => {
-                let is_meeting = |master: &Master| master.machine.begins_to_watch();
-                cluster.any(&Machine::has_unfinished_work) || cluster.masters.iter().any(is_meeting)
+                let is_connecting = |master: &Master| master.machine.is_connecting_for_guard();
+                cluster.any(&Machine::has_unfinished_work) || cluster.masters.iter().any(is_connecting)
             }
         }
     }
@@ -138,13 +138,13 @@ impl Router {
         own.filter_map(|(master, (own, claim, since))| Some((self.public_call(master, own)?, claim, since)))
     }
 
-    /// The machine that stands for the handle's nodes, and the address to name in messages.
-    fn spokesman(&self, now: Now) -> (&Machine, &str) {
+    /// The only machine, or that of the least healthy master, and the address to name in messages.
+    fn worst_master(&self, now: Now) -> (&Machine, &str) {
         match &self.0 {
             Machines::One(machine) => (machine, ""),
             Machines::Cluster(cluster) => {
-                let worst = cluster.masters.iter().rev().max_by_key(|master| master.machine.concern(now));
-                let worst = worst.unwrap_or(&cluster.room);
+                let worst = cluster.masters.iter().rev().max_by_key(|master| master.machine.master_health(now));
+                let worst = worst.unwrap_or(&cluster.parked);
                 (&worst.machine, &worst.address)
             }
         }
@@ -158,17 +158,17 @@ impl Router {
     /// Whether the node has a connection. A cluster has one unless a master that the handle has used has failed.
     #[must_use]
     pub fn is_connected(&self, now: Now, node: NodeId) -> bool {
-        self.spokesman(now).0.is_connected(node)
+        self.worst_master(now).0.is_connected(node)
     }
 
     #[must_use]
     pub fn flaw(&self, now: Now, node: NodeId) -> Option<Flaw> {
-        self.spokesman(now).0.flaw(now, node)
+        self.worst_master(now).0.flaw(now, node)
     }
 
     #[must_use]
     pub fn node_note(&self, now: Now, node: NodeId) -> Option<Box<str>> {
-        let (machine, address) = self.spokesman(now);
+        let (machine, address) = self.worst_master(now);
         let mut note = machine.node_note(now, node)?;
         naming::name_in_text(&mut note, address);
         Some(note)
@@ -183,7 +183,7 @@ impl Router {
         let mut sum = Stats::default();
         cluster.all().for_each(|(_, master)| sum.add(&master.machine.stats()));
         sum.nodes[0].reconnects += cluster.former_reconnects;
-        sum.nodes[0].is_up = self.spokesman(now).0.stats().nodes[0].is_up;
+        sum.nodes[0].is_up = self.worst_master(now).0.stats().nodes[0].is_up;
         sum
     }
 
@@ -210,7 +210,7 @@ impl Router {
             |machine: &Machine| machine.leftovers(now) != Leftovers::default() || machine.dropped_releases(now) > 0;
         let masters = self.all().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
         let mut addresses: Vec<&str> = masters.map(|(_, _, address)| address).collect();
-        // The waiting room is the last, and has the address of another entry.
+        // The machine of the parked slots is the last, and has the address of another entry.
         if addresses.split_last().is_some_and(|(last, others)| others.contains(last)) {
             addresses.pop();
         }
@@ -221,7 +221,7 @@ impl Router {
     #[must_use]
     pub fn slot_in_circle(&self) -> Option<HashSlot> {
         let Machines::Cluster(cluster) = &self.0 else { return None };
-        cluster.chases.in_circle()
+        cluster.backoffs.in_circle()
     }
 
     /// Whether a close should keep waiting, for any master.
@@ -230,7 +230,7 @@ impl Router {
             Machines::One(machine) => return machine.is_worth_waiting(now, closing),
             Machines::Cluster(cluster) => cluster,
         };
-        // The last entry is the waiting room's. A master that is added during the close takes it over.
+        // The last entry is for the parked slots. A master that is added during the close takes it over.
         closing.of_masters.resize_with(cluster.masters.len() + 1, || Closing::new(now));
         let (mut of_masters, mut is_worth_it) = (closing.of_masters.iter_mut(), false);
         cluster.each(&mut |machine| {

@@ -6,12 +6,12 @@ use std::collections::{BTreeSet, HashMap};
 use foldhash::fast::RandomState;
 use slotmap::{Key, KeyData, SecondaryMap, SlotMap};
 
-use super::calls::{LinkId, Twin, recast};
+use super::calls::{LinkId, Recast, recast};
 use crate::core::slot::HashSlot;
 
 /// Where an operation or a lease is.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Place<Own> {
+pub(super) struct Location<Own> {
     pub(super) master: LinkId,
     /// Its id in the machine of that master.
     pub(super) own: Own,
@@ -21,47 +21,47 @@ pub(super) struct Place<Own> {
 
 /// Maps the router's ids to those of the machines, and back.
 #[derive(Debug, Clone)]
-pub(super) struct Ids<Own: Twin> {
-    minted: SlotMap<Own::Other, ()>,
+pub(super) struct Ids<Own: Recast> {
+    allocated: SlotMap<Own::Other, ()>,
     /// Ids up to this index were given out before the handle knew of several masters. They stay valid, and the host's
     /// tables may still have entries for them.
     offset: u64,
-    places: SecondaryMap<Own::Other, Place<Own>>,
+    locations: SecondaryMap<Own::Other, Location<Own>>,
     public: HashMap<(LinkId, Own), Own::Other, RandomState>,
     /// Lets a move take time in proportion to what its slots have.
     by_slot: BTreeSet<(HashSlot, Own::Other)>,
 }
 
-impl<Own: Twin> Ids<Own> {
+impl<Own: Recast> Ids<Own> {
     /// `existing` are the ids of the first machine, none of which has ever had an index above `largest_index`.
     pub(super) fn new(largest_index: usize, existing: impl Iterator<Item = (Own, Option<HashSlot>)>) -> Ids<Own> {
         let mut ids = Ids {
-            minted: SlotMap::with_key(),
+            allocated: SlotMap::with_key(),
             offset: largest_index as u64,
-            places: SecondaryMap::new(),
+            locations: SecondaryMap::new(),
             public: HashMap::default(),
             by_slot: BTreeSet::new(),
         };
-        existing.for_each(|(own, slot)| ids.enter(recast(own), Place { master: 0, own, slot }));
+        existing.for_each(|(own, slot)| ids.enter(recast(own), Location { master: 0, own, slot }));
         ids
     }
 
-    fn enter(&mut self, id: Own::Other, place: Place<Own>) {
-        self.places.insert(id, place);
-        self.public.insert((place.master, place.own), id);
-        self.by_slot.extend(place.slot.map(|slot| (slot, id)));
+    fn enter(&mut self, id: Own::Other, location: Location<Own>) {
+        self.locations.insert(id, location);
+        self.public.insert((location.master, location.own), id);
+        self.by_slot.extend(location.slot.map(|slot| (slot, id)));
     }
 
     /// Returns a new id for something that a machine has created.
-    pub(super) fn mint(&mut self, place: Place<Own>) -> Own::Other {
-        let id = KeyData::from_ffi(self.minted.insert(()).data().as_ffi() + self.offset).into();
-        self.enter(id, place);
+    pub(super) fn allocate(&mut self, location: Location<Own>) -> Own::Other {
+        let id = KeyData::from_ffi(self.allocated.insert(()).data().as_ffi() + self.offset).into();
+        self.enter(id, location);
         id
     }
 
     /// An unknown id leads to an id that no machine knows either.
-    pub(super) fn place(&self, id: Own::Other) -> Place<Own> {
-        self.places.get(id).copied().unwrap_or_default()
+    pub(super) fn location(&self, id: Own::Other) -> Location<Own> {
+        self.locations.get(id).copied().unwrap_or_default()
     }
 
     pub(super) fn public(&self, master: LinkId, own: Own) -> Option<Own::Other> {
@@ -72,32 +72,32 @@ impl<Own: Twin> Ids<Own> {
     pub(super) fn in_slots(&self, master: LinkId, slots: &[HashSlot]) -> Vec<Own> {
         let least = KeyData::from_ffi(0).into();
         let in_slot = |&slot| self.by_slot.range((slot, least)..).take_while(move |(its, _)| *its == slot);
-        let places = slots.iter().flat_map(in_slot).map(|&(_, id)| self.place(id));
-        places.filter(|place| place.master == master).map(|place| place.own).collect()
+        let locations = slots.iter().flat_map(in_slot).map(|&(_, id)| self.location(id));
+        locations.filter(|location| location.master == master).map(|location| location.own).collect()
     }
 
     /// Records the old and the new ids of what has moved from one machine to another.
     pub(super) fn rename(&mut self, from: LinkId, to: LinkId, renamed: Vec<(Own, Own)>) {
         for (old, new) in renamed {
             if let Some(id) = self.public.remove(&(from, old)) {
-                self.enter(id, Place { master: to, own: new, ..self.place(id) });
+                self.enter(id, Location { master: to, own: new, ..self.location(id) });
             }
         }
     }
 
     /// Forgets an id, and returns its slot.
     pub(super) fn remove(&mut self, id: Own::Other) -> Option<HashSlot> {
-        let Place { master, own, slot } = self.places.remove(id)?;
+        let Location { master, own, slot } = self.locations.remove(id)?;
         self.public.remove(&(master, own));
         // The index is the lower half of the number.
         if id.data().as_ffi() & u64::from(u32::MAX) > self.offset {
-            self.minted.remove(KeyData::from_ffi(id.data().as_ffi() - self.offset).into());
+            self.allocated.remove(KeyData::from_ffi(id.data().as_ffi() - self.offset).into());
         }
         self.by_slot.remove(&(slot?, id));
         slot
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len().max(self.by_slot.len()).max(self.public.len())
+        self.locations.len().max(self.by_slot.len()).max(self.public.len())
     }
 }

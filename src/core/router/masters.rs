@@ -2,7 +2,7 @@
 //! [`Router::begin_cluster`], they do nothing.
 
 use super::calls::LinkId;
-use super::cluster::{Cluster, ROOM};
+use super::cluster::{Cluster, PARKED};
 use super::{Machines, Router};
 use crate::core::config::Config;
 use crate::core::machine::{Context, Machine};
@@ -47,7 +47,7 @@ impl Router {
     /// The master to which the slot's requests go. `None` while the slot waits between two tries.
     #[must_use]
     pub fn owner(&self, slot: HashSlot) -> Option<LinkId> {
-        Some(self.cluster().map_or(0, |cluster| cluster.owner(slot))).filter(|&owner| owner != ROOM)
+        Some(self.cluster().map_or(0, |cluster| cluster.owner(slot))).filter(|&owner| owner != PARKED)
     }
 
     /// One of the master's slots. `None` if it has none, so that it may retire.
@@ -82,7 +82,7 @@ impl Router {
 
     /// Whether every machine has only leases of its own slots. For tests.
     #[must_use]
-    pub fn are_leases_at_home(&self) -> bool {
+    pub fn are_leases_with_their_slots(&self) -> bool {
         self.cluster().is_none_or(|cluster| {
             cluster.all().all(|(number, master)| {
                 master.machine.leases_with_keys().all(|(_, key)| cluster.owner(slot::of(key)) == number)

@@ -10,7 +10,7 @@
 
 use self::calls::recast;
 use self::cluster::Cluster;
-use self::ids::Place;
+use self::ids::Location;
 use crate::core::invalidation::Invalidation;
 use crate::core::machine::health::Health;
 use crate::core::machine::obstacle::Obstacle;
@@ -26,8 +26,8 @@ pub use self::links::{LinkSet, MASTERS_MAX};
 pub use self::topology::{AddressSource, Member, ServerAddress, SoughtMaster, Topology};
 
 mod assignment;
+mod backoff;
 mod calls;
-mod chases;
 mod cluster;
 mod combined;
 mod ids;
@@ -65,11 +65,11 @@ impl Router {
     }
 
     pub fn submit_lazy_wait_lost(&mut self, cx: &mut Context<'_>, lease: HoldId, wait_ms: Option<u64>) -> CallId {
-        let (machine, own) = self.holder_mut(lease);
+        let (machine, own) = self.machine_of_lease_mut(lease);
         let own = machine.submit_lazy_wait_lost(cx, own, wait_ms);
         let Machines::Cluster(cluster) = &mut self.0 else { return recast(own) };
-        let Place { master, slot, .. } = cluster.leases.place(lease);
-        cluster.calls.mint(Place { master, own, slot })
+        let Location { master, slot, .. } = cluster.leases.location(lease);
+        cluster.calls.allocate(Location { master, own, slot })
     }
 
     /// Passes a tick, or an input whose `node` is a link. [`Router::cancel`] and [`Router::expire`] replace the others.
@@ -90,7 +90,7 @@ impl Router {
         match &mut self.0 {
             Machines::One(machine) => machine.handle(cx, Input::Cancel { op: recast(call), status }),
             Machines::Cluster(cluster) => {
-                let Place { master, own, .. } = cluster.calls.place(call);
+                let Location { master, own, .. } = cluster.calls.location(call);
                 cluster.pass(cx, master, Input::Cancel { op: own, status });
             }
         }
@@ -98,7 +98,7 @@ impl Router {
 
     /// Ends a lease whose owner has seen it expire.
     pub fn expire(&mut self, cx: &mut Context<'_>, lease: HoldId) {
-        let (machine, lease) = self.holder_mut(lease);
+        let (machine, lease) = self.machine_of_lease_mut(lease);
         machine.handle(cx, Input::Expired { lease });
     }
 
@@ -129,21 +129,21 @@ impl Router {
     }
 
     /// The machine of a lease, the id that the lease has there, and the address to name in messages.
-    fn holder(&self, lease: HoldId) -> (&Machine, LeaseId, &str) {
+    fn machine_of_lease(&self, lease: HoldId) -> (&Machine, LeaseId, &str) {
         match &self.0 {
             Machines::One(machine) => (machine, recast(lease), ""),
             Machines::Cluster(cluster) => {
-                let Place { master, own, .. } = cluster.leases.place(lease);
+                let Location { master, own, .. } = cluster.leases.location(lease);
                 (&cluster.master(master).machine, own, &cluster.master(master).address)
             }
         }
     }
 
-    fn holder_mut(&mut self, lease: HoldId) -> (&mut Machine, LeaseId) {
+    fn machine_of_lease_mut(&mut self, lease: HoldId) -> (&mut Machine, LeaseId) {
         match &mut self.0 {
             Machines::One(machine) => (machine, recast(lease)),
             Machines::Cluster(cluster) => {
-                let Place { master, own, .. } = cluster.leases.place(lease);
+                let Location { master, own, .. } = cluster.leases.location(lease);
                 (cluster.machine(master), own)
             }
         }
@@ -158,64 +158,64 @@ impl Router {
     }
 
     pub fn void(&mut self, lease: HoldId) {
-        let (machine, own) = self.holder_mut(lease);
+        let (machine, own) = self.machine_of_lease_mut(lease);
         machine.void(own);
     }
 
     pub fn stop_extending(&mut self, now: Now, lease: HoldId) {
-        let (machine, own) = self.holder_mut(lease);
+        let (machine, own) = self.machine_of_lease_mut(lease);
         machine.stop_extending(now, own);
     }
 
     #[must_use]
     pub fn extends_itself(&self, lease: HoldId) -> bool {
-        let (machine, own, _) = self.holder(lease);
+        let (machine, own, _) = self.machine_of_lease(lease);
         machine.extends_itself(own)
     }
 
     #[must_use]
     pub fn health(&self, now: Now, lease: HoldId) -> Option<Health> {
-        let (machine, own, _) = self.holder(lease);
+        let (machine, own, _) = self.machine_of_lease(lease);
         machine.health(now, own)
     }
 
     #[must_use]
     pub fn explain_health(&self, now: Now, lease: HoldId) -> Option<(&Bytes, u64, Failure)> {
-        let (machine, own, address) = self.holder(lease);
+        let (machine, own, address) = self.machine_of_lease(lease);
         let (key, left_ms, why) = machine.explain_health(now, own)?;
         Some((key, left_ms, named(why, address)))
     }
 
     #[must_use]
     pub fn why_over(&self, lease: HoldId) -> Failure {
-        let (machine, own, address) = self.holder(lease);
+        let (machine, own, address) = self.machine_of_lease(lease);
         named(machine.why_over(own), address)
     }
 
     #[must_use]
     pub fn extension_failure(&self, now: Now, lease: HoldId) -> Option<Failure> {
-        let (machine, own, address) = self.holder(lease);
+        let (machine, own, address) = self.machine_of_lease(lease);
         Some(named(machine.extension_failure(now, own)?, address))
     }
 
-    /// Like [`Router::holder`], for a call.
-    fn runner(&self, call: CallId) -> (&Machine, OpId, &str) {
+    /// Like [`Router::machine_of_lease`], for a call.
+    fn machine_of_call(&self, call: CallId) -> (&Machine, OpId, &str) {
         match &self.0 {
             Machines::One(machine) => (machine, recast(call), ""),
             Machines::Cluster(cluster) => {
-                let Place { master, own, .. } = cluster.calls.place(call);
+                let Location { master, own, .. } = cluster.calls.location(call);
                 (&cluster.master(master).machine, own, &cluster.master(master).address)
             }
         }
     }
 
     pub(crate) fn impatient_wait_ns(&self, call: CallId) -> Option<u64> {
-        self.runner(call).0.impatient_wait_ns()
+        self.machine_of_call(call).0.impatient_wait_ns()
     }
 
     #[must_use]
     pub fn obstacle(&self, now: Now, call: CallId) -> Option<Obstacle> {
-        let (machine, own, address) = self.runner(call);
+        let (machine, own, address) = self.machine_of_call(call);
         Some(match machine.obstacle(now, own)? {
             Obstacle::Nodes(failure) => Obstacle::Nodes(named(failure, address)),
             other => other,

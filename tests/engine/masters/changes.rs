@@ -74,11 +74,11 @@ enum End {
 }
 
 impl End {
-    fn drain(self, master: usize, heir: usize) {
-        cluster::drain(master, heir);
+    fn drain(self, master: usize, successor: usize) {
+        cluster::drain(master, successor);
         match self {
             End::Stays => {}
-            End::Replicates => cluster::replicate(master, heir),
+            End::Replicates => cluster::replicate(master, successor),
             End::IsReset => cluster::reset(master),
             End::IsShutDown => {
                 cluster::reset(master);
@@ -91,16 +91,19 @@ impl End {
 /// Runs a scenario in which the first master is in the URL, the second has been used, and the third has not. Each of them
 /// is drained in turn, to an old master and to a new one.
 fn with_each_drained(scenario: fn(&Redlock, usize, &dyn Fn())) {
-    for (drained, is_heir_new) in (0..3).flat_map(|drained| [(drained, false), (drained, true)]) {
+    for (drained, is_successor_new) in (0..3).flat_map(|drained| [(drained, false), (drained, true)]) {
         for end in [End::Stays, End::Replicates, End::IsReset, End::IsShutDown] {
-            println!("Master {drained}: {end:?}, and the heir is new: {is_heir_new}");
+            println!("Master {drained}: {end:?}, and the successor is new: {is_successor_new}");
             explore_long(1, move || {
                 let masters = cluster::form(4);
                 let (handle, drained) = (client(masters[0]), masters[drained]);
                 use_lock(&handle, &name_on(masters[1]));
-                let heir =
-                    if is_heir_new { cluster::join() } else { masters[1 + 2 * usize::from(drained == masters[1])] };
-                scenario(&handle, drained, &|| end.drain(drained, heir));
+                let successor = if is_successor_new {
+                    cluster::join()
+                } else {
+                    masters[1 + 2 * usize::from(drained == masters[1])]
+                };
+                scenario(&handle, drained, &|| end.drain(drained, successor));
                 sleep_ms(2_000);
                 assert_eq!(servers::logins(drained).len(), 0, "a server without slots keeps a connection");
                 assert_eq!(handle.node_notes().expect("notes").concat(), "");

@@ -48,9 +48,9 @@ fn a_cluster_of_128_masters_works_even_after_failovers() {
         let handle = client(masters[100]);
         masters.iter().for_each(|&master| use_lock(&handle, &name_on(master)));
         assert_eq!((connections(&masters), cluster::refusals("MOVED")), (vec![1; 128], 0));
-        let heirs = [0, 127].map(|number| replica_of(masters[number]));
-        heirs.iter().for_each(|&heir| cluster::fail_over(heir, true));
-        heirs.iter().for_each(|&heir| use_lock(&handle, &name_on(heir)));
+        let successors = [0, 127].map(|number| replica_of(masters[number]));
+        successors.iter().for_each(|&successor| cluster::fail_over(successor, true));
+        successors.iter().for_each(|&successor| use_lock(&handle, &name_on(successor)));
         close(handle, &[]);
     });
 }

@@ -112,12 +112,12 @@ fn the_loss_of_a_lease_names_its_master_and_spares_the_others() {
 #[test]
 fn after_a_failover_the_first_call_finds_the_new_master() {
     with_each_victim(|handle, _, victim, fate| {
-        let heir = replica_of(victim);
+        let successor = replica_of(victim);
         fate.strike(victim);
         sleep_ms(5_000);
         cluster::mark_failed(victim);
-        cluster::fail_over(heir, true);
-        let name = name_on(heir);
+        cluster::fail_over(successor, true);
+        let name = name_on(successor);
         if fate == Fate::Hangs && !servers::logins(victim).is_empty() {
             // Only a request shows that an open connection is useless.
             assert_eq!(try_lock(handle, &name).expect_err("the old master").status, Status::NoQuorum);
@@ -130,11 +130,12 @@ fn after_a_failover_the_first_call_finds_the_new_master() {
 #[test]
 fn a_held_lock_survives_a_failover_even_if_the_replica_lacks_its_key() {
     with_each_victim(|handle, masters, victim, fate| {
-        let (heir, leases) = (replica_of(victim), [victim, masters[3]].map(|master| hold(handle, &name_on(master))));
+        let (successor, leases) =
+            (replica_of(victim), [victim, masters[3]].map(|master| hold(handle, &name_on(master))));
         fate.strike(victim);
         sleep_ms(1_500);
         cluster::mark_failed(victim);
-        cluster::fail_over(heir, modelled::net::sys::below(2) == 0);
+        cluster::fail_over(successor, modelled::net::sys::below(2) == 0);
         assert_survive(&leases);
     });
 }
@@ -144,12 +145,12 @@ fn a_planned_failover_fails_no_call() {
     for victim in 0..3 {
         explore_long(5, move || {
             let masters = cluster::form(3);
-            let (handle, heir) = (client(masters[0]), replica_of(masters[victim]));
+            let (handle, successor) = (client(masters[0]), replica_of(masters[victim]));
             let lease = hold(&handle, &name_on(masters[1]));
             let names: Vec<_> = names_on(masters[victim]).skip(1).take(3).collect();
             let operator = thread::spawn(move || {
                 super::stagger();
-                cluster::fail_over(heir, true);
+                cluster::fail_over(successor, true);
             });
             let start = |name: String| {
                 let handle = handle.clone();

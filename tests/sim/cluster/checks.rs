@@ -162,7 +162,7 @@ impl World {
             for holder in self.holders.iter_mut().filter(|holder| (holder.client, holder.slot) == (client, slot)) {
                 holder.moved_ns = Some(self.now);
             }
-            if !self.clients[client].router.are_leases_at_home() {
+            if !self.clients[client].router.are_leases_with_their_slots() {
                 self.fail("leases are with their slots", format!("c{client} has left a lease of s{slot} behind"));
             }
         }
@@ -245,7 +245,7 @@ impl World {
         let Some(slot) = key_of(request).map(|key| self.slot_of(key)) else { return };
         let known = &mut self.clients[client].slots[slot];
         known.sighted_until_ns = 0;
-        // The router ends a chase only after a reply that something depends on.
+        // The router ends a slot's back-off only after a reply that something depends on.
         if known.link.is_some() && !is_dummy_write(request) {
             known.pauses = 0;
         }

@@ -30,7 +30,7 @@ impl Node {
             parked,
             releases,
             answered_releases,
-            // What these say about a slot travels as its `Heritage`.
+            // What these say about a slot travels as its `InheritedGuard`.
             process: _,
             importers: _,
             // These describe the server or the way to it, and stay.
@@ -67,7 +67,7 @@ impl Node {
 
     /// Begins to close the connection gracefully, because the server has sent the client to one that it does not know. The
     /// next handshake shows whether that is a new master, or has replaced this one. Requests wait for it for `search_ns`.
-    pub fn leave_for_stranger(&mut self, now: Now, why: Fault, within_ns: u64, search_ns: u64) {
+    pub fn leave_for_unknown_server(&mut self, now: Now, why: Fault, within_ns: u64, search_ns: u64) {
         if self.link == LinkState::Up {
             self.leave(now, within_ns);
         }

@@ -21,29 +21,29 @@ const PAUSE_MAX_MS: u64 = 250;
 
 /// The redirections of one slot since a master last answered a request for it. All times are on the wait clock.
 #[derive(Debug, Clone, Default)]
-struct Chase {
+struct Backoff {
     hops: u32,
     /// When the first pause began.
     since_mono_ns: Option<u64>,
-    /// When the chase is forgotten, unless it goes on.
+    /// When this record is forgotten, unless there is another redirection.
     expiry_mono_ns: u64,
     /// While the slot waits: until when, and what is tried next.
-    pause: Option<(u64, Lead)>,
+    pause: Option<(u64, Target)>,
     /// The attempts that were in flight when the pause began: their master, their ids there, and their tokens.
     attempts: (LinkId, Vec<(LeaseId, Bytes)>),
 }
 
 /// Where a redirected slot is tried next.
 #[derive(Debug, Clone)]
-pub(super) struct Lead {
+pub(super) struct Target {
     pub(super) master: LinkId,
     /// Set if that master has named a server without a link, so that only a new handshake with it can find the slot.
-    pub(super) stranger: Option<Fault>,
+    pub(super) unknown_server: Option<Fault>,
 }
 
 /// What to do about a redirection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pursuit {
+pub(super) enum Decision {
     Follow,
     /// The slot waits, with its calls.
     Pause,
@@ -54,41 +54,43 @@ pub(super) enum Pursuit {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Chases(BTreeMap<HashSlot, Chase>);
+pub(super) struct Backoffs(BTreeMap<HashSlot, Backoff>);
 
-impl Chases {
+impl Backoffs {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Records that the slot was redirected.
-    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, lead: &Lead) -> Pursuit {
+    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, target: &Target) -> Decision {
         self.forget_old(now);
-        let chase = self.0.entry(slot).or_default();
-        chase.hops = chase.hops.saturating_add(1);
+        let backoff = self.0.entry(slot).or_default();
+        backoff.hops = backoff.hops.saturating_add(1);
         // The next redirection may come after a pause, a new connection and a reply.
         let hop_ms = PAUSE_MAX_MS.saturating_add(timeouts.needed_connection_ms).saturating_add(timeouts.stall_ms);
-        chase.expiry_mono_ns = now.mono_after_ms(hop_ms);
-        let Some(pauses) = chase.hops.checked_sub(HOPS_AT_ONCE + 1) else { return Pursuit::Follow };
+        backoff.expiry_mono_ns = now.mono_after_ms(hop_ms);
+        let Some(pauses) = backoff.hops.checked_sub(HOPS_AT_ONCE + 1) else { return Decision::Follow };
         let pause_ns = (PAUSE_MIN_MS << pauses.min(16)).min(PAUSE_MAX_MS) * NS_PER_MS;
-        chase.pause = Some((now.mono_ns.saturating_add(pause_ns), lead.clone()));
-        match now.mono_ns.saturating_sub(*chase.since_mono_ns.get_or_insert(now.mono_ns)) {
-            waited_ns if waited_ns >= timeouts.needed_connection_ns() => Pursuit::Fail,
-            waited_ns if waited_ns >= timeouts.connection_ns() => Pursuit::FailLate,
-            _ => Pursuit::Pause,
+        backoff.pause = Some((now.mono_ns.saturating_add(pause_ns), target.clone()));
+        match now.mono_ns.saturating_sub(*backoff.since_mono_ns.get_or_insert(now.mono_ns)) {
+            waited_ns if waited_ns >= timeouts.needed_connection_ns() => Decision::Fail,
+            waited_ns if waited_ns >= timeouts.connection_ns() => Decision::FailLate,
+            _ => Decision::Pause,
         }
     }
 
     /// Records that a master has answered a request for `slot` with something other than MOVED.
     pub(super) fn answered(&mut self, now: Now, slot: Option<HashSlot>) {
-        self.0.retain(|its, chase| chase.pause.is_some() || Some(*its) != slot && now.mono_ns < chase.expiry_mono_ns);
+        self.0.retain(|its, backoff| {
+            backoff.pause.is_some() || Some(*its) != slot && now.mono_ns < backoff.expiry_mono_ns
+        });
     }
 
     /// Records that no request follows the slot's pause. No answer will show whether the circle is over, so a later call
     /// gets its full time.
-    pub(super) fn idles(&mut self, slot: HashSlot) {
-        if let Some(chase) = self.0.get_mut(&slot) {
-            chase.since_mono_ns = None;
+    pub(super) fn note_no_request(&mut self, slot: HashSlot) {
+        if let Some(backoff) = self.0.get_mut(&slot) {
+            backoff.since_mono_ns = None;
         }
     }
 
@@ -103,36 +105,36 @@ impl Chases {
 
     /// The token of such an attempt.
     pub(super) fn abandoned(&self, slot: HashSlot, master: LinkId, attempt: LeaseId) -> Option<&Bytes> {
-        let (_, attempts) = self.0.get(&slot).map(|chase| &chase.attempts).filter(|(its, _)| *its == master)?;
+        let (_, attempts) = self.0.get(&slot).map(|backoff| &backoff.attempts).filter(|(its, _)| *its == master)?;
         attempts.iter().find(|(id, _)| *id == attempt).map(|(_, token)| token)
     }
 
     /// A slot that the masters keep redirecting.
     pub(super) fn in_circle(&self) -> Option<HashSlot> {
-        self.0.iter().find(|(_, chase)| chase.since_mono_ns.is_some()).map(|(slot, _)| *slot)
+        self.0.iter().find(|(_, backoff)| backoff.since_mono_ns.is_some()).map(|(slot, _)| *slot)
     }
 
     /// Whether no slot but this one is waiting.
     pub(super) fn waits_alone(&self, slot: HashSlot) -> bool {
-        self.0.iter().all(|(its, chase)| *its == slot || chase.pause.is_none())
+        self.0.iter().all(|(its, backoff)| *its == slot || backoff.pause.is_none())
     }
 
     /// When the next pause ends.
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.0.values().filter_map(|chase| Some(chase.pause.as_ref()?.0)).min()
+        self.0.values().filter_map(|backoff| Some(backoff.pause.as_ref()?.0)).min()
     }
 
     /// Ends one pause that is over. Returns its slot, and what to try.
-    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, Lead)> {
-        self.0.iter_mut().find_map(|(slot, chase)| {
-            let (_, lead) = chase.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
-            Some((*slot, lead))
+    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, Target)> {
+        self.0.iter_mut().find_map(|(slot, backoff)| {
+            let (_, target) = backoff.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
+            Some((*slot, target))
         })
     }
 
     /// A slot that is waiting to be tried on this master.
-    pub(super) fn bound_for(&self, master: LinkId) -> Option<HashSlot> {
-        let is_bound = |chase: &Chase| chase.pause.as_ref().is_some_and(|(_, lead)| lead.master == master);
-        self.0.iter().find(|(_, chase)| is_bound(chase)).map(|(slot, _)| *slot)
+    pub(super) fn parked_for(&self, master: LinkId) -> Option<HashSlot> {
+        let is_bound = |backoff: &Backoff| backoff.pause.as_ref().is_some_and(|(_, target)| target.master == master);
+        self.0.iter().find(|(_, backoff)| is_bound(backoff)).map(|(slot, _)| *slot)
     }
 }

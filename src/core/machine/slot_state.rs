@@ -1,5 +1,5 @@
-//! What travels from the machine of one master to that of another, when a cluster has moved hash slots between them.
-//! `take.rs` packs it, and `adopt.rs` continues it.
+//! The state that moves from the machine of one master to that of another, when a cluster has moved hash slots between
+//! them. `take.rs` removes it from the first, and `adopt.rs` adds it to the second.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::core::operation::{LeaseId, OpId};
 use crate::core::request::Reply;
 use crate::core::slot::HashSlot;
 use crate::core::state::answered_releases::AnsweredReleases;
-use crate::core::state::heritage::Heritages;
+use crate::core::state::inherited_guard::InheritedGuards;
 use crate::core::state::lease::Lease;
 use crate::core::state::ops::Op;
 use crate::core::state::others::Others;
@@ -16,7 +16,7 @@ use crate::core::state::sightings::Sightings;
 use crate::core::state::ttls::Ttls;
 
 /// The slots that a master has lost.
-pub(crate) struct Departure<'a> {
+pub(crate) struct SlotMove<'a> {
     /// In ascending order.
     pub(crate) slots: &'a [HashSlot],
     /// The operations in these slots. Releases of leases may be left out.
@@ -25,13 +25,13 @@ pub(crate) struct Departure<'a> {
     /// The slots were migrated by a server that is known to have lost no key. Otherwise, the move counts as a restart.
     pub(crate) is_intact: bool,
     /// The slots were taken before, or were never here, so the doubts about this master do not apply to them.
-    pub(crate) are_foreign: bool,
+    pub(crate) is_forwarding: bool,
     /// The answer MOVED, if that has announced the move. The machine gets it as an input afterwards.
     pub(crate) redirection: Option<&'a Reply>,
 }
 
-/// Everything that a machine had in the slots of a [`Departure`]. Its ids are those of that machine.
-pub(crate) struct Parcel {
+/// Everything that a machine had in the slots of a [`SlotMove`]. Its ids are those of that machine.
+pub(crate) struct SlotState {
     pub(super) is_intact: bool,
     pub(super) leases: Vec<(LeaseId, Lease)>,
     /// The releases that the old master has not executed, oldest first. A call that waits for one travels with it, because
@@ -42,15 +42,15 @@ pub(crate) struct Parcel {
     pub(super) calls: Vec<MovedCall>,
     pub(super) others: Others,
     pub(super) sightings: Sightings,
-    pub(super) heritages: Heritages,
+    pub(super) inherited_guards: InheritedGuards,
     pub(super) ttls: Ttls,
     pub(super) highest_fence: u64,
 }
 
-impl Parcel {
+impl SlotState {
     /// Whether the next master has to be asked anything.
     pub(crate) fn has_work(&self) -> bool {
-        let Parcel { leases, releases, answered_releases, calls, others, .. } = self;
+        let SlotState { leases, releases, answered_releases, calls, others, .. } = self;
         leases.len() + releases.len() + answered_releases.unfinished() + calls.len() + others.left_places.len() > 0
     }
 }

@@ -7,7 +7,7 @@ use crate::core::slot::{self, HashSlot};
 
 /// What is doubted about one slot. All times are on the wait clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Heritage {
+pub struct InheritedGuard {
     /// Set if a former master may have forgotten leases.
     pub restart: Option<Restart>,
     /// Until this time, the master before a promoted one may still grant the slot's locks.
@@ -23,15 +23,15 @@ pub struct Restart {
     pub is_cleared: bool,
 }
 
-impl Heritage {
+impl InheritedGuard {
     /// Combines two sets of doubts into one that is as strict as both.
     #[must_use]
-    pub fn and(self, other: Heritage) -> Heritage {
+    pub fn and(self, other: InheritedGuard) -> InheritedGuard {
         let both = |one: Restart, two: Restart| Restart {
             since_mono_ns: one.since_mono_ns.max(two.since_mono_ns),
             is_cleared: one.is_cleared && two.is_cleared,
         };
-        Heritage {
+        InheritedGuard {
             restart: self.restart.into_iter().chain(other.restart).reduce(both),
             rival_until_mono_ns: self.rival_until_mono_ns.max(other.rival_until_mono_ns),
         }
@@ -40,9 +40,9 @@ impl Heritage {
 
 /// The slots about which there are doubts. Usually there are none.
 #[derive(Debug, Clone, Default, Hash)]
-pub struct Heritages(BTreeMap<HashSlot, Heritage>);
+pub struct InheritedGuards(BTreeMap<HashSlot, InheritedGuard>);
 
-impl Heritages {
+impl InheritedGuards {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -50,27 +50,27 @@ impl Heritages {
 
     /// The doubts about the slot of this key.
     #[must_use]
-    pub fn of(&self, key: &[u8]) -> Option<&Heritage> {
+    pub fn of(&self, key: &[u8]) -> Option<&InheritedGuard> {
         if self.0.is_empty() { None } else { self.0.get(&slot::of(key)) }
     }
 
     /// Removes the doubts about `slots`, and returns them with `more` added.
-    pub fn split_off(&mut self, slots: &[HashSlot], more: Heritage) -> Heritages {
-        let mut taken = Heritages::default();
+    pub fn split_off(&mut self, slots: &[HashSlot], more: InheritedGuard) -> InheritedGuards {
+        let mut taken = InheritedGuards::default();
         for &slot in slots {
-            let heritage = self.0.remove(&slot).unwrap_or_default().and(more);
-            if heritage != Heritage::default() {
-                taken.0.insert(slot, heritage);
+            let guard = self.0.remove(&slot).unwrap_or_default().and(more);
+            if guard != InheritedGuard::default() {
+                taken.0.insert(slot, guard);
             }
         }
         taken
     }
 
     /// Adds the doubts about slots that have arrived.
-    pub fn append(&mut self, arrived: Heritages) {
-        for (slot, heritage) in arrived.0 {
+    pub fn append(&mut self, arrived: InheritedGuards) {
+        for (slot, guard) in arrived.0 {
             let known = self.0.entry(slot).or_default();
-            *known = known.and(heritage);
+            *known = known.and(guard);
         }
     }
 }
