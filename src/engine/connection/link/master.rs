@@ -186,9 +186,10 @@ impl Link {
     /// Set if the server does not have the slot of the request that it has just answered.
     pub(crate) fn take_redirect(&mut self) -> Option<Redirect> {
         let mut redirect = self.cluster.redirect.take()?;
-        // A server leaves out the host if it is the same as its own.
+        // A server leaves out the host if the client is to keep it. With the same port too, that names no other server.
         if let (Some((_, named)), Some(own)) = (&mut redirect.moved, self.last_address())
             && named.host.is_empty()
+            && named.port != own.port
         {
             self.dialer.route.host_of(own).clone_into(&mut named.host);
         }
