@@ -2,6 +2,9 @@
 //! result must not depend on how the bytes are divided into reads.
 
 use redlock::core::request::{FAULT_TEXT_MAX, Fault, Granter, RequestKind};
+use redlock::core::router::{SoughtMaster, Topology};
+use redlock::core::slot::HASH_SLOTS;
+use redlock::redis::cluster;
 use redlock::redis::dialect::Protocol;
 use redlock::redis::foreign;
 use redlock::redis::frame::{Cutter, cut};
@@ -39,6 +42,7 @@ pub fn run(bytes: &[u8]) {
             Ok(_) => {}
             Err(fault) => check_fault(&fault),
         }
+        cluster::parse_topology(frame, "a").iter().for_each(check_topology);
         awaited += 1;
         rest = behind;
     }
@@ -92,6 +96,19 @@ fn pieces_do_not_matter(stream: &[u8], piece: usize) {
     assert_eq!(at_once.is_err(), in_pieces.is_err(), "{at_once:?} {in_pieces:?}");
     if let (Ok(at_once), Ok(in_pieces)) = (at_once, in_pieces) {
         assert_eq!(at_once, in_pieces);
+    }
+}
+
+/// Checks an answer to `CLUSTER NODES` or `CLUSTER SLOTS`.
+fn check_topology(topology: &Topology) {
+    let slots = || topology.slots().map(|(slot, _)| slot);
+    assert!(slots().is_sorted_by(|one, next| one < next) && slots().all(|slot| slot < HASH_SLOTS), "{topology:?}");
+    for address in topology.members().iter().filter_map(|member| member.address.as_ref()) {
+        let is_host = |host: &String| host.len() <= 255 && host.bytes().all(|byte| byte.is_ascii_graphic());
+        assert!(address.port != 0 && is_host(&address.host) && address.name.iter().all(is_host), "{address:?}");
+    }
+    if let Err(fault) = topology.locate(&SoughtMaster { id: "b".to_owned(), slot: Some(0) }) {
+        check_fault(&fault);
     }
 }
 
