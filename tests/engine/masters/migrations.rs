@@ -185,7 +185,7 @@ fn waiters_whose_polls_go_to_a_hanging_importer_cost_the_source_no_lease() {
             servers::pause(masters[1], false);
             cluster::move_slot(slot_of(&names[0]), masters[1]);
             taken.into_iter().for_each(|lease| lease.expect("a free lock").unlock().expect("a release"));
-            waiters.into_iter().for_each(|waiter| within(PATIENCE_MS, || join(waiter)).expect("its turn"));
+            within(PATIENCE_MS, || join(waiters)).into_iter().for_each(|result| result.expect("its turn"));
         });
     }
 }

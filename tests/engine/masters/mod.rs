@@ -3,7 +3,9 @@
 mod calls;
 mod changes;
 mod connections;
+mod endpoints;
 mod failures;
+mod former_members;
 mod kinds;
 mod migrations;
 mod settings;

@@ -8,8 +8,9 @@ use std::fmt::Write;
 
 use keyspace::{Answer, Bytes, Keyspace, Value};
 
+use super::deployment::Addresses;
 use super::node::Role;
-use super::{ConnectionId, Network, host, with};
+use super::{ConnectionId, Network, with};
 use crate::core::slot::{self, HASH_SLOTS, HashSlot};
 use crate::net::sys::realtime_ns;
 
@@ -25,6 +26,7 @@ pub(super) struct Cluster {
     pub(super) members: BTreeMap<usize, Member>,
     /// How many commands were refused, by the code of the error.
     refusals: BTreeMap<String, u64>,
+    pub(super) addresses: Addresses,
 }
 
 #[derive(Debug, Default)]
@@ -158,13 +160,23 @@ impl Cluster {
         member.importing.remove(&slot);
     }
 
+    /// The master of each slot according to `server`. `None` if that has been reset.
+    pub(super) fn owners_known_to(&self, server: usize) -> Option<Vec<usize>> {
+        let mut owners = self.owners.clone();
+        self.members.get(&server)?.beliefs.iter().for_each(|(&slot, &master)| owners[usize::from(slot)] = master);
+        Some(owners)
+    }
+
+    pub(super) fn replicas_of(&self, master: usize) -> impl Iterator<Item = usize> {
+        self.members.iter().filter(move |(_, member)| member.master == Some(master)).map(|(&replica, _)| replica)
+    }
+
     /// The answer of `server` to `CLUSTER NODES`, with the addresses for a client behind `proxy`.
     fn describe(&self, server: usize, proxy: Option<usize>) -> String {
-        let Some(myself) = self.members.get(&server) else {
-            return format!("{server:040x} :6379@16379 myself,master - 0 0 0 connected\n");
+        let Some((myself, owners)) = self.members.get(&server).zip(self.owners_known_to(server)) else {
+            let alone = || format!("{server:040x} :6379@16379 myself,master - 0 0 0 connected\n");
+            return self.addresses.describe_foreign(server).unwrap_or_else(alone);
         };
-        let mut owners = self.owners.clone();
-        myself.beliefs.iter().for_each(|(&slot, &master)| owners[usize::from(slot)] = master);
         let (mut slots, mut first) = (BTreeMap::<usize, String>::new(), 0);
         for range in owners.chunk_by(|one, next| one == next) {
             _ = write!(slots.entry(range[0]).or_default(), " {first}-{}", first + range.len() - 1);
@@ -181,8 +193,9 @@ impl Cluster {
                 true => format!("myself,{role}"),
                 false => format!("{role}{}", if member.has_failed { ",fail" } else { "" }),
             };
-            let (host, slots) = (host(number, proxy), slots.get(&number).map_or("", String::as_str));
-            format!("{number:040x} {host}:6379@16379 {flags} {master} 0 0 1 connected{slots}\n")
+            let (address, slots) =
+                (self.addresses.announced(number, proxy), slots.get(&number).map_or("", String::as_str));
+            format!("{number:040x} {address} {flags} {master} 0 0 1 connected{slots}\n")
         };
         self.members.iter().map(line).collect()
     }
@@ -197,8 +210,11 @@ impl Network {
         let command = session.next_command()?.to_vec();
         let (words, _) = keyspace::command(&command)?;
         let is_asking = std::mem::replace(&mut session.is_asking, words[0] == b"ASKING");
+        self.cluster.addresses.note(&words);
         let answer = match words[..] {
             [b"ASKING"] => Answer::Okay,
+            [b"CLUSTER", ..] if self.nodes[server].forbids(&words) => return None,
+            [b"CLUSTER", b"SLOTS"] => self.cluster.list_slots(server, proxy),
             [b"CLUSTER", b"NODES"] => Answer::Text(self.cluster.describe(server, proxy).into()),
             _ => {
                 let slot = slot::of(keys(&words).first()?);
@@ -224,22 +240,26 @@ impl Network {
     fn refusal(&mut self, server: usize, proxy: Option<usize>, words: &[&[u8]], is_asking: bool) -> Option<String> {
         let (keys, node) = (keys(words), &mut self.nodes[server]);
         let slot = slot::of(keys[0]);
+        let addresses = &self.cluster.addresses;
         let Some(member) = self.cluster.members.get(&server) else {
-            return Some("CLUSTERDOWN Hash slot not served".to_owned());
+            return (!addresses.foreign.contains_key(&server)).then(|| "CLUSTERDOWN Hash slot not served".to_owned());
         };
+        if addresses.is_cut_off(server) {
+            return Some("CLUSTERDOWN The cluster is down".to_owned());
+        }
         if keys.iter().any(|key| slot::of(key) != slot) {
             return Some("CROSSSLOT Keys in request don't hash to the same slot".to_owned());
         }
         let missing = keys.iter().filter(|key| !node.has(key)).count();
         let owner = self.cluster.owner_known_to(member, slot);
         match member.migrating.get(&slot) {
-            Some(&to) if missing == keys.len() => Some(format!("ASK {slot} {}:6379", host(to, proxy))),
+            Some(&to) if missing == keys.len() => Some(format!("ASK {slot} {}", addresses.endpoint(to, proxy))),
             Some(_) if missing > 0 => Some(TRYAGAIN.to_owned()),
             Some(_) => node.would_read_missing_key(words).then(|| NON_LOCAL.to_owned()),
             None if is_asking && member.importing.contains_key(&slot) => {
                 (keys.len() > 1 && missing > 0).then(|| TRYAGAIN.to_owned())
             }
-            None => (owner != server).then(|| format!("MOVED {slot} {}:6379", host(owner, proxy))),
+            None => (owner != server).then(|| format!("MOVED {slot} {}", addresses.endpoint(owner, proxy))),
         }
     }
 
