@@ -159,6 +159,21 @@ fn parameters_of_other_clients_are_honoured_where_they_have_a_meaning() {
 }
 
 #[test]
+fn parameters_that_steer_a_cluster_clients_reads_and_redirections_are_ignored() {
+    let go_redis = "max_redirects=8&read_only=true&route_by_latency=true&route_by_latency_tolerance=1ms\
+                    &route_randomly=true&failing_timeout_seconds=15&conn_max_lifetime_reap_interval=1m\
+                    &tls_verify_node_host=true";
+    let redis_py = "read_from_replicas=true&load_balancing_strategy=round_robin&require_full_coverage=false\
+                    &dynamic_startup_nodes=false&reinitialize_steps=5&cluster_error_retry_attempts=3\
+                    &topology_refresh_min_interval=1";
+    let plain = parse("rediss://a:7001?addr=b:7002").unwrap();
+    for query in [go_redis, redis_py, "readOnly=true"] {
+        assert_eq!(parse(&format!("rediss://a:7001?addr=b:7002&{query}")).unwrap(), plain, "{query}");
+    }
+    assert!(parse("redis+sentinel://a/m?replica_only=true").is_err(), "this one sends writes to a replica too");
+}
+
+#[test]
 fn a_plain_number_has_the_unit_of_the_client_that_writes_it() {
     for (query, connect_ms, node_ms) in [
         ("timeout=5", None, Some(5_000)),
