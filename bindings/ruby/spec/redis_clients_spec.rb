@@ -212,6 +212,15 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     end
   end
 
+  it "may be a cluster client that returns to its configured endpoint, as locks do" do
+    settings = { nodes: ["redis://#{address('cluster')}"], password: value("password"), connect_with_original_config: true }
+    clients = REDIS_CLIENT ? [Redis::Cluster.new(**settings), RedisClient.cluster(**settings).new_client] : []
+    [settings, *clients].each do |server|
+      expect_lock(server, { server: "cluster" })
+      expect { Redlock::Client.new([server]) }.not_to raise_error
+    end
+  end
+
   it "may have discovered further Sentinels", if: REDIS_CLIENT do
     sentinel = { host: "localhost", port: value("sentinel.port"), password: value("sentinel.password") }
     config = RedisClient.sentinel(name: "main", sentinels: [sentinel], password: value("password"))
