@@ -25,7 +25,7 @@ use crate::redis::reply::{Incoming, asked, classify, farewell};
 /// How many connections to further importers stay open for the next `WAIT`.
 const EARLIER_MAX: usize = 3;
 
-/// A redirection that fails after this long has held up the old server's replies noticeably.
+/// If connecting to an importer fails after this long, it has held up the old server's replies noticeably.
 const STALL_NS: u64 = 100 * NS_PER_MS;
 
 /// For this long after such a failure, redirections to the same importer fail at once. Otherwise the polls of one waiter
@@ -46,7 +46,7 @@ pub(super) struct AskRedirect {
     /// When the current redirection began, on the wait clock.
     began_mono_ns: u64,
     /// An importer that has timed out, and until when it is skipped.
-    pub(super) skipped: Option<(ServerAddress, u64)>,
+    skipped: Option<(ServerAddress, u64)>,
     other: Option<Other>,
     /// The importers of other slots that have answered commands since the last `WAIT`, which must go to them too.
     earlier: Vec<Other>,
@@ -107,10 +107,6 @@ struct Other {
 }
 
 impl AskRedirect {
-    pub(super) fn skipping(skipped: Option<(ServerAddress, u64)>) -> Box<AskRedirect> {
-        Box::new(AskRedirect { skipped, ..AskRedirect::default() })
-    }
-
     /// Whether a command is currently being redirected to the server that is importing the slot.
     pub(super) fn is_active(&self) -> bool {
         self.stage != Stage::Idle
@@ -207,13 +203,6 @@ impl AskRedirect {
         self.advance(now, registration)
     }
 
-    /// Records that the current redirection has failed. If that took long, its importer is skipped for a while.
-    pub(super) fn note_failure(&mut self, now: Now) {
-        if now.mono_ns.saturating_sub(self.began_mono_ns) >= STALL_NS {
-            self.skipped = self.other.as_ref().map(|other| (other.place.clone(), now.mono_after_ms(SKIP_MS)));
-        }
-    }
-
     /// If `place` is not the last importer, keeps the connection to that one for the next `WAIT`, and takes up an earlier
     /// connection to `place`. Returns true if all unconfirmed commands were sent on connections that are kept.
     fn turn_to(&mut self, place: &ServerAddress) -> bool {
@@ -297,7 +286,9 @@ impl AskRedirect {
                 // The router would blame the master that has answered ASK.
                 fault.text = format!("importer {importer}: {}", fault.text).into();
             }
-            self.note_failure(now);
+            if now.mono_ns.saturating_sub(self.began_mono_ns) >= STALL_NS {
+                self.skipped = self.other.as_ref().map(|other| (other.place.clone(), now.mono_after_ms(SKIP_MS)));
+            }
             let answer = Incoming::Reply(Reply::Refused(fault));
             return Ok(Some(self.end(registration, answer)));
         }
