@@ -4,12 +4,11 @@
 use redlock::core::request::{FAULT_TEXT_MAX, Fault, Granter, RequestKind};
 use redlock::core::router::{SoughtMaster, Topology};
 use redlock::core::slot::HASH_SLOTS;
-use redlock::redis::cluster;
 use redlock::redis::dialect::Protocol;
 use redlock::redis::foreign;
 use redlock::redis::frame::{Cutter, cut};
 use redlock::redis::handshake::{Handshake, Identity, Login};
-use redlock::redis::reply::classify;
+use redlock::redis::reply::{classify, topology};
 use redlock::redis::secret::Secret;
 
 const KINDS: [RequestKind; 13] = [
@@ -42,7 +41,7 @@ pub fn run(bytes: &[u8]) {
             Ok(_) => {}
             Err(fault) => check_fault(&fault),
         }
-        cluster::parse_topology(frame, "a").iter().for_each(check_topology);
+        topology(frame, "a").iter().for_each(check_topology);
         awaited += 1;
         rest = behind;
     }

@@ -9,8 +9,8 @@ use crate::core::router::{MasterLink, Member, Redirect, ServerAddress, SoughtMas
 use crate::core::slot::HashSlot;
 use crate::core::time::Now;
 use crate::engine::connection::contacts::MasterContact;
-use crate::redis::cluster::{self, redirect};
-use crate::redis::reply::Incoming;
+use crate::redis::cluster::redirect;
+use crate::redis::reply::{self, Incoming};
 
 /// The minimum time between two refreshes of the topology, so that a resharding does not flood a master with them.
 const REFRESH_INTERVAL_MS: u64 = 1_000;
@@ -66,7 +66,7 @@ impl ClusterState {
 
     /// Keeps the answer to a refresh, unless it is an error or of no use.
     pub(super) fn note_refresh(&mut self, frame: &[u8], master_id: &str) {
-        self.refreshed = cluster::parse_topology(frame, master_id).filter(|it| it.check_usable().is_ok()).map(Arc::new);
+        self.refreshed = reply::topology(frame, master_id).filter(|it| it.check_usable().is_ok()).map(Arc::new);
     }
 
     /// Forgets what the connection that has ended has said.
