@@ -300,6 +300,47 @@ fn the_doctor_names_the_permission_for_a_cluster_even_if_the_user_may_not_access
 }
 
 #[test]
+fn a_server_that_has_left_the_cluster_is_not_taken_for_an_empty_one() {
+    let Some(cluster) = start(2, 0, DURABLE) else { return };
+    let removed = join(&cluster);
+    let id = removed.cli(&["CLUSTER", "MYID"]);
+    cluster.iter().for_each(|member| set(member, &format!("CLUSTER FORGET {id}")));
+    set(&removed, "CLUSTER RESET");
+    let url = format!("{},{}", removed.url(), address(&cluster[0]));
+    lock(&url, "a");
+    assert_eq!(each(&json(&run(&url, "--json status"))["locks"], "name"), ["a"]);
+
+    let status = run(&removed.url(), "status");
+    assert!(code(&status) != 0 && stderr(&status).contains("no master with slots"), "{status:?}");
+    assert!(stdout(&run(&removed.url(), "top -c 1")).contains("no master with slots"));
+    assert!(stdout(&run(&removed.url(), "doctor")).contains("ADDSLOTSRANGE"));
+    let said = stdout(&run(&format!("redis://127.0.0.1:{},{}", free_port(), address(&removed)), "doctor"));
+    assert!(said.contains("remove it from the URL") && !said.contains("ADDSLOTSRANGE"), "{said}");
+}
+
+#[test]
+fn all_masters_are_found_although_their_announced_names_are_useless() {
+    // The servers listen only on 127.0.0.1. This name needs no resolver.
+    let Some(cluster) = start(3, 0, "--cluster-announce-hostname 127.0.0.2") else { return };
+    let url = format!("redis://localhost:{}", cluster[0].port());
+    NAMES.iter().for_each(|name| _ = lock(&url, name));
+    assert_eq!(each(&json(&run(&url, "--json status"))["locks"], "name"), ["a", "b", "c"]);
+    assert_eq!(found(&run(&url, "--json doctor"), "unreachable"), []);
+}
+
+#[test]
+fn with_only_cluster_slots_locks_work_and_the_searches_name_the_missing_permission() {
+    let Some(cluster) = start(3, 0, DURABLE) else { return };
+    cluster.iter().for_each(|member| set(member, "ACL SETUSER app on nopass ~* +@all -cluster +cluster|slots"));
+    let url = format!("redis://app@{}", address(&cluster[0]));
+    NAMES.iter().for_each(|name| _ = lock(&url, name));
+    for line in ["status", "top -c 1", "doctor"] {
+        let output = run(&url, line);
+        assert!(code(&output) == 78 && (stdout(&output) + &stderr(&output)).contains("+cluster|nodes"), "{output:?}");
+    }
+}
+
+#[test]
 fn all_masters_are_reached_with_tls_and_the_user_from_the_manual() {
     if !cfg!(feature = "tls") || !server_has_tls() {
         return support::skipped("TLS");
@@ -332,6 +373,11 @@ fn all_masters_are_reached_with_tls_and_the_user_from_the_manual() {
     let doctor = run("doctor");
     assert!(code(&doctor) <= 1 && !stdout(&doctor).contains("prefix"), "{doctor:?}");
     assert_eq!((found(&doctor, "permission"), found(&doctor, "unreachable")), (vec![], vec![]));
+
+    // As in the URL that a package makes of a cluster client, an address follows the name, which fails this time.
+    let listed = url.replace(&format!(":{}?", ports[0]), &format!(":{},127.0.0.1:{}?", free_port(), ports[1]));
+    let mut status = bare(&["-S", &listed, "-k", "locks:", "--json", "status"]);
+    assert_eq!(each(&json(&status.env("REDLOCK_PASSWORD", "s3cret").output().unwrap())["locks"], "name").len(), 4);
 
     let named = |at: usize| vec![("warning".to_owned(), vec![format!("127.0.0.1:{}", ports[at])])];
     set(&cluster[1], "ACL SETUSER locker -scan -asking");
