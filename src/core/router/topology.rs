@@ -3,6 +3,7 @@
 //! The cluster specification says "node" where this code says "member", because a node is an entry in the client's list
 //! of servers, and so the whole cluster.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::links::MASTERS_MAX;
@@ -162,10 +163,10 @@ impl Topology {
     /// Whether the answering server belongs to the cluster that the client has last seen as `known`.
     #[must_use]
     pub fn is_of_cluster(&self, known: &Topology, source: AddressSource) -> bool {
-        let mut shared = self.members.iter().filter(|member| known.members.iter().any(|old| old.id == member.id));
+        let known_ids: BTreeSet<&str> = known.members.iter().map(|member| &*member.id).collect();
+        let mut shared = self.members.iter().filter(|member| known_ids.contains(&*member.id));
         match source {
             AddressSource::Url => true,
-            AddressSource::Redirection if self.members.is_empty() => true,
             AddressSource::Redirection | AddressSource::RememberedMember => shared.next().is_some(),
             // A server keeps its id when it is removed and joins another cluster. So that id alone counts only after
             // the URL has failed, unless the cluster had no other member.

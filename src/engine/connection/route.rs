@@ -232,13 +232,22 @@ impl Route {
     }
 
     /// Fails unless the server that has answered with `topology` belongs to the client's cluster. The client then knows
-    /// the cluster by that topology, and believes where the server sends it.
-    pub(super) fn check_cluster(&mut self, topology: &Arc<Topology>) -> Result<(), Fault> {
+    /// the cluster by that topology. `next` is where the server sends the client, if anywhere.
+    pub(super) fn check_cluster(
+        &mut self,
+        topology: &Arc<Topology>,
+        next: Option<&ServerAddress>,
+    ) -> Result<(), Fault> {
         if !topology.is_of_cluster(&self.known_topology, self.source) {
-            return Err(Fault::new(FaultKind::Refused, "does not belong to the client's cluster any more"));
+            return Err(Fault::new(FaultKind::Refused, "does not belong to the client's cluster"));
         }
         if !topology.members().is_empty() && self.sentinels.is_none() {
-            (self.known_topology, self.source) = (Arc::clone(topology), AddressSource::Redirection);
+            // The cluster keeps naming a dead master until its failover, although it only remembers that address too.
+            let mut dead =
+                topology.members().iter().filter(|it| it.is_unreachable).filter_map(|it| it.address.as_ref());
+            let is_dead = next.is_some_and(|next| dead.any(|address| address.is_named_by(next)));
+            self.source = if is_dead { AddressSource::RememberedMember } else { AddressSource::Redirection };
+            self.known_topology = Arc::clone(topology);
             self.keep_endpoint_type();
         }
         Ok(())

@@ -35,7 +35,7 @@ impl Shared {
         let link = state.links[0].sibling();
         self.leave(state);
         if !topology.is_of_cluster(link.known_topology(), AddressSource::RememberedMember) {
-            return Err(Error::plain(Status::NoQuorum, "does not belong to the client's cluster any more"));
+            return Err(Error::plain(Status::NoQuorum, "does not belong to the client's cluster"));
         }
         let listed = |master: &Member| {
             let slots = topology.slots().filter(|&(_, owner)| topology.members()[owner].id == master.id);

@@ -31,14 +31,18 @@ impl Newcomer {
     fn replace(self, master: usize) -> usize {
         let successor = replica_of(master);
         cluster::fail_over(successor, true);
-        match self {
-            Newcomer::Standalone => deployment::reuse_address_for_standalone(master),
-            _ => deployment::reuse_address(master, self == Newcomer::SameId),
-        }
-        if self == Newcomer::OtherPassword {
-            deployment::require_other_password(master);
-        }
+        cluster::reset(master);
+        self.take_address(master);
         successor
+    }
+
+    fn take_address(self, server: usize) {
+        deployment::reuse_address(server, self == Newcomer::SameId);
+        match self {
+            Newcomer::Standalone => deployment::make_standalone(server),
+            Newcomer::OtherPassword => deployment::require_other_password(server),
+            Newcomer::OtherCluster | Newcomer::SameId => {}
+        }
     }
 }
 
@@ -64,6 +68,31 @@ fn whoever_has_the_last_address_of_a_master_gets_no_lock() {
                 newcomer.replace(masters[1]);
                 sleep_ms(SOON_MS);
                 names.iter().for_each(|name| use_lock(&handle, name));
+            });
+        }
+    }
+}
+
+#[test]
+fn the_address_of_a_dead_master_may_be_reused_while_the_cluster_still_names_it() {
+    for (newcomer, prefix) in Newcomer::WITH_OTHER_ID.into_iter().flat_map(|it| [(it, ""), (it, TAG)]) {
+        for count in [1, 3] {
+            println!("{newcomer:?} with the prefix {prefix:?}, and {count} masters");
+            explore_long(1, move || {
+                let key = format!("{prefix}job");
+                cluster::form(count);
+                let master = cluster::owner(slot_of(&key));
+                let successor = replica_of(master);
+                let handle = client_with(&url(successor), &options(prefix));
+                cluster::mark_failed(master);
+                newcomer.take_address(master);
+                sleep_ms(SOON_MS);
+                let wanted = LockRequest { wait_ms: 5_000, ..request("job") };
+                let error = handle.lock(&wanted).expect_err("no master");
+                assert_eq!((error.status, servers::keys(key.as_bytes())), (Status::NoQuorum, 0), "{error}");
+                cluster::fail_over(successor, false);
+                let _lease = handle.lock(&LockRequest { wait_ms: 60_000, ..wanted }).expect("the new master");
+                assert!(servers::has_key(successor, key.as_bytes()));
             });
         }
     }

@@ -173,9 +173,11 @@ impl Cluster {
 
     /// The answer of `server` to `CLUSTER NODES`, with the addresses for a client behind `proxy`.
     fn describe(&self, server: usize, proxy: Option<usize>) -> String {
+        if let Some(foreign) = self.addresses.describe_foreign(server) {
+            return foreign;
+        }
         let Some((myself, owners)) = self.members.get(&server).zip(self.owners_known_to(server)) else {
-            let alone = || format!("{server:040x} :6379@16379 myself,master - 0 0 0 connected\n");
-            return self.addresses.describe_foreign(server).unwrap_or_else(alone);
+            return format!("{server:040x} :6379@16379 myself,master - 0 0 0 connected\n");
         };
         let (mut slots, mut first) = (BTreeMap::<usize, String>::new(), 0);
         for range in owners.chunk_by(|one, next| one == next) {
@@ -240,9 +242,9 @@ impl Network {
     fn refusal(&mut self, server: usize, proxy: Option<usize>, words: &[&[u8]], is_asking: bool) -> Option<String> {
         let (keys, node) = (keys(words), &mut self.nodes[server]);
         let slot = slot::of(keys[0]);
-        let addresses = &self.cluster.addresses;
+        let addresses = Some(&self.cluster.addresses).filter(|it| !it.foreign.contains_key(&server))?;
         let Some(member) = self.cluster.members.get(&server) else {
-            return (!addresses.foreign.contains_key(&server)).then(|| "CLUSTERDOWN Hash slot not served".to_owned());
+            return Some("CLUSTERDOWN Hash slot not served".to_owned());
         };
         if addresses.is_cut_off(server) {
             return Some("CLUSTERDOWN The cluster is down".to_owned());

@@ -70,10 +70,9 @@ pub fn name(server: usize) -> String {
     format!("10.0.3.{}", server + 1)
 }
 
-/// The master of another cluster gets the address of a member without slots. If it `keeps_id`, it is that member, which
+/// The master of another cluster gets the address of a member. If it `keeps_id`, it is that member, which
 /// was removed and has joined the other cluster, and so it keeps its connections too.
 pub fn reuse_address(server: usize, keeps_id: bool) {
-    super::cluster::reset(server);
     if !keeps_id {
         super::stop(server);
         super::start_empty(server);
@@ -82,9 +81,8 @@ pub fn reuse_address(server: usize, keeps_id: bool) {
     with(|network| network.cluster.addresses.foreign.insert(server, id));
 }
 
-/// A server that is in no cluster gets the address of a member without slots.
-pub fn reuse_address_for_standalone(server: usize) {
-    reuse_address(server, false);
+/// The server leaves cluster mode.
+pub fn make_standalone(server: usize) {
     with(|network| network.nodes[server].role = Role::Standalone);
 }
 

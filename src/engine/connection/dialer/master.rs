@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Dialer, Phase};
 use crate::core::redial::Redial;
 use crate::core::request::Fault;
-use crate::core::router::{ServerAddress, SoughtMaster};
+use crate::core::router::{AddressSource, ServerAddress, SoughtMaster};
 use crate::core::time::Now;
 use crate::engine::connection::contacts::{Contact, MasterContact};
 use crate::engine::connection::registration::Registration;
@@ -36,11 +36,15 @@ impl Dialer {
     /// Records what the server of a handshake has said about its cluster. Fails if that is not the client's cluster.
     pub(super) fn follow_cluster(&mut self, membership: Membership, greeting: &mut Greeting) -> Result<(), Fault> {
         let topology = Arc::new(membership.topology);
-        if greeting.elsewhere.is_some() && topology.members().is_empty() {
-            // A Sentinel or MOVED has sent the client on before it could ask. The next server is checked instead.
+        // A member may refuse to list the others. That is accepted if it sends the client on, because the next server is
+        // checked, and if the cluster has just named it.
+        let is_named_member = greeting.may_be_moving && self.route.source == AddressSource::Redirection;
+        if topology.members().is_empty() && (greeting.elsewhere.is_some() || is_named_member) {
             return Ok(());
         }
-        self.route.check_cluster(&topology).inspect_err(|_| self.answered.server = None)?;
+        self.route
+            .check_cluster(&topology, greeting.elsewhere.as_ref())
+            .inspect_err(|_| self.answered.server = None)?;
         self.uses_cluster_slots = membership.is_from_slots;
         membership.endpoint_types.into_iter().for_each(|types| self.route.set_endpoint_types(types));
         if self.accepts_several_masters && !self.login.has_tag() {
