@@ -82,6 +82,8 @@ pub(super) struct Route {
     pub(super) last_address: Option<ServerAddress>,
     /// How the client has come by the address of the current connection.
     pub(super) source: AddressSource,
+    /// The current connection attempt has begun at `last_address`, so the URL is tried before a failure is reported.
+    has_skipped_url: bool,
     /// The latest topology of the client's cluster. Empty if there is none.
     pub(super) known_topology: Arc<Topology>,
     /// The route is for one of several masters.
@@ -111,6 +113,7 @@ impl Route {
             has_met_cluster: false,
             last_address: None,
             source: AddressSource::Url,
+            has_skipped_url: false,
             known_topology: Arc::default(),
             is_routed: false,
             hosts: HostChoice::default(),
@@ -129,7 +132,7 @@ impl Route {
     pub(super) fn try_last_address(&mut self) {
         (self.hops, self.place, self.next, self.is_routed) = (0, None, None, true);
         if self.last_address.clone().is_some_and(|address| self.send_on(address, 0).is_ok()) {
-            self.source = AddressSource::RememberedMaster;
+            (self.source, self.has_skipped_url) = (AddressSource::RememberedMaster, true);
         }
     }
 
@@ -164,7 +167,7 @@ impl Route {
             return next;
         }
         self.hops = 0;
-        self.place = None;
+        (self.place, self.has_skipped_url) = (None, false);
         self.master_for_s = 0;
         (self.start, self.is_start_remembered) = (self.seeds[self.current].clone(), self.current >= self.names.len());
         self.source = if self.is_start_remembered { AddressSource::RememberedMember } else { AddressSource::Url };
@@ -248,7 +251,6 @@ impl Route {
             let is_dead = next.is_some_and(|next| dead.any(|address| address.is_named_by(next)));
             self.source = if is_dead { AddressSource::RememberedMember } else { AddressSource::Redirection };
             self.known_topology = Arc::clone(topology);
-            self.keep_endpoint_type();
         }
         Ok(())
     }
@@ -264,7 +266,8 @@ impl Route {
         members: Option<Vec<ServerAddress>>,
     ) -> Result<(), Fault> {
         self.hops = 0;
-        self.forget_failed_hosts();
+        self.has_skipped_url = false;
+        self.keep_endpoint_type();
         self.has_met_cluster |= members.is_some();
         match members {
             _ if self.sentinels.is_some() => {}
@@ -333,7 +336,7 @@ impl Route {
         }
         if self.place.is_some() {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
-            return self.tries_fallback(fault) || self.source == AddressSource::RememberedMaster;
+            return self.tries_fallback(fault) || self.has_skipped_url;
         }
         let count = self.pass_length();
         self.current = (self.current + 1) % count;

@@ -1,6 +1,6 @@
 //! Chooses the host at which a member of a cluster is dialled (`redis/cluster/endpoints.rs` has the rule).
 //!
-//! Two endpoint types take turns until one of them has led to a member. The client asks the cluster again between two
+//! Two endpoint types take turns until one of them has led to the master. The client asks the cluster again between two
 //! tries, so that it notices a failover as early as with a single type.
 
 use super::Route;
@@ -11,7 +11,7 @@ use crate::redis::cluster::{EndpointType, ServerAddress, endpoints};
 /// The endpoint types of one route, and how they have failed.
 #[derive(Default)]
 pub(super) struct HostChoice {
-    /// The type to try first, and the one to try if that fails. They are equal once one has led to a member. `None`
+    /// The type to try first, and the one to try if that fails. They are equal once one has led to the master. `None`
     /// until a handshake has chosen them.
     pub(super) types: Option<[EndpointType; 2]>,
     /// The last address that has failed although it has a fallback.
@@ -88,15 +88,9 @@ impl Route {
         Fault { text: shortened(format!("{}; {}", first.text, second.text)), ..first }
     }
 
-    /// Keeps the endpoint type of the current connection, which has led to a member.
+    /// Keeps the endpoint type of the current connection, which has led to the master, and forgets the failures.
     pub(super) fn keep_endpoint_type(&mut self) {
-        if let Some(Fallback { types: [own, _], .. }) = self.dialled().fallback {
-            self.hosts = HostChoice { types: Some([own; 2]), ..HostChoice::default() };
-        }
-    }
-
-    /// Forgets the failures, because the client is connected.
-    pub(super) fn forget_failed_hosts(&mut self) {
-        (self.hosts.failed, self.hosts.unreported) = (None, None);
+        let proven = self.dialled().fallback.as_ref().map(|fallback| [fallback.types[0]; 2]);
+        self.hosts = HostChoice { types: proven.or(self.hosts.types), ..HostChoice::default() };
     }
 }
