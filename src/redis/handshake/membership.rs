@@ -65,6 +65,7 @@ impl Handshake {
         let lacks_topology = self.search.is_some() && self.may_be_member() && topology.members().is_empty();
         let needs_preference = |search: &MasterSearch| endpoints::needs_preference(topology, &search.dialled);
         (lacks_topology || self.search_without_endpoint_types().is_some_and(needs_preference))
+            && self.server.temporary_refusal.is_none()
             && !self.answered.or(self.login.leave_out).contains(Step::Slots)
     }
 
@@ -89,14 +90,14 @@ impl Handshake {
         if !topology.members().is_empty() {
             let search = self.search_without_endpoint_types();
             self.server.membership.endpoint_types = search.map(|it| endpoints::choose(topology, &listed, &it.dialled));
-        } else if self.server.is_in_cluster && ranges.is_some_and(|ranges| ranges.is_empty()) {
+        } else if self.server.is_in_cluster && ranges.as_ref().is_some_and(Vec::is_empty) {
             // This is what `CLUSTER NODES` would say about a server without any slots in sight.
             self.server.set_topology(Topology::new(vec![Member { is_myself: true, ..Member::default() }]));
         } else if sought.is_routed() || listed.masters().count() > 1 {
             // A single master needs no topology, and may be reachable only through the URL.
             self.server.set_topology(listed);
-            self.server.membership.is_from_slots = true;
-            return self.server.cluster_down.take().map_or(Ok(()), Err);
+            self.server.membership.is_from_slots = ranges.is_some();
+            return self.server.temporary_refusal.take().map_or(Ok(()), Err);
         }
         Ok(())
     }
