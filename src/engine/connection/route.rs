@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use crate::core::request::{Fault, FaultKind, ServerInfo, shortened};
-use crate::core::router::{AddressSource, Topology};
+use crate::core::router::{AddressSource, Member, Topology};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::stream::Endpoint;
 use crate::net::tls::TlsContext;
@@ -226,6 +226,13 @@ impl Route {
 
     pub(super) fn dialled_address(&self) -> ServerAddress {
         ServerAddress { host: self.dialled().host.clone(), name: None, port: self.dialled().port }
+    }
+
+    /// The id of the member that the latest topology lists at the address to which the client was redirected.
+    pub(super) fn expected_id(&self) -> Option<String> {
+        let dialled = self.place.is_some().then(|| self.dialled_address())?;
+        let is_there = |it: &&Member| it.address.as_ref().is_some_and(|address| address.is_named_by(&dialled));
+        self.known_topology.members().iter().find(is_there).map(|member| member.id.clone())
     }
 
     /// Whether the server that is being dialled may not be the one that the client means, so that even a permanent error

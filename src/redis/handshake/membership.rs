@@ -18,6 +18,8 @@ pub(crate) struct MasterSearch {
     pub(crate) sought: SoughtMaster,
     /// The address at which the client has reached the server.
     pub(crate) dialled: ServerAddress,
+    /// The id of the member that the cluster has named at that address, if it has.
+    pub(crate) expected_id: Option<String>,
     /// The client has yet to choose at which hosts it dials the members.
     pub(crate) lacks_endpoint_types: bool,
 }
@@ -80,12 +82,17 @@ impl Handshake {
 
     /// Uses the answer to `CLUSTER SLOTS` as the topology if there is no other, and chooses the endpoint types.
     fn read_slots(&mut self) -> Result<(), Fault> {
-        let Some(MasterSearch { sought, dialled, .. }) = &self.search else { return Ok(()) };
+        let Some(MasterSearch { sought, dialled, expected_id, .. }) = &self.search else { return Ok(()) };
         let ranges = self.server.slot_ranges.take();
         let is_dialled =
             |it: &ServerAddress| it.port == dialled.port && (it.host.is_empty() || it.host == dialled.host);
-        let listed =
-            slots::parse(ranges.as_deref().unwrap_or_default(), |it| it.address.as_ref().is_some_and(is_dialled));
+        let parse =
+            |is_myself: &dyn Fn(&Member) -> bool| slots::parse(ranges.as_deref().unwrap_or_default(), is_myself);
+        let mut listed = parse(&|member| member.address.as_ref().is_some_and(is_dialled));
+        if let Some(id) = expected_id.as_ref().filter(|_| listed.myself().is_none()) {
+            // A server that has restarted with another IP address can go on listing the old one for itself.
+            listed = parse(&|member| member.id == *id);
+        }
         let topology = &self.server.membership.topology;
         if !topology.members().is_empty() {
             let search = self.search_without_endpoint_types();

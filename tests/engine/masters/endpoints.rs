@@ -198,6 +198,16 @@ fn with_only_cluster_slots_a_member_that_is_cut_off_is_not_believed() {
 }
 
 #[test]
+fn with_only_cluster_slots_a_master_is_recognised_although_it_lists_its_former_address() {
+    explore_long(2, || {
+        let masters = cluster::form(3);
+        deployment::deploy(Deployment { has_moved: Some(masters[1]), ..Deployment::default() });
+        deployment::forbid("cluster|nodes");
+        use_lock(&client(masters[0]), &name_on(masters[1]));
+    });
+}
+
+#[test]
 fn with_only_cluster_slots_a_single_master_is_used_through_the_url() {
     explore_long(2, || {
         let backend = cluster::form(1)[0];

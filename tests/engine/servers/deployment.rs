@@ -45,6 +45,8 @@ pub struct Deployment {
     pub has_own_ports: bool,
     /// The member behind port 6379 of the load balancer.
     pub backend: usize,
+    /// This member lists a former IP address for itself in `CLUSTER SLOTS`.
+    pub has_moved: Option<usize>,
     /// An answer to `CLUSTER SLOTS` has this many more bytes.
     pub padding: usize,
 }
@@ -141,6 +143,7 @@ impl Addresses {
             0 => (self.deployment.ips, None),
             3 => (self.deployment.names.expect("a name that was announced"), None),
             4 => (Path::Works, behind_own_port.or(Some(self.deployment.backend))),
+            5 => (Path::IsRefused, None),
             _ => (Path::Works, None),
         }
     }
@@ -166,7 +169,9 @@ impl Cluster {
     pub(super) fn list_slots(&self, server: usize, proxy: Option<usize>) -> Answer {
         let addresses = &self.addresses;
         let describe = |number: usize, id: String| {
-            let host = addresses.preferred_host(number, proxy).map_or(Answer::Nil, |host| Answer::Text(host.into()));
+            let is_outdated = number == server && addresses.deployment.has_moved == Some(server);
+            let host = if is_outdated { Some("10.0.5.1".to_owned()) } else { addresses.preferred_host(number, proxy) };
+            let host = host.map_or(Answer::Nil, |host| Answer::Text(host.into()));
             let padding = Answer::Text(vec![b'.'; addresses.deployment.padding]);
             Answer::List(vec![host, Answer::of(addresses.port(number) as u64), Answer::Text(id.into()), padding])
         };

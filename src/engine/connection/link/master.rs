@@ -28,6 +28,8 @@ pub(super) struct ClusterState {
     replicas: Option<Vec<ServerAddress>>,
     /// The server does not have the slot of the request that it is answering.
     redirect: Option<Redirect>,
+    /// That server is an importer.
+    is_from_importer: bool,
     /// The answer to the last refresh.
     refreshed: Option<Arc<Topology>>,
     next_refresh_mono_ns: u64,
@@ -43,7 +45,7 @@ impl ClusterState {
             _ => false,
         };
         let redirect = redirect::parse(frame).filter(|redirect| is_routed || is_second_master(redirect));
-        redirect.map(|redirect| self.redirect = Some(redirect)).is_some()
+        redirect.map(|redirect| (self.redirect, self.is_from_importer) = (Some(redirect), false)).is_some()
     }
 
     /// Handles the answer of the server to which ASK has sent a request. If that server refuses the slot, the migration has
@@ -58,7 +60,7 @@ impl ClusterState {
         };
         if self.importer_refusal.is_none_or(|(last, until_mono_ns)| last != slot || until_mono_ns <= now.mono_ns) {
             self.importer_refusal = Some((slot, now.mono_after_ms(IMPORTER_REFUSAL_MS)));
-            self.redirect = Some(redirect);
+            (self.redirect, self.is_from_importer) = (Some(redirect), true);
         }
         let text = format!("the migration of slot {slot} was interrupted; docs/cluster.md says how to finish it");
         Incoming::Reply(Reply::Refused(Fault::new(FaultKind::Refused, text).because(Cause::Moved)))
@@ -186,13 +188,15 @@ impl Link {
     /// Set if the server does not have the slot of the request that it has just answered.
     pub(crate) fn take_redirect(&mut self) -> Option<Redirect> {
         let mut redirect = self.cluster.redirect.take()?;
-        // A server leaves out the host if the client is to keep it. With the same port too, that names no other server.
         if let (Some((_, named)), Some(own)) = (&mut redirect.moved, self.last_address())
             && named.host.is_empty()
-            && named.port != own.port
         {
+            // An empty host stands for the one at which the client has reached this server.
             self.dialer.route.host_of(own).clone_into(&mut named.host);
         }
+        // A server never sends the client to itself. So this address leads to another server than the client has assumed,
+        // and only a new handshake can find the slot.
+        redirect.moved.take_if(|(_, named)| !self.cluster.is_from_importer && self.is_at(named));
         Some(redirect)
     }
 
