@@ -101,6 +101,19 @@ fn the_minimum_permissions_allow_to_lock_to_unlock_and_to_wait() {
     assert_eq!(error.status, Status::Config, "{error}");
 }
 
+/// In cluster mode, the search for a token's other names has a key that begins with a brace, which this user lacks.
+#[test]
+fn the_smallest_user_learns_that_a_token_holds_no_plain_lock() {
+    let Some(cluster) = super::cluster_mode::members(1) else { return };
+    assert_eq!(cluster[0].cli(&Vec::from_iter(recipes()[1].iter().map(String::as_str))), "OK");
+    let handle = connected(&[format!("redis://locker:s3cret@127.0.0.1:{}", cluster[0].port())], &options());
+    let results = [handle.extend_token(b"locks:job", b"gone", TTL_MS), handle.unlock_token(b"locks:job", b"gone")];
+    for error in results.map(|result| result.expect_err("nobody holds it")) {
+        assert_eq!(error.status, Status::Lost, "{error}");
+    }
+    assert!(cluster[0].cli(&["ACL", "LOG"]).contains("readers-and-ends"), "the search was permitted");
+}
+
 #[test]
 fn a_permission_that_returns_is_used_on_the_next_connection() {
     let cluster = Cluster::start(1);
