@@ -83,7 +83,8 @@ pub struct Connection {
     /// Print results as JSON
     #[arg(long, global = true)]
     pub json: bool,
-    /// Print only results and errors. If another client holds the lock, only the exit status says so
+    /// Print only results, errors, and the warning that a lock could not be released. If another client holds the lock,
+    /// only the exit status says so
     #[arg(short, long, global = true)]
     pub quiet: bool,
 }
@@ -108,8 +109,14 @@ pub enum Command {
     /// Acquire a lock and print its owner token. The lock stays held until it is unlocked or its TTL expires
     Lock(Lock),
     /// Release a lock by its owner token
+    ///
+    /// If too few nodes answer, the command keeps trying for 5 s, unless a node timeout is set. With --min-replicas, it
+    /// always keeps trying for 15 s.
     Unlock(Unlock),
     /// Extend a lock by its owner token
+    ///
+    /// If too few nodes answer, the command keeps trying for 5 s, unless a node timeout is set. With --min-replicas, it
+    /// always keeps trying for 15 s.
     Extend(Extend),
     /// Show who holds a lock and for how long, or list all held locks
     ///

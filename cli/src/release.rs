@@ -1,11 +1,13 @@
 //! A release outlasts a restart or a failover. Nothing could repeat it after this process has exited, so the lock would stay
-//! held for its whole TTL.
+//! held for its whole TTL. An extension by token is repeated in the same way, because its failure usually ends a script.
 
 use std::time::{Duration, Instant};
 
+use redlock::core::machine::leftovers::Leftovers;
 use redlock::core::report::Status;
-use redlock::engine::Error;
+use redlock::engine::{Error, Redlock};
 
+use crate::client::Client;
 use crate::exit::{self, Failure};
 use crate::session::Session;
 
@@ -15,51 +17,81 @@ const RESTART: Duration = Duration::from_secs(5);
 /// The same with `min_replicas`, always counted from the release. It does not apply after a signal has ended the wait for
 /// the lock.
 const FAILOVER: Duration = Duration::from_secs(15);
+/// The same for a lock with a minimum hold time, while no reachable master has confirmed the release. Every machine would
+/// skip the next scheduled run because of such a key, so this outlasts the outage of the recipe in `docs/failover.md`. It
+/// does not apply after a request to stop.
+const SCHEDULED_FAILOVER: Duration = Duration::from_secs(60);
 /// How long the replicas may take to confirm a successful release before the user is told of the wait.
 const UNREMARKABLE: Duration = Duration::from_secs(1);
 /// How often to look whether the library has finished a release. No event says so.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// The pause between two attempts to release a lock by its token.
+/// The pause between two attempts to release or extend a lock by its token.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What [`await_confirmation`] needs to know about the end of a job.
 pub struct End {
     /// Too few nodes have confirmed the first attempt to release the lock.
     pub has_failed: bool,
+    /// The lock was requested with a minimum hold time.
+    pub has_min_hold: bool,
     /// When the first terminating signal other than SIGHUP arrived.
     pub asked_to_stop: Option<Instant>,
 }
 
-/// Lets the library repeat the release of a lease, until a signal arrives or the time is up. Returns whether the lock is
-/// free, also on the replicas. `say` gets one line if there is a noticeable wait.
-pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&str)) -> Result<bool, Failure> {
-    let begun = Instant::now();
-    let until = match session.redlock.needs_replicas {
-        _ if !outlasts_outages(session) => return Ok(false),
-        true => begun + FAILOVER,
-        false => end.asked_to_stop.unwrap_or(begun) + RESTART,
-    };
-    await_until(session, until, end.has_failed, say)
+/// What is known of a lock after the wait for its release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Release {
+    /// The lock is free. The replicas may not have confirmed that, but then their master is still there to tell them.
+    Confirmed,
+    /// A confirmation is missing, but no key is known to delay the next holder. For example, the key has expired.
+    Unconfirmed,
+    /// A key may keep the lock taken until its TTL expires.
+    KeyStays,
 }
 
-/// Like [`await_confirmation`], with a given deadline.
+impl From<Leftovers> for Release {
+    fn from(left: Leftovers) -> Release {
+        match left.unconfirmed {
+            _ if left.needs_nodes => Release::KeyStays,
+            0 => Release::Confirmed,
+            _ => Release::Unconfirmed,
+        }
+    }
+}
+
+/// Lets the library repeat the release of a lease, until a signal arrives, the key expires or the time is up. `say` gets
+/// one line if there is a noticeable wait.
+pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&str)) -> Result<Release, Failure> {
+    let begun = Instant::now();
+    let [for_masters, for_replicas] = match session.redlock.needs_replicas {
+        _ if !outlasts_outages(&session.redlock) => [begun; 2],
+        true if end.has_min_hold && end.asked_to_stop.is_none() => [begun + SCHEDULED_FAILOVER, begun + FAILOVER],
+        true => [begun + FAILOVER; 2],
+        false => [end.asked_to_stop.unwrap_or(begun) + RESTART; 2],
+    };
+    await_until(session, [for_masters, for_replicas], end.has_failed, say)
+}
+
+/// Like [`await_confirmation`], with given deadlines. The second applies while only replicas have yet to confirm.
 fn await_until(
     session: &mut Session,
-    until: Instant,
+    [for_masters, for_replicas]: [Instant; 2],
     has_failed: bool,
     say: impl FnOnce(&str),
-) -> Result<bool, Failure> {
+) -> Result<Release, Failure> {
     let begun = Instant::now();
-    if until <= begun {
+    if for_masters <= begun {
         // No time is left for a restart, but the ordinary close still replaces a broken connection.
-        return Ok(session.redlock.close().is_ok());
+        let left = session.redlock.pursue_releases()?;
+        return Ok(if session.redlock.close().is_ok() { Release::Confirmed } else { left.into() });
     }
     let mut say = Some(say);
     loop {
         let (left, now) = (session.redlock.pursue_releases()?, Instant::now());
         if left.unreplicated == 0 {
-            return Ok(left.unconfirmed == 0);
+            return Ok(left.into());
         }
+        let until = if left.needs_nodes { for_masters } else { for_replicas };
         if let Some(say) = say.take_if(|_| now < until && (has_failed || now >= begun + UNREMARKABLE)) {
             let whom = if left.granted > 0 { "nodes" } else { "replicas" };
             say(&format!(
@@ -70,7 +102,7 @@ fn await_until(
         if until <= now || session.sleep(now + LOOK_INTERVAL)?.is_some() {
             // Closing would wait for the release again.
             session.redlock.end();
-            return Ok(false);
+            return Ok(left.into());
         }
     }
 }
@@ -78,51 +110,59 @@ fn await_until(
 /// Waits for the release of a failed attempt that may have set a key with a minimum hold time. The other machines would
 /// take that key for proof that the job has run. Returns at once after any other failure.
 pub fn await_failed_attempt(session: &mut Session, name: &str, is_quiet: bool) {
-    if !outlasts_outages(session) || !session.redlock.pursue_releases().is_ok_and(|left| left.unreplicated > 0) {
+    let is_left = |redlock: &Client| redlock.pursue_releases().is_ok_and(|left| left.unreplicated > 0);
+    if !outlasts_outages(&session.redlock) || !is_left(&session.redlock) {
         return;
     }
+    let tell = |what: &str| exit::tell(format_args!("{}: {what}", exit::printable(name)));
     let say = |what: &str| {
         if !is_quiet {
-            exit::tell(format_args!("{}: {what}", exit::printable(name)));
+            tell(what);
         }
     };
-    let is_free = match session.interrupted {
-        Some(asked_to_stop) => await_until(session, asked_to_stop + RESTART, false, say),
-        None => await_confirmation(session, &End { has_failed: false, asked_to_stop: None }, say),
+    let release = match session.interrupted {
+        Some(asked_to_stop) => await_until(session, [asked_to_stop + RESTART; 2], false, say),
+        None => await_confirmation(session, &End { has_failed: false, has_min_hold: true, asked_to_stop: None }, say),
     };
-    if !is_free.unwrap_or(false) {
-        session.redlock.end();
-        say("the release of the failed attempt was not confirmed, so the lock may stay taken until its key expires");
+    let warning =
+        "the release of the failed attempt was not confirmed, so the lock may stay taken until its key expires";
+    match release {
+        Ok(Release::Confirmed) => return,
+        Ok(Release::KeyStays) => tell(warning),
+        Ok(Release::Unconfirmed) | Err(_) => say(warning),
     }
+    session.redlock.end();
 }
 
 /// With a node timeout, the user has chosen how long a node may delay the command.
-fn outlasts_outages(session: &Session) -> bool {
-    session.redlock.needs_replicas || !session.redlock.timeouts().is_exact()
+fn outlasts_outages(redlock: &Client) -> bool {
+    redlock.needs_replicas || !redlock.timeouts().is_exact()
 }
 
-/// Whether a release that has failed in this way may succeed after a failover.
+/// Whether a call that has failed in this way may succeed after a restart or a failover.
 pub fn is_unconfirmed(error: &Error) -> bool {
     matches!(error.status, Status::NoQuorum | Status::Unknown)
 }
 
-/// Repeats a release by token that has failed with `error`, until a signal arrives or the time is up.
-pub fn repeat(session: &mut Session, name: &str, token: &str, mut error: Error) -> Result<(), Failure> {
-    let until = Instant::now() + FAILOVER;
-    while is_unconfirmed(&error) && Instant::now() < until && session.sleep(Instant::now() + RETRY_INTERVAL)?.is_none()
-    {
-        error = match session.redlock.unlock_token(name.as_bytes(), token.as_bytes()) {
-            Ok(()) => return Ok(()),
-            Err(error) if error.status == Status::Lost => {
-                let name = exit::printable(name);
-                exit::tell(format_args!(
-                    "{name}: an unconfirmed attempt has released the lock, or it had already ended"
-                ));
-                return Ok(());
-            }
-            Err(error) => error,
-        };
+/// Makes a call by token, and repeats it during an outage, until a signal arrives or the time is up. `call` is told whether
+/// an earlier attempt is unconfirmed, and may therefore have taken effect.
+pub fn repeat(
+    redlock: Client,
+    call: impl Fn(&Redlock, bool) -> Result<(), Error>,
+) -> Result<Result<(), Error>, Failure> {
+    let mut result = call(&redlock, false);
+    if !result.as_ref().is_err_and(is_unconfirmed) || !outlasts_outages(&redlock) {
+        return Ok(result);
     }
-    session.redlock.end();
-    Err(error.into())
+    let until = Instant::now() + if redlock.needs_replicas { FAILOVER } else { RESTART };
+    let mut session = Session::new(redlock)?;
+    while result.as_ref().is_err_and(is_unconfirmed) {
+        if until <= Instant::now() || session.sleep(Instant::now() + RETRY_INTERVAL)?.is_some() {
+            // Closing would wait for the nodes again.
+            session.redlock.end();
+            break;
+        }
+        result = call(&session.redlock, true);
+    }
+    Ok(result)
 }

@@ -1,6 +1,7 @@
 //! Releases during a failover, with `--min-replicas`.
 
 use std::process::Command;
+use std::time::Duration;
 
 use support::proxy::Proxy;
 use support::{Node, SOON, wait_for};
@@ -49,8 +50,8 @@ impl Service {
     }
 
     /// Starts a job, and returns when its release has been refused.
-    fn end_job(&self) -> Running {
-        let mut job = Running::begin(self.redlock(&["run", "job", "sh", "-c", PATIENT]));
+    fn end_job(&self, options: &[&str]) -> Running {
+        let mut job = Running::begin(self.redlock(&[&["run"], options, &["job", "sh", "-c", PATIENT]].concat()));
         self.refuse_writes();
         self.await_request(|| {
             drop(job.0.stdin.take());
@@ -72,7 +73,7 @@ impl Service {
 #[test]
 fn a_job_that_ends_during_a_failover_frees_its_lock_on_the_new_master() {
     let service = Service::start();
-    let job = service.end_job();
+    let job = service.end_job(&[]);
     let _replica = service.fail_over();
     let output = job.finish();
     let waiting = "redlock: job: waiting up to 15 s for the nodes to confirm the release\n";
@@ -82,13 +83,61 @@ fn a_job_that_ends_during_a_failover_frees_its_lock_on_the_new_master() {
 #[test]
 fn a_signal_ends_the_wait_for_a_release_and_leaves_the_status_of_the_job() {
     let service = Service::start();
-    let job = service.end_job();
+    let job = service.end_job(&[]);
     service.master.kill();
     let begun = std::time::Instant::now();
     job.signal(libc::SIGTERM);
     let output = job.finish();
     assert!(code(&output) == 7 && stderr(&output).contains("may stay held"), "{output:?}");
     assert!(begun.elapsed().as_secs() < 5);
+}
+
+#[test]
+fn a_scheduled_job_outlasts_a_failover_of_more_than_fifteen_seconds() {
+    let service = Service::start();
+    let job = service.end_job(&["--min-hold", "1s"]);
+    std::thread::sleep(Duration::from_secs(17));
+    let _replica = service.fail_over();
+    let output = job.finish();
+    let waiting = "redlock: job: waiting up to 60 s for the nodes to confirm the release\n";
+    assert_eq!((code(&output), stderr(&output).as_str(), service.replica.get("job")), (7, waiting, None));
+}
+
+#[test]
+fn a_key_that_stays_is_reported_even_with_quiet() {
+    let service = Service::start();
+    let job = service.end_job(&["-q", "--min-hold", "1s"]);
+    job.signal(libc::SIGTERM);
+    let output = job.finish();
+    let said = stderr(&output);
+    assert!(code(&output) == 7 && said.lines().count() == 1 && said.contains("may stay held"), "{output:?}");
+}
+
+#[test]
+fn the_expiry_of_the_key_ends_the_wait_for_its_release_quietly() {
+    let service = Service::start();
+    let output = service.end_job(&["-q", "--ttl", "10s", "--min-hold", "1s"]).finish();
+    assert_eq!((code(&output), stderr(&output).as_str()), (7, ""));
+}
+
+#[test]
+fn a_request_to_stop_or_a_master_s_confirmation_keeps_the_wait_of_a_scheduled_job_short() {
+    for is_asked_to_stop in [true, false] {
+        let service = Service::start();
+        let script = format!("trap '' TERM; {PATIENT}");
+        let mut job = Running::begin(service.redlock(&["run", "--min-hold", "1s", "job", "sh", "-c", &script]));
+        if is_asked_to_stop {
+            job.signal(libc::SIGTERM);
+            job.await_delivery();
+            service.refuse_writes();
+        } else {
+            service.replica.kill();
+        }
+        drop(job.0.stdin.take());
+        let said = job.await_message("waiting up to");
+        let seconds = said.split(' ').find_map(|word| word.parse::<u64>().ok());
+        assert!(seconds.is_some_and(|seconds| seconds <= 15), "{said}");
+    }
 }
 
 /// With the default timeouts, a close of the library could wait for the replicas once more.

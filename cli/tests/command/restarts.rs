@@ -1,4 +1,4 @@
-//! Jobs that end while their server is away, with the default timeouts.
+//! Jobs that end and calls by token that begin while their server is away, with the default timeouts.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use support::proxy::Proxy;
 use support::{Node, SOON, wait_for};
 
-use crate::{PATIENT, Running, code, isolated, stderr};
+use crate::{PATIENT, Running, bare, code, isolated, stderr, stdout};
 
 const WAITING: &str = "redlock: job: waiting up to 5 s for the nodes to confirm the release\n";
 
@@ -138,8 +138,8 @@ fn a_lost_grant_does_not_block_the_schedule() {
 }
 
 #[test]
-fn a_lost_grant_that_stays_gets_one_warning() {
-    let (_server, _proxy, running) = lose_grant(&["run", "-n", "--min-hold", "50s", "job", "true"]);
+fn a_lost_grant_that_stays_gets_one_warning_even_with_quiet() {
+    let (_server, _proxy, running) = lose_grant(&["run", "-q", "-n", "--min-hold", "50s", "job", "true"]);
     let output = running.finish();
     assert_eq!((code(&output), stderr(&output).matches("may stay taken").count()), (69, 1), "{output:?}");
 }
@@ -166,5 +166,45 @@ fn the_wait_for_a_lost_grant_counts_from_the_signal_that_ended_the_wait_for_the_
         let output = running.finish();
         assert!(begun.elapsed().as_secs() < 10, "{output:?}");
         assert_eq!(stderr(&output).matches("may stay taken").count(), 1, "{output:?}");
+    }
+}
+
+/// Returns a server with a lock that lasts for a minute, and the commands that extend and release that lock.
+fn deployment() -> (Node, [Vec<String>; 2]) {
+    let server = Node::start(&[]);
+    let token = stdout(&bare(&["-S", &server.url(), "lock", "-w", "30s", "-t", "1m", "job"]).output().unwrap());
+    let line = |command: &str| format!("{command} job {}", token.trim()).split(' ').map(str::to_owned).collect();
+    (server, ["extend -t 1h", "unlock"].map(line))
+}
+
+#[test]
+fn extend_and_unlock_outlast_a_stall() {
+    let (server, commands) = deployment();
+    for (arguments, is_released) in commands.into_iter().zip([false, true]) {
+        let proxy = Proxy::to(server.port());
+        proxy.hold_to_server();
+        let mut command = isolated();
+        command.args(["-S", &proxy.url()]).args(arguments);
+        let running = Running::start(command);
+        assert!(wait_for(SOON, || proxy.accepted() > 0), "it does not connect");
+        // The first attempt gives up after two seconds.
+        sleep(Duration::from_secs(3));
+        proxy.release();
+        let output = running.finish();
+        assert_eq!((code(&output), server.get("job").is_none()), (0, is_released), "{output:?}");
+        assert!(is_released || server.pttl_ms("job") > 60_000);
+    }
+}
+
+#[test]
+fn extend_and_unlock_give_up_after_five_seconds_or_at_once_with_a_node_timeout() {
+    let (server, commands) = deployment();
+    server.kill();
+    for (options, seconds) in [(&[][..], 5..12), (&["--node-timeout", "2s"], 0..5)] {
+        for arguments in &commands {
+            let (mut command, begun) = (isolated(), Instant::now());
+            let output = command.args(["-S", &server.url()]).args(options).args(arguments).output().unwrap();
+            assert!(code(&output) == 69 && seconds.contains(&begun.elapsed().as_secs()), "{output:?}");
+        }
     }
 }
