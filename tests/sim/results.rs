@@ -38,6 +38,7 @@ impl World {
                 self.check_guards(client, pending, failure);
                 self.check_failover_cause(client, pending, failure);
                 self.check_reported_loss(client, pending, failure);
+                self.check_loss_by_token(pending, failure);
                 self.note_refusal(client, pending, failure);
             }
         }
@@ -148,6 +149,18 @@ impl World {
         let is_late = grants.count() >= self.quorum() && timely.count() < self.quorum();
         if is_late && failure.status == Status::NotAcquired && of.patient_reply_ms() > 0 {
             self.fail(REPORTS, format!("a free lock is reported as taken: {failure}"));
+        }
+    }
+
+    /// An extension by token must not report the loss of a lock that was held during the whole call.
+    fn check_loss_by_token(&mut self, pending: &Pending, failure: &Failure) {
+        let (Asked::ExtendToken { token, .. }, Status::Lost) = (pending.asked, failure.status) else { return };
+        let is_robbed = self.clients[token.client].fate(token).is_robbed;
+        let owner = &self.clients[token.client];
+        let Some(claim) = owner.claims.iter().rfind(|claim| claim.token == token) else { return };
+        let was_held = claim.since_ns < pending.submitted_ns && claim.is_active(owner.now(self.now).lease_ns);
+        if was_held && !is_robbed && self.backing(claim.wanted, token, self.now) >= self.quorum() {
+            self.fail(REPORTS, format!("{} is held, and its extension failed with {failure}", named(token)));
         }
     }
 
