@@ -1,7 +1,7 @@
 -- Finds all names that a token holds together with a given one, by following the ring that their values form.
 --
 -- KEYS[1]  the key at which to begin; the other names need not be in KEYS
--- KEYS[2]  optional: the sorted set of its readers, declared because the script may read it
+-- KEYS     optional: the other names and the sorted sets of their readers, declared because the script may read them
 -- ARGV[1]  the token and its mark, with which the values of the caller's keys begin
 -- ARGV[2]  '1' if the caller knows only the name and the token, so that the slots of a semaphore are searched too
 -- ARGV[3]  '0' unless the additional keys of a lock have hash tags, as in cluster mode

@@ -16,16 +16,16 @@ for i = 1, count, 3 do
   end
 
   -- The lock's key is touched only if readers hold it and the caller is one of them. Otherwise it may be a writer's.
-  local last_reader = value == shared_value(readers) and call('ZREVRANGE', readers, 0, 0)[1]
-  if last_reader and call('ZREM', readers, reader) == 1 then
+  -- The set is read first, because ZREM may delete it, and a cluster refuses missing keys of a slot that is moving.
+  local last_two = value == shared_value(readers) and call('ZREVRANGE', readers, 0, 1, 'WITHSCORES') or {}
+  if last_two[1] and call('ZREM', readers, reader) == 1 then
     released = released + 1
     -- The key lasts exactly as long as the last of the remaining readers.
-    local latest = call('ZREVRANGE', readers, 0, 0, 'WITHSCORES')[2]
-    if not latest then
+    if not last_two[3] then
       call('DEL', key)
-    elseif last_reader == reader then
-      call('PEXPIREAT', readers, latest)
-      call('PEXPIREAT', key, latest)
+    elseif last_two[1] == reader then
+      call('PEXPIREAT', readers, last_two[4])
+      call('PEXPIREAT', key, last_two[4])
     end
   end
 end
