@@ -6,6 +6,7 @@ mod connections;
 mod failures;
 mod kinds;
 mod migrations;
+mod open_slots;
 mod settings;
 mod waiters;
 

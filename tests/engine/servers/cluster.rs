@@ -3,7 +3,7 @@
 //! The servers redirect like Redis 7.0 with `cluster-require-full-coverage no`. There is no gossip and no election. Each
 //! change is a step that a test takes, so that it can stop between any two of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use keyspace::{Answer, Bytes, Keyspace, Value};
@@ -114,6 +114,20 @@ pub fn begin_migration(slot: HashSlot, to: usize) {
 /// Moves one of the slot's keys from its master to `to`. Returns false if there is none left.
 pub fn migrate_key(slot: HashSlot, to: usize) -> bool {
     with(|network| network.migrate_key(slot, to))
+}
+
+/// Like [`migrate_key`], for a chosen key. A real migration moves the keys in any order.
+pub fn migrate_chosen_key(key: &[u8], to: usize) -> bool {
+    with(|network| network.migrate_one_of(slot::of(key), to, |other| other == key))
+}
+
+/// The keys that the slot's master has in it, sorted.
+#[must_use]
+pub fn keys_in(slot: HashSlot) -> BTreeSet<Bytes> {
+    with(|network| {
+        let keys = network.nodes[network.cluster.owner(slot)].data.entries().map(|(key, _)| Bytes::clone(key));
+        keys.filter(|key| slot::of(key) == slot).collect()
+    })
 }
 
 /// `CLUSTER SETSLOT NODE` on one server, of which the others do not hear. It ends that server's part in a migration, and so
@@ -244,10 +258,14 @@ impl Network {
     }
 
     pub(super) fn migrate_key(&mut self, slot: HashSlot, to: usize) -> bool {
+        self.migrate_one_of(slot, to, |_| true)
+    }
+
+    fn migrate_one_of(&mut self, slot: HashSlot, to: usize, is_meant: impl Fn(&[u8]) -> bool) -> bool {
         let (from, now_us) = (self.cluster.owner(slot), realtime_ns() / 1_000);
         let source = &mut self.nodes[from].data;
         source.expire(now_us / 1_000);
-        let found = source.entries().find(|(key, _)| from != to && slot::of(key) == slot);
+        let found = source.entries().find(|(key, _)| from != to && slot::of(key) == slot && is_meant(key));
         let Some((key, entry)) = found.map(|(key, entry)| (Bytes::clone(key), entry.clone())) else { return false };
         source.remove(&key);
         let target = &mut self.nodes[to].data;
