@@ -1,5 +1,6 @@
 //! A cluster of several masters as the only node, without a hash tag in the prefix: each lock is on the master of its slot.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
@@ -12,7 +13,7 @@ use super::replicas::confirming_with;
 use crate::behaviour::event_loop::{next_lease, submit};
 use crate::behaviour::kinds;
 use crate::locking::*;
-use support::cluster_mode::{join, members_with, move_slot};
+use support::cluster_mode::{begin_move, join, members_with, move_slot};
 use support::{Cluster, Node, SOON, wait_for};
 
 /// A name for each of three masters, in their order. The slots are 3300, 7365 and 15495.
@@ -156,14 +157,14 @@ fn a_master_that_hangs_does_not_slow_the_others_down() {
     });
 }
 
+/// A long pause may change the order of the waiters, so `tests/engine/masters/waiters.rs` checks it in virtual time.
 #[test]
-fn a_lease_and_the_order_of_its_waiters_survive_the_move_of_their_slot() {
+fn a_lease_and_its_waiters_survive_the_move_of_their_slot() {
     let Some(cluster) = members(3) else { return };
     let name = NAMES[0];
     let holder = enter(&cluster);
     let lease = holder.lock(&LockRequest { fence: true, ..request(name, 0) }).expect("free");
     let waiters = [(); 3].map(|()| enter(&cluster));
-    let places = || cluster[0].cli(&["KEYS", "*redlock-queue:????????????????"]).lines().count();
     thread::scope(|scope| {
         let mut calls = Vec::new();
         for waiter in &waiters {
@@ -172,15 +173,27 @@ fn a_lease_and_the_order_of_its_waiters_survive_the_move_of_their_slot() {
                 lease.unlock().expect("ours");
                 lease.fence()
             }));
-            assert!(wait_for(SOON, || places() == calls.len()), "it queues");
+            await_waiters(waiter, 1);
         }
         move_slot(name, &cluster[0], &cluster[2]);
         lease.extend(TTL_MS).expect("the key has moved");
         assert_eq!(cluster[2].get(name).as_deref(), Some(lease.token()));
         lease.unlock().expect("ours");
-        let fences: Vec<_> = calls.into_iter().map(|call| call.join().expect("no panic")).collect();
-        assert!(lease.fence() < fences[0] && fences.is_sorted(), "{fences:?}");
+        let fences: BTreeSet<_> = calls.into_iter().map(|call| call.join().expect("no panic")).collect();
+        assert!(fences.len() == waiters.len() && fences.iter().all(|&fence| fence > lease.fence()), "{fences:?}");
     });
+}
+
+/// The cluster accepts the script because the writer flag exists, but refuses the set of readers once that is empty.
+#[test]
+fn the_last_reader_frees_its_lock_for_a_writer_while_their_slot_is_half_moved() {
+    let Some(cluster) = members(2) else { return };
+    let (handle, name) = (enter(&cluster), NAMES[0]);
+    let reader = handle.lock(&LockRequest { shared: true, ..request(name, 0) }).expect("free");
+    assert_eq!(cluster[0].cli(&["SET", &format!("{{{name}}}:redlock-queue:a-writer-waiting"), ""]), "OK");
+    begin_move(name, &cluster[0], &cluster[1]);
+    reader.unlock().expect("the source has all keys");
+    lock(&handle, name).unlock().expect("ours");
 }
 
 #[test]
