@@ -8,6 +8,7 @@ mod failures;
 mod former_members;
 mod kinds;
 mod migrations;
+mod open_slots;
 mod settings;
 mod waiters;
 
