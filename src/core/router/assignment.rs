@@ -79,6 +79,11 @@ impl Router {
         let is_intact = cluster.masters[link].machine.is_intact(Some(info).filter(|_| master.is_myself));
         let successor = link_to(links, master).unwrap_or(link);
         cluster.assign(links, successor, master);
+        if successor != link {
+            // A parked slot must not keep the link alive, because it would connect to the master of another link.
+            cluster.backoffs.cut_pauses_short(link);
+            cluster.end_pauses(cx);
+        }
         cluster.apply(cx, links, link, topology, is_intact, true);
         if successor != link {
             // The slots that no master has must not keep a second link to that master alive.

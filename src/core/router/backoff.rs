@@ -124,6 +124,12 @@ impl Backoffs {
         self.0.values().filter_map(|backoff| Some(backoff.pause.as_ref()?.0)).min()
     }
 
+    /// Makes the slots due at once that are waiting to be tried on this master.
+    pub(super) fn cut_pauses_short(&mut self, master: LinkId) {
+        let pauses = self.0.values_mut().filter_map(|backoff| backoff.pause.as_mut());
+        pauses.filter(|(_, target)| target.master == master).for_each(|(until_mono_ns, _)| *until_mono_ns = 0);
+    }
+
     /// Ends one pause that is over. Returns its slot, and what to try.
     pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, Target)> {
         self.0.iter_mut().find_map(|(slot, backoff)| {
