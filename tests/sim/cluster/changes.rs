@@ -5,6 +5,7 @@ use redlock::core::request::Bytes;
 use redlock::core::time::NS_PER_MS;
 
 use super::knobs::{Kind, Plot};
+use super::members::{Former, Member};
 use super::{Event, World};
 use crate::world::tell;
 
@@ -29,6 +30,8 @@ pub enum Change {
     Fault(usize),
     /// The replica replaces this master.
     Failover(usize),
+    /// Another cluster begins to answer at this former address of a master.
+    ReuseAddress(Member),
 }
 
 impl World {
@@ -51,6 +54,7 @@ impl World {
             Change::Circle(slot) => self.begin_circle(slot),
             Change::Fault(slot) => self.strike(slot),
             Change::Failover(master) => self.fail_over(master),
+            Change::ReuseAddress(server) => self.reuse_address(server),
         }
     }
 
@@ -102,6 +106,9 @@ impl World {
         let keys: Vec<Bytes> = self.slots[slot].data.entries().map(|(key, _)| key.clone()).collect();
         if self.knobs.announces {
             self.announce(self.slots[slot].master, &keys);
+            for of in self.clients.iter_mut().filter(|of| !of.router.is_cluster()) {
+                of.pending.iter_mut().for_each(|call| call.may_mistake_turn |= call.slot == slot);
+            }
         }
     }
 
@@ -119,7 +126,7 @@ impl World {
         (0..self.slots.len()).filter(|&slot| self.slots[slot].master == master).collect()
     }
 
-    /// Whether a master has no part in a migration. A client that cannot reach the first master at its start finds no other.
+    /// Whether a master has no part in a migration. No master fails until all clients know of several.
     fn may_fail(&self, master: usize) -> bool {
         let migrates = |to: usize, from: usize| master == to || master == from;
         self.is_sound(master)
@@ -186,7 +193,7 @@ impl World {
 
     fn drop_connections(&mut self, master: usize) {
         for conn in 0..self.conns.len() {
-            if self.conns[conn].master == master {
+            if self.conns[conn].server == self.current(master) {
                 self.drop_at_server(conn);
             }
         }
@@ -214,14 +221,37 @@ impl World {
         if is_dead {
             self.drop_connections(master);
         }
+        if self.knobs.reuses_addresses {
+            let at = self.now + self.rng.spread(NS_PER_MS / 10, FAULT_MAX_NS / 2);
+            self.at(at, Event::Change(Change::ReuseAddress(self.current(master))));
+        }
         let its = &mut self.masters[master];
-        (its.run, its.address, its.is_promoted, its.started_ns) = (its.run + 1, its.address + 1, true, None);
+        its.formers.push(if is_dead { Former::Dead } else { Former::Replica });
+        (its.run, its.is_promoted, its.started_ns) = (its.run + 1, true, None);
         (its.down_until_ns, its.lags_until_ns) = (until_ns, 0);
         for slot in self.slots_of(master) {
             let data = std::mem::take(&mut self.slots[slot].replica);
             self.replace_data(slot, data, !self.knobs.confirms);
         }
         self.plan_departures(master, until_ns);
+    }
+
+    /// A replica joins the other cluster with its id and its connections. A dead server is replaced, or comes back there.
+    fn reuse_address(&mut self, server @ (master, failovers): Member) {
+        let has_old_id = match self.former(server) {
+            Some(Former::Replica) => true,
+            Some(Former::Dead) => self.rng.one_in(3),
+            Some(Former::Foreign { .. }) | None => return,
+        };
+        tell!(self, "another cluster answers at {server:?}, with the old id: {has_old_id}");
+        self.masters[master].formers[failovers] = Former::Foreign { has_old_id };
+    }
+
+    /// A server is about to answer a refresh. Chance alone would hardly ever let it change clusters between a MOVED and that.
+    pub(super) fn maybe_reuse_address(&mut self, server: Member) {
+        if self.knobs.reuses_addresses && self.former(server).is_some() && self.rng.one_in(2) {
+            self.reuse_address(server);
+        }
     }
 
     fn replace_data(&mut self, slot: usize, data: Keyspace, is_loss: bool) {

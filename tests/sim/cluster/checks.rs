@@ -5,14 +5,15 @@ use redlock::core::claim::Claim;
 use redlock::core::config::RestartGuard;
 use redlock::core::machine::census::Census;
 use redlock::core::operation::{LeaseState, LeaseView};
-use redlock::core::request::{How, Push, Remaining, Reply, Request, TICKET_BYTES};
-use redlock::core::router::HoldId;
+use redlock::core::request::{How, Push, Remaining, Reply, Request, ServerInfo, TICKET_BYTES};
+use redlock::core::router::{HoldId, LinkId, ServerAddress, Topology};
 use redlock::core::time::NS_PER_MS;
 
 use super::changes::FAULT_MAX_NS;
-use super::client::{Asked, Pending};
+use super::client::{Asked, Link, Pending};
 use super::knobs::{Kind, Plot};
-use super::masters::key_of;
+use super::masters::Conn;
+use super::members::{is_foreign, member_at};
 use super::work::MIN_HOLD_MS;
 use super::{Event, UPTIME_NS, World};
 use crate::rng::TokenId;
@@ -77,7 +78,7 @@ pub struct Fate {
 }
 
 /// The dummy write of `min_replicas` has a lease's token, but a TTL of one millisecond.
-fn is_dummy_write(request: &Request) -> bool {
+pub fn is_dummy_write(request: &Request) -> bool {
     matches!(request, Request::Grant { ttl_ms: 1, .. })
 }
 
@@ -129,9 +130,10 @@ impl World {
         }
         let (master, max_ttl_ms) = (self.slots[slot].master, self.knobs.config().max_ttl_ms);
         for of in &mut self.clients {
-            let link = of.link_to(master).filter(|&link| of.links[link].has_connected);
             let known = &mut of.slots[slot];
-            let is_witness = link.is_some() && known.link == link;
+            let is_with_master =
+                |link: &Link| link.met == Some(master) && link.last_address.is_some_and(|(its, _)| its == master);
+            let is_witness = known.link.is_some_and(|link| is_with_master(&of.links[link]));
             let long_ttl_ms = if self.knobs.slots[slot].kind == Kind::Multi { 0 } else { known.long_ttl_ms };
             let until_ns = match self.knobs.guard {
                 RestartGuard::Auto if is_loss => known.sighted_until_ns,
@@ -168,6 +170,51 @@ impl World {
         }
     }
 
+    /// A link is about to apply the topology from a handshake. If that gives its master no slots, the client cannot rule out
+    /// a failover. So the move counts as a fault of that master, and of the next one to which the link connects.
+    pub(super) fn note_handshake(&mut self, conn: usize, topology: &Topology) {
+        let Conn { client, link, master, .. } = self.conns[conn];
+        let its = &self.clients[client].links[link];
+        let Some(met) = its.met else { return };
+        self.masters[met].has_failed |= topology.master(&its.sought.id).is_none();
+        self.masters[master].has_failed |= master != met && topology.locate(&its.sought) == Ok(None);
+    }
+
+    /// Two masters that have no other slots keep sending a link to each other. The link reports a failure after a few
+    /// rounds, however short the circle is.
+    pub(super) fn note_handshake_loop(&mut self, conn: usize, named: &ServerAddress) {
+        let masters = member_at(named).map(|(master, _)| master).into_iter().chain([self.conns[conn].master]);
+        masters.for_each(|master| self.masters[master].has_failed = true);
+    }
+
+    /// The router has handled a topology.
+    pub(super) fn check_cluster(&mut self, client: usize) {
+        if let Some(link) = self.clients[client].links.iter().position(|link| is_foreign(&link.known)) {
+            self.fail("a client stays in its cluster", format!("link {link} of c{client} believes the other cluster"));
+        }
+    }
+
+    /// A link has taken the server that has answered with `topology` for a member of another cluster. That is a mistake if
+    /// any link of the client knows one of the other members that it lists.
+    pub(super) fn check_rejection(&mut self, client: usize, topology: &Topology) {
+        let is_known = |id: &str| {
+            self.clients[client].links.iter().flat_map(|link| link.known.members()).any(|known| known.id == id)
+        };
+        if let Some(member) = topology.members().iter().find(|member| !member.is_myself && is_known(&member.id)) {
+            self.fail(
+                "a client recognises its cluster",
+                format!("c{client} rejects a server that lists {}", member.id),
+            );
+        }
+    }
+
+    /// A link is about to use its connection to the server that `info` describes.
+    pub(super) fn check_connection(&mut self, client: usize, link: LinkId, info: &ServerInfo) {
+        if self.clients[client].links[link].sought.id != info.member_id {
+            self.fail("a master has one link", format!("c{client} also connects link {link} to {}", info.member_id));
+        }
+    }
+
     /// The router has handled a MOVED for a request that it had sent after `handovers` moves of the slot.
     pub(super) fn check_redirection(&mut self, client: usize, slot: usize, handovers: u64) {
         let (its, of) = (&self.slots[slot], &mut self.clients[client]);
@@ -198,6 +245,12 @@ impl World {
         }
     }
 
+    /// Whether the slot has left the connection's master and returned while a request was on its way.
+    fn is_overtaken(&self, conn: usize, slot: usize) -> bool {
+        let Conn { client, link, .. } = self.conns[conn];
+        self.clients[client].slots[slot].link != Some(link)
+    }
+
     /// A server has executed a request.
     pub(super) fn note_execution(&mut self, conn: usize, slot: usize, request: &Request, reply: &Reply) {
         let (now, is_done) = (self.now, matches!(reply, Reply::Done | Reply::Fenced { .. }));
@@ -212,7 +265,9 @@ impl World {
             Request::Grant { token, how: How::Renew, ttl_ms, .. } => {
                 let token = TokenId::of(token);
                 self.holders.iter_mut().filter(|holder| holder.token == token).for_each(|it| it.moved_ns = None);
-                if self.fate(slot, token).is_released_by_other {
+                // Like another client's release, the owner's own may have come first, through another master.
+                let is_released = || self.holders.iter().any(|holder| holder.token == token && holder.is_let_go);
+                if self.is_overtaken(conn, slot) && is_released() || self.fate(slot, token).is_released_by_other {
                     self.fate(slot, token).may_stay = true;
                     self.note_taken(slot, now + ttl_ms * NS_PER_MS);
                 }
@@ -228,12 +283,8 @@ impl World {
                 for (_, since_ns) in tickets.filter(|(its, _)| *its == TokenId::of(ticket)) {
                     since_ns.get_or_insert(now);
                 }
-                // The slot has left this master and returned while the request was on its way. The waiter may have left
-                // the queue on the other master by now, and then this place stays until it expires.
-                let ticket = TokenId::of(ticket);
-                let of = &self.clients[ticket.client];
-                let is_overtaken = of.slots[slot].link != of.link_to(self.conns[conn].master);
-                self.fate(slot, ticket).may_stay |= is_overtaken;
+                // The waiter may have left the queue on the other master by now, and then this place stays until it expires.
+                self.fate(slot, TokenId::of(ticket)).may_stay |= self.is_overtaken(conn, slot);
             }
             _ => {}
         }
@@ -242,7 +293,7 @@ impl World {
     /// A client reads a reply. That replaces what it has seen of the lock, unless it comes from a process that may have lost
     /// the key.
     pub(super) fn note_reply(&mut self, client: usize, request: &Request, reply: &Reply) {
-        let Some(slot) = key_of(request).map(|key| self.slot_of(key)) else { return };
+        let Some(slot) = self.slot_for(request) else { return };
         let known = &mut self.clients[client].slots[slot];
         known.sighted_until_ns = 0;
         // The router ends a slot's back-off only after a reply that something depends on.
@@ -310,7 +361,7 @@ impl World {
         if guarded_ns.is_some_and(|(since_ns, until_ns)| new.granted_ns > since_ns && self.now < until_ns) {
             self.fail("the restart guard follows its slot", format!("{token} gets its lock during {guarded_ns:?}"));
         }
-        if let Some((_, Some(since_ns))) = call.ticket.filter(|_| !self.is_troubled(slot))
+        if let Some((_, Some(since_ns))) = call.ticket.filter(|_| !self.is_troubled(slot) && !call.may_mistake_turn)
             && self.now < since_ns + STANDSTILL_NS
         {
             let mut places = self.clients.iter().flat_map(|of| &of.pending).filter_map(|other| other.ticket);

@@ -9,8 +9,9 @@ use redlock::core::redial::Redial;
 use redlock::core::router::{self, CallId, LinkId, MasterLink, Router, ServerAddress, SoughtMaster, Topology};
 use redlock::core::slot::HashSlot;
 
+use super::dialer::Route;
 use super::knobs::{Knobs, ORDINARY_TTL_MAX_MS};
-use super::masters::{Member, address, member_with_id};
+use super::members::{Member, address, member_at};
 use crate::rng::{Chance, Rng, TokenId};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -32,14 +33,16 @@ pub enum Phase {
 
 #[derive(Debug, Default)]
 pub struct Link {
-    /// `None` once the link has retired.
-    pub member: Option<Member>,
+    /// Where the cluster last said that the link's master is.
+    pub last_address: Option<Member>,
+    pub route: Route,
     pub sought: SoughtMaster,
     pub known: Arc<Topology>,
     pub phase: Phase,
     pub redial: Redial,
-    /// Its machine has met a process of the master.
-    pub has_connected: bool,
+    /// The master to which its machine was last connected.
+    pub met: Option<usize>,
+    pub next_refresh_ns: u64,
 }
 
 impl Link {
@@ -48,6 +51,10 @@ impl Link {
             Phase::Greeting { conn, .. } | Phase::Ready { conn } => Some(conn),
             Phase::Dormant | Phase::Resting { .. } => None,
         }
+    }
+
+    pub fn is_ready(&self) -> bool {
+        matches!(self.phase, Phase::Ready { .. })
     }
 
     pub fn deadline_ns(&self) -> Option<u64> {
@@ -60,7 +67,7 @@ impl Link {
 
 impl MasterLink for Link {
     fn sibling(&self) -> Link {
-        Link { known: Arc::clone(&self.known), ..Link::default() }
+        Link { known: Arc::clone(&self.known), route: self.route.sibling(), ..Link::default() }
     }
 
     fn is_dormant(&self) -> bool {
@@ -76,15 +83,15 @@ impl MasterLink for Link {
     }
 
     fn set_master(&mut self, master: &router::Member) {
-        (self.member, self.sought.id) = (member_with_id(&master.id), master.id.clone());
+        (self.last_address, self.sought.id) = (master.address.as_ref().and_then(member_at), master.id.clone());
     }
 
     fn master_address(&self) -> String {
-        self.member.map(|member| format!("{}:6379", address(member).host)).unwrap_or_default()
+        self.last_address.map(|member| format!("{}:6379", address(member).host)).unwrap_or_default()
     }
 
     fn is_at(&self, named: &ServerAddress) -> bool {
-        self.member.is_some_and(|member| address(member) == *named)
+        self.last_address.is_some_and(|member| address(member).is_named_by(named))
     }
 
     fn known_topology(&self) -> &Topology {
@@ -131,6 +138,8 @@ pub struct Pending {
     pub is_cancelled: bool,
     /// Its client has released a lock in its slot since it began, perhaps at the same moment.
     pub has_met_release: bool,
+    /// Its client knew of only one master when that gave the slot's keys away, and so takes the announcement for its turn.
+    pub may_mistake_turn: bool,
     /// Its ticket in the lock's queue, and since when the server has that.
     pub ticket: Option<(TokenId, Option<u64>)>,
 }
@@ -188,7 +197,7 @@ impl Client {
         Client {
             router: Router::new(machine),
             chance: Chance { rng, client, tokens: 0 },
-            links: vec![Link { member: Some((0, 0)), ..Link::default() }],
+            links: vec![Link::default()],
             workers: vec![Worker::default(); knobs.workers],
             pending: Vec::new(),
             slots: vec![Acquaintance { link: Some(0), ..Acquaintance::default() }; knobs.slots.len()],
@@ -202,9 +211,5 @@ impl Client {
     /// Whether its threads may begin calls.
     pub fn is_open(&self) -> bool {
         self.close.is_none() && !self.has_ended
-    }
-
-    pub fn link_to(&self, master: usize) -> Option<LinkId> {
-        self.links.iter().position(|link| link.member.is_some_and(|(its, _)| its == master))
     }
 }

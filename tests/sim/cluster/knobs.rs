@@ -51,6 +51,8 @@ pub struct Knobs {
     pub plot: Plot,
     /// Some may have no slots at first.
     pub masters: usize,
+    /// For each master, whether it has a slot without locks, which never moves. The others can lose their last slot.
+    pub has_fixed_slot: Vec<bool>,
     pub slots: Vec<SlotKnobs>,
     pub clients: usize,
     pub workers: usize,
@@ -62,6 +64,10 @@ pub struct Knobs {
     pub asks: bool,
     /// A master that gives keys away notifies those who track them.
     pub announces: bool,
+    /// After a failover, another cluster answers at the former address.
+    pub reuses_addresses: bool,
+    /// The minimum time between two refreshes on one link, unless they are urgent.
+    pub refresh_interval_ns: u64,
     /// Callers often choose their tokens.
     pub chooses: bool,
     pub closes: bool,
@@ -92,7 +98,9 @@ impl Knobs {
             ttl_ms: rng.pick(&[SHORT_TTL_MS, 2_500, 10_000]),
             master: rng.index(masters),
         };
-        let slots = (0..slots).map(slot).collect();
+        let slots: Vec<SlotKnobs> = (0..slots).map(slot).collect();
+        // A client that knows of one master tries to queue for an odd name, and simulated servers have no CROSSSLOT.
+        let fixed_at_least = if slots.iter().any(|slot| slot.kind == Kind::Odd) { 2 } else { 1 };
         let stormy_ns = rng.between(300, 1_500) * NS_PER_MS;
         let after_ms = match plot {
             Moves | Queue => 100,
@@ -102,6 +110,7 @@ impl Knobs {
         Knobs {
             plot,
             masters,
+            has_fixed_slot: (0..masters).map(|master| master < fixed_at_least || rng.one_in(2)).collect(),
             slots,
             clients: if plot == Queue { 3 + rng.index(3) } else { 1 + rng.index(3) },
             workers: if plot == Queue { 1 } else { 1 + rng.index(3) },
@@ -110,6 +119,8 @@ impl Knobs {
             confirms: rng.one_in(3),
             asks: rng.one_in(2),
             announces: !rng.one_in(4),
+            reuses_addresses: rng.one_in(2),
+            refresh_interval_ns: rng.pick(&[0, 1_000]) * NS_PER_MS,
             chooses: rng.one_in(3),
             closes: rng.one_in(3),
             delay_ns: rng.spread(NS_PER_MS / 5, 3 * NS_PER_MS),

@@ -1,20 +1,23 @@
 //! The masters of the cluster and the connections to them. A master executes the requests for its own slots, and redirects
 //! the others.
 //!
-//! Only the few slots that have locks are modelled. The first master also has the last slot, and the others have no master.
+//! Only the few slots that have locks are modelled. Some masters have one more, which never moves. All other slots have no
+//! master.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use keyspace::Keyspace;
 use redlock::core::invalidation::Invalidation;
 use redlock::core::request::{Bytes, Reply, Request, ServerInfo};
-use redlock::core::router::{self, ServerAddress, Topology};
-use redlock::core::slot::{self, HASH_SLOTS, HashSlot};
+use redlock::core::router::{AddressSource, ServerAddress, Topology};
+use redlock::core::slot::{self, HashSlot};
 use redlock::core::time::NS_PER_MS;
 use redlock::redis::dialect::Dialect;
 
+use super::checks::is_dummy_write;
 use super::knobs::{Kind, SlotKnobs};
+use super::members::{Former, Member, address, foreign_master_address};
 use super::{Event, World};
 use crate::server;
 use crate::trace::{describe, short};
@@ -31,8 +34,8 @@ const TAIL_NS: u64 = 15 * NS_PER_MS;
 pub struct Master {
     /// Counts its processes.
     pub run: u32,
-    /// Counts its failovers, each of which changes its address.
-    pub address: u32,
+    /// What is at the addresses that it had before its failovers.
+    pub formers: Vec<Former>,
     pub is_promoted: bool,
     /// When its process has started, unless that was long before the schedule.
     pub started_ns: Option<u64>,
@@ -92,22 +95,6 @@ impl Slot {
     }
 }
 
-/// A master as others name it: its number and its address.
-pub type Member = (usize, u32);
-
-pub fn address((master, address): Member) -> ServerAddress {
-    ServerAddress { host: format!("10.0.{master}.{address}"), name: None, port: 6379 }
-}
-
-fn id_of((master, address): Member) -> String {
-    format!("{master}@{address}")
-}
-
-pub fn member_with_id(id: &str) -> Option<Member> {
-    let (master, address) = id.split_once('@')?;
-    master.parse().ok().zip(address.parse().ok())
-}
-
 /// A message to a server.
 #[derive(Debug)]
 pub enum Item {
@@ -126,7 +113,7 @@ pub enum Message {
     Reply(Request, Reply),
     Moved {
         slot: usize,
-        to: Member,
+        to: ServerAddress,
         handovers: u64,
     },
     Ask {
@@ -140,14 +127,16 @@ pub enum Message {
 }
 
 /// A connection: first in, first out in both directions, each message with its time of arrival.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Conn {
     pub client: usize,
     pub link: usize,
     pub master: usize,
-    /// The process that has accepted it. If that is no longer the master, it has become a replica.
-    pub run: u32,
-    pub address: u32,
+    /// The address that was dialled, and how the client has come by it.
+    pub server: Member,
+    pub source: AddressSource,
+    /// The process that has accepted it, if that was the master then.
+    pub run: Option<u32>,
     pub is_server_open: bool,
     pub to_server: VecDeque<(u64, Item)>,
     pub to_client: VecDeque<(u64, Message)>,
@@ -163,8 +152,24 @@ pub struct Conn {
 }
 
 impl Conn {
-    pub fn new(client: usize, link: usize, master: usize) -> Conn {
-        Conn { client, link, master, ..Conn::default() }
+    pub fn new(client: usize, link: usize, server: Member, source: AddressSource) -> Conn {
+        Conn {
+            client,
+            link,
+            master: server.0,
+            server,
+            source,
+            run: None,
+            is_server_open: false,
+            to_server: VecDeque::new(),
+            to_client: VecDeque::new(),
+            waits: None,
+            is_following: false,
+            is_refreshing: false,
+            denied_ns: [None; 4],
+            tracks_next: false,
+            watched: BTreeSet::new(),
+        }
     }
 }
 
@@ -190,6 +195,12 @@ impl World {
     pub(super) fn slot_of(&self, key: &[u8]) -> usize {
         let at = self.slots.iter().position(|its| its.number == slot::of(key));
         at.unwrap_or_else(|| panic!("{} is not in the slot of its lock", key.escape_ascii()))
+    }
+
+    /// The slot that a request is about. A dummy write is in its lock's slot only if the client knows of several masters.
+    pub(super) fn slot_for(&self, request: &Request) -> Option<usize> {
+        let is_modelled = |key: &[u8]| self.slots.iter().any(|its| its.number == slot::of(key));
+        key_of(request).filter(|key| !is_dummy_write(request) || is_modelled(key)).map(|key| self.slot_of(key))
     }
 
     pub(super) fn is_sound(&self, master: usize) -> bool {
@@ -231,7 +242,7 @@ impl World {
     /// Executes what has arrived on a connection.
     pub(super) fn serve(&mut self, conn: usize) {
         let hangs_until_ns = self.masters[self.conns[conn].master].hangs_until_ns;
-        if self.now < hangs_until_ns {
+        if self.now < hangs_until_ns && self.former(self.conns[conn].server).is_none() {
             return self.at(hangs_until_ns, Event::Serve(conn));
         }
         let now = self.now;
@@ -244,6 +255,7 @@ impl World {
                 Item::Hello => self.greet(conn),
                 _ if !self.conns[conn].is_server_open => {}
                 Item::Refresh => {
+                    self.maybe_reuse_address(self.conns[conn].server);
                     let topology = self.topology_for(conn);
                     self.answer(conn, Message::Topology(topology));
                 }
@@ -254,77 +266,45 @@ impl World {
 
     /// Whether the connection leads to the process that is the master now.
     pub(super) fn is_current(&self, conn: usize) -> bool {
-        self.conns[conn].run == self.masters[self.conns[conn].master].run
+        self.conns[conn].run == Some(self.masters[self.conns[conn].master].run)
     }
 
     fn greet(&mut self, conn: usize) {
-        let Conn { client, link, master, .. } = self.conns[conn];
-        if self.now < self.masters[master].down_until_ns {
+        let Conn { client, link, master, server, source, .. } = self.conns[conn];
+        let is_listening = match self.former(server) {
+            None => self.now >= self.masters[master].down_until_ns,
+            Some(Former::Dead) => false,
+            // The URL never leads to another cluster, even if its name was resolved just before the failover.
+            Some(Former::Foreign { .. }) if source == AddressSource::Url => false,
+            // A client deliberately believes an old id alone if a member has just named the server, or the URL has failed.
+            Some(Former::Foreign { has_old_id: true }) => source == AddressSource::RememberedMaster,
+            Some(Former::Replica | Former::Foreign { has_old_id: false }) => true,
+        };
+        if !is_listening {
             return self.answer(conn, Message::End);
         }
-        // The handshake kills the link's earlier connections.
+        // The handshake kills the link's earlier connections to this server.
         for earlier in 0..conn {
-            if (self.conns[earlier].client, self.conns[earlier].link) == (client, link) {
+            let its = &self.conns[earlier];
+            if (its.client, its.link, its.server) == (client, link, server) {
                 self.drop_at_server(earlier);
             }
         }
-        (self.conns[conn].is_server_open, self.conns[conn].run) = (true, self.masters[master].run);
-        self.conns[conn].address = self.masters[master].address;
-        let info = ServerInfo { is_previous_closed: true, ..self.info(master) };
+        self.conns[conn].is_server_open = true;
+        self.conns[conn].run = self.former(server).is_none().then_some(self.masters[master].run);
         let topology = self.topology_for(conn);
+        let info = ServerInfo { is_previous_closed: true, ..self.info(server, &topology) };
         self.answer(conn, Message::Welcome(Box::new(info), topology));
     }
 
-    pub(super) fn info(&self, master: usize) -> ServerInfo {
-        let Master { run, address, is_promoted, started_ns, .. } = self.masters[master];
-        ServerInfo {
-            run_id: format!("{master}.{run}"),
-            member_id: id_of((master, address)),
-            uptime_s: started_ns.map_or(86_400, |started_ns| (self.now - started_ns) / (1_000 * NS_PER_MS)),
-            time_us: self.time_us(),
-            promotion: if is_promoted { run.to_string() } else { String::new() },
-            can_track: true,
-            ..ServerInfo::default()
-        }
-    }
-
-    /// Which master has the slot, according to the master `asked`.
-    fn believed_master(&self, asked: usize, slot: usize) -> Member {
-        let Slot { master, former, circles_until_ns, rumoured_until_ns, .. } = self.slots[slot];
-        let is_outdated =
-            asked != former && self.now < if asked == master { circles_until_ns } else { rumoured_until_ns };
-        let believed = if is_outdated { former } else { master };
-        (believed, self.masters[believed].address)
-    }
-
-    /// What a server says about the cluster. It is a replica if its master has another address by now.
-    pub(super) fn topology_of(&self, myself: Member) -> Arc<Topology> {
-        let current = |master: usize| (master, self.masters[master].address);
-        let all = (0..self.masters.len()).map(current).chain([myself]);
-        let mut slots: BTreeMap<Member, Vec<HashSlot>> = all.map(|member| (member, Vec::new())).collect();
-        slots.entry(current(0)).or_default().push(HASH_SLOTS - 1);
-        for (at, slot) in self.slots.iter().enumerate() {
-            slots.entry(self.believed_master(myself.0, at)).or_default().push(slot.number);
-        }
-        let describe = |(member, slots): (Member, Vec<HashSlot>)| router::Member {
-            id: id_of(member),
-            master_id: id_of(current(member.0)),
-            address: Some(address(member)),
-            is_myself: member == myself,
-            slots: slots.into_iter().map(|slot| slot..=slot).collect(),
-            ..router::Member::default()
-        };
-        Arc::new(Topology::new(slots.into_iter().map(describe).collect()))
-    }
-
     fn topology_for(&mut self, conn: usize) -> Arc<Topology> {
-        let Conn { master, address, .. } = self.conns[conn];
+        let Conn { master, server, .. } = self.conns[conn];
         for slot in 0..self.slots.len() {
             if self.believed_master(master, slot).0 != master {
                 self.conns[conn].denied_ns[slot] = Some(self.now);
             }
         }
-        self.topology_of((master, address))
+        self.topology_of(server)
     }
 
     fn route(&mut self, conn: usize, request: Request, handovers: u64) {
@@ -336,12 +316,14 @@ impl World {
             self.conns[conn].waits = Some((until_ns, request, confirmed_ns <= timeout_ns));
             return self.at(until_ns, Event::Serve(conn));
         }
-        let Some(slot) = key_of(&request).map(|key| self.slot_of(key)) else {
+        let Some(slot) = self.slot_for(&request) else {
             return self.answer(conn, Message::Reply(request, Reply::Done));
         };
         let to = self.believed_master(master, slot);
         if to.0 != master || !self.is_current(conn) {
             self.conns[conn].denied_ns[slot] = Some(self.now);
+            let is_foreign = matches!(self.former(self.conns[conn].server), Some(Former::Foreign { .. }));
+            let to = if is_foreign { foreign_master_address() } else { address(to) };
             self.answer(conn, Message::Moved { slot, to, handovers });
         } else if let Some(to) = self.slots[slot].importer {
             self.answer(conn, Message::Ask { request, to });
@@ -360,7 +342,8 @@ impl World {
         let messages = if self.slots[slot].importer.unwrap_or(self.slots[slot].master) == to && self.is_sound(to) {
             let reply = self.execute(conn, slot, &request);
             self.slots[slot].data.take_read();
-            vec![Message::Reply(request, reply), Message::Importer(Box::new(self.info(to)))]
+            let info = self.info(self.current(to), &self.topology_of(self.current(to)));
+            vec![Message::Reply(request, reply), Message::Importer(Box::new(info))]
         } else {
             // The engine ends the connection, because the source may have executed the requests behind this one.
             tell!(self, "m{to} no longer imports s{slot}");

@@ -2,8 +2,8 @@
 //! slots move and masters fail.
 //!
 //! It shares the servers' commands and the runner with the first world. It leaves out what a single machine handles alone,
-//! such as wrong clocks and refusals. `host.rs` and `work.rs` implement the clients, `masters.rs` the servers, `changes.rs`
-//! the moves and faults, and `checks.rs` and `results.rs` the conditions that must hold.
+//! such as wrong clocks and refusals. `host.rs`, `dialer.rs` and `work.rs` implement the clients, `masters.rs` and `members.rs`
+//! the servers, `changes.rs` the moves and faults, and `checks.rs` and `results.rs` the conditions that must hold.
 //!
 //! [`Router`]: redlock::core::router::Router
 
@@ -24,9 +24,11 @@ mod changes;
 mod checks;
 mod client;
 mod cost;
+mod dialer;
 mod host;
 mod knobs;
 mod masters;
+mod members;
 mod results;
 mod work;
 

@@ -66,6 +66,7 @@ impl World {
             waits_until_ns,
             is_cancelled: false,
             has_met_release: false,
+            may_mistake_turn: false,
             ticket: None,
         };
         self.clients[client].pending.push(pending);
