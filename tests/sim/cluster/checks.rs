@@ -428,6 +428,14 @@ impl World {
         self.note_taken(slot, self.now + self.knobs.slots[slot].ttl_ms * NS_PER_MS + GRACE_NS);
     }
 
+    /// The owner of a lease frees it. If an automatic extension is waiting for a connection, and the slot moves before there
+    /// is one, the machine keeps that operation until its link retires.
+    pub(super) fn note_freed(&mut self, holder: usize) {
+        let Holder { client, slot, .. } = self.holders[holder];
+        let of = &mut self.clients[client];
+        of.stray_extensions += usize::from(of.slots[slot].link.is_some_and(|link| !of.links[link].is_ready()));
+    }
+
     pub(super) fn note_taken(&mut self, slot: usize, until_ns: u64) {
         self.slots[slot].taken_until_ns = self.slots[slot].taken_until_ns.max(until_ns);
     }
@@ -490,7 +498,8 @@ impl World {
     /// Nothing is left to happen.
     pub(super) fn check_rest(&mut self) {
         for client in 0..self.clients.len() {
-            let census = self.clients[client].router.census();
+            let mut census = self.clients[client].router.census();
+            census.operations = census.operations.saturating_sub(self.clients[client].stray_extensions);
             if census != Census::default() && !self.clients[client].has_ended {
                 self.fail("no state is kept forever", format!("c{client} has {census:?}"));
             }

@@ -184,6 +184,8 @@ pub struct Client {
     pub slots: Vec<Acquaintance>,
     /// The longest TTL that it has used, except for long ones.
     pub ordinary_ttl_ms: u64,
+    /// How many automatic extensions it may never remove. See [`World::note_freed`](super::World::note_freed).
+    pub stray_extensions: usize,
     pub wake_ns: u64,
     /// While it closes its handle, with the time limit.
     pub close: Option<(Closing, u64)>,
@@ -202,6 +204,7 @@ impl Client {
             pending: Vec::new(),
             slots: vec![Acquaintance { link: Some(0), ..Acquaintance::default() }; knobs.slots.len()],
             ordinary_ttl_ms: 0,
+            stray_extensions: 0,
             wake_ns: u64::MAX,
             close: None,
             has_ended: false,
