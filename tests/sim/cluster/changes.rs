@@ -4,7 +4,7 @@ use keyspace::{Keyspace, Value};
 use redlock::core::request::Bytes;
 use redlock::core::time::NS_PER_MS;
 
-use super::knobs::{Kind, Plot};
+use super::knobs::{Kind, Scenario};
 use super::members::{Former, Member};
 use super::{Event, World};
 use crate::world::tell;
@@ -16,7 +16,7 @@ pub const FAULT_MAX_NS: u64 = 1_500 * NS_PER_MS;
 const SHORT_CIRCLE_NS: u64 = 40 * NS_PER_MS;
 
 /// How far a clock that was wrong for a moment has advanced a fencing counter.
-const LEAP_US: u64 = 800_000;
+const COUNTER_JUMP_US: u64 = 800_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
@@ -36,12 +36,12 @@ pub enum Change {
 
 impl World {
     pub(super) fn plan_changes(&mut self) {
-        let faults = if self.knobs.plot == Plot::Faults { self.rng.between(1, 3) } else { 0 };
-        let circles = u64::from(self.knobs.plot == Plot::Circle);
+        let faults = if self.knobs.scenario == Scenario::Faults { self.rng.between(1, 3) } else { 0 };
+        let circles = u64::from(self.knobs.scenario == Scenario::Circle);
         let kinds: [fn(usize) -> Change; 3] = [Change::Move, Change::Fault, Change::Circle];
         for (count, change) in [self.knobs.moves, faults, circles].into_iter().zip(kinds) {
             for _ in 0..count {
-                let (at, slot) = (self.rng.below(self.knobs.stormy_ns), self.rng.index(self.slots.len()));
+                let (at, slot) = (self.rng.below(self.knobs.changes_until_ns), self.rng.index(self.slots.len()));
                 self.at(at, Event::Change(change(slot)));
             }
         }
@@ -52,22 +52,23 @@ impl World {
             Change::Move(slot) => self.begin_move(slot),
             Change::EndMigration(slot) => self.end_migration(slot),
             Change::Circle(slot) => self.begin_circle(slot),
-            Change::Fault(slot) => self.strike(slot),
+            Change::Fault(slot) => self.begin_fault(slot),
             Change::Failover(master) => self.fail_over(master),
             Change::ReuseAddress(server) => self.reuse_address(server),
         }
     }
 
-    fn other_sound_master(&mut self, master: usize) -> Option<usize> {
-        let others: Vec<_> = (0..self.masters.len()).filter(|&other| other != master && self.is_sound(other)).collect();
+    fn other_healthy_master(&mut self, master: usize) -> Option<usize> {
+        let others: Vec<_> =
+            (0..self.masters.len()).filter(|&other| other != master && self.is_healthy(other)).collect();
         (!others.is_empty()).then(|| self.rng.pick(&others))
     }
 
     /// Chooses the next master of a slot, unless the slot cannot move now.
     fn destination(&mut self, slot: usize) -> Option<usize> {
         let its = &self.slots[slot];
-        let is_settled = its.importer.is_none() && self.now >= its.circles_until_ns && self.is_sound(its.master);
-        self.other_sound_master(its.master).filter(|_| is_settled)
+        let is_settled = its.importer.is_none() && self.now >= its.circles_until_ns && self.is_healthy(its.master);
+        self.other_healthy_master(its.master).filter(|_| is_settled)
     }
 
     fn begin_move(&mut self, slot: usize) {
@@ -114,10 +115,10 @@ impl World {
 
     fn assign(&mut self, slot: usize, to: usize, circle_ns: u64) {
         tell!(self, "s{slot} moves to m{to}, which knows that after {} ms", circle_ns / NS_PER_MS);
-        let rumour_ns = self.rng.below(100 * NS_PER_MS);
+        let outdated_ns = self.rng.below(100 * NS_PER_MS);
         let its = &mut self.slots[slot];
         (its.former, its.master, its.visited) = (its.master, to, its.visited | 1 << to);
-        (its.circles_until_ns, its.rumoured_until_ns) = (self.now + circle_ns, self.now + rumour_ns);
+        (its.circles_until_ns, its.outdated_until_ns) = (self.now + circle_ns, self.now + outdated_ns);
         its.moved_ns = self.now;
         self.summary.moves += 1;
     }
@@ -129,14 +130,14 @@ impl World {
     /// Whether a master has no part in a migration. No master fails until all clients know of several.
     fn may_fail(&self, master: usize) -> bool {
         let migrates = |to: usize, from: usize| master == to || master == from;
-        self.is_sound(master)
+        self.is_healthy(master)
             && !self.slots.iter().any(|slot| slot.importer.is_some_and(|to| migrates(to, slot.master)))
             && self.clients.iter().all(|client| client.router.is_cluster() || client.has_ended)
     }
 
-    fn strike(&mut self, slot: usize) {
+    fn begin_fault(&mut self, slot: usize) {
         let master = self.slots[slot].master;
-        if self.now > self.knobs.stormy_ns || !self.may_fail(master) {
+        if self.now > self.knobs.changes_until_ns || !self.may_fail(master) {
             return;
         }
         self.summary.faults += 1;
@@ -167,11 +168,11 @@ impl World {
                 return self.at(at, Event::Change(Change::Failover(master)));
             }
         }
-        self.plan_departures(master, until_ns);
+        self.plan_moves_from(master, until_ns);
     }
 
     /// Slots often leave a master right after a fault, before its clients have connected again.
-    fn plan_departures(&mut self, master: usize, from_ns: u64) {
+    fn plan_moves_from(&mut self, master: usize, from_ns: u64) {
         for slot in self.slots_of(master) {
             if !self.rng.one_in(3) {
                 let at = from_ns + self.rng.spread(NS_PER_MS / 10, 200 * NS_PER_MS);
@@ -181,14 +182,14 @@ impl World {
     }
 
     fn advance_counter(&mut self, slot: usize) {
-        tell!(self, "the fencing counter of s{slot} leaps ahead");
+        tell!(self, "the fencing counter of s{slot} jumps ahead");
         let (key, time_us) = ([b"{", &*self.slots[slot].names[0], b"}:redlock-fence"].concat(), self.time_us());
         let data = &mut self.slots[slot].data;
         let counter = match data.get(&key).map(|entry| &entry.value) {
             Some(Value::Text(text)) => String::from_utf8_lossy(text).parse().expect("a counter"),
             _ => 0,
         };
-        data.put(&key, (time_us + LEAP_US).max(counter).to_string().as_bytes(), u64::MAX);
+        data.put(&key, (time_us + COUNTER_JUMP_US).max(counter).to_string().as_bytes(), u64::MAX);
     }
 
     fn drop_connections(&mut self, master: usize) {
@@ -207,7 +208,7 @@ impl World {
         (its.run, its.is_promoted, its.down_until_ns, its.started_ns) = (its.run + 1, false, until_ns, Some(until_ns));
         for slot in self.slots_of(master) {
             self.replace_data(slot, Keyspace::default(), true);
-            if let Some(to) = self.other_sound_master(master).filter(|_| self.rng.one_in(3)) {
+            if let Some(to) = self.other_healthy_master(master).filter(|_| self.rng.one_in(3)) {
                 self.assign(slot, to, 0);
             }
         }
@@ -233,7 +234,7 @@ impl World {
             let data = std::mem::take(&mut self.slots[slot].replica);
             self.replace_data(slot, data, !self.knobs.confirms);
         }
-        self.plan_departures(master, until_ns);
+        self.plan_moves_from(master, until_ns);
     }
 
     /// A replica joins the other cluster with its id and its connections. A dead server is replaced, or comes back there.

@@ -11,7 +11,7 @@ use redlock::core::time::NS_PER_MS;
 
 use super::changes::FAULT_MAX_NS;
 use super::client::{Asked, Link, Pending};
-use super::knobs::{Kind, Plot};
+use super::knobs::{Kind, Scenario};
 use super::masters::Conn;
 use super::members::{is_foreign, member_at};
 use super::work::MIN_HOLD_MS;
@@ -58,7 +58,7 @@ pub struct Holder {
 
 /// What has become of one token or ticket in one slot.
 #[derive(Debug, Clone, Default)]
-pub struct Fate {
+pub struct TokenHistory {
     /// Until when its key may exist, unless something has gone wrong.
     pub wanted_until_ns: u64,
     /// When a server last granted a lock to it.
@@ -91,8 +91,8 @@ impl World {
     }
 
     /// Whether anything but ordinary moves has happened to the slot.
-    pub(super) fn is_troubled(&self, slot: usize) -> bool {
-        self.has_met_fault(slot) || self.slots[slot].long_circle_ns.is_some() || self.slots[slot].has_outrun_client
+    pub(super) fn is_disrupted(&self, slot: usize) -> bool {
+        self.has_met_fault(slot) || self.slots[slot].long_circle_ns.is_some() || self.slots[slot].has_moved_too_fast
     }
 
     /// Whether the slot has lost writes since this time. No check expects a lock to survive that.
@@ -100,7 +100,7 @@ impl World {
         self.slots[slot].lost_ns >= Some(since_ns)
     }
 
-    fn is_robbed(&self, holder: &Holder) -> bool {
+    fn may_have_lost_key(&self, holder: &Holder) -> bool {
         self.has_lost_since(holder.slot, holder.granted_ns)
     }
 
@@ -126,21 +126,21 @@ impl World {
     pub(super) fn note_new_process(&mut self, slot: usize, is_loss: bool) {
         if is_loss {
             self.slots[slot].lost_ns = Some(self.now);
-            self.tokens_in(slot).into_iter().for_each(|token| self.fate(slot, token).may_stay = true);
+            self.tokens_in(slot).into_iter().for_each(|token| self.history(slot, token).may_stay = true);
         }
         let (master, max_ttl_ms) = (self.slots[slot].master, self.knobs.config().max_ttl_ms);
         for of in &mut self.clients {
             let known = &mut of.slots[slot];
             let is_with_master =
                 |link: &Link| link.met == Some(master) && link.last_address.is_some_and(|(its, _)| its == master);
-            let is_witness = known.link.is_some_and(|link| is_with_master(&of.links[link]));
+            let must_notice = known.link.is_some_and(|link| is_with_master(&of.links[link]));
             let long_ttl_ms = if self.knobs.slots[slot].kind == Kind::Multi { 0 } else { known.long_ttl_ms };
             let until_ns = match self.knobs.guard {
                 RestartGuard::Auto if is_loss => known.sighted_until_ns,
                 RestartGuard::Auto | RestartGuard::Off => 0,
                 _ => self.now + max_ttl_ms.unwrap_or(of.ordinary_ttl_ms.max(long_ttl_ms)) * NS_PER_MS,
             };
-            if is_witness {
+            if must_notice {
                 known.guarded_ns = Some((self.now, until_ns));
             }
         }
@@ -148,18 +148,18 @@ impl World {
 
     /// Records the slots that have changed machines. Unless `is_current`, a process has caused that which is no longer a
     /// master, so that the client may never learn of its successor.
-    pub(super) fn note_handovers(&mut self, client: usize, is_current: bool) {
+    pub(super) fn note_link_changes(&mut self, client: usize, is_current: bool) {
         for slot in 0..self.slots.len() {
             let of = &mut self.clients[client];
             let (link, known) = (of.router.owner(self.slots[slot].number), &mut of.slots[slot]);
             if link == known.link {
                 continue;
             }
-            (known.link, known.handovers) = (link, known.handovers + 1);
+            (known.link, known.link_changes) = (link, known.link_changes + 1);
             known.guarded_ns.take_if(|_| !is_current);
             known.pauses += u32::from(link.is_none());
             let its = &mut self.slots[slot];
-            its.has_outrun_client |= known.pauses > PAUSES_MAX && self.now < its.moved_ns + GRACE_NS / 2;
+            its.has_moved_too_fast |= known.pauses > PAUSES_MAX && self.now < its.moved_ns + GRACE_NS / 2;
             tell!(self, "c{client} gives s{slot} to link {link:?}");
             for holder in self.holders.iter_mut().filter(|holder| (holder.client, holder.slot) == (client, slot)) {
                 holder.moved_ns = Some(self.now);
@@ -215,11 +215,11 @@ impl World {
         }
     }
 
-    /// The router has handled a MOVED for a request that it had sent after `handovers` moves of the slot.
-    pub(super) fn check_redirection(&mut self, client: usize, slot: usize, handovers: u64) {
+    /// The router has handled a MOVED for a request that it had sent after `link_changes` moves of the slot.
+    pub(super) fn check_redirection(&mut self, client: usize, slot: usize, link_changes: u64) {
         let (its, of) = (&self.slots[slot], &mut self.clients[client]);
         let known = &mut of.slots[slot];
-        if handovers != known.handovers && of.router.owner(its.number) != known.link {
+        if link_changes != known.link_changes && of.router.owner(its.number) != known.link {
             // The master may have the slot again, and execute the requests that were sent since.
             return self.fail("an old MOVED is ignored", format!("c{client} moves s{slot} because of one"));
         }
@@ -236,8 +236,9 @@ impl World {
     pub(super) fn note_request(&mut self, client: usize, slot: usize, request: &Request) {
         let Request::Enqueue { ticket, .. } = request else { return };
         let ticket = TokenId::of(ticket);
-        *self.fate(slot, ticket) = Fate { wanted_until_ns: u64::MAX, is_ticket: true, ..Fate::default() };
-        if self.knobs.plot == Plot::Queue && !self.is_troubled(slot) {
+        *self.history(slot, ticket) =
+            TokenHistory { wanted_until_ns: u64::MAX, is_ticket: true, ..TokenHistory::default() };
+        if self.knobs.scenario == Scenario::Queue && !self.is_disrupted(slot) {
             let lock = self.clients[client].pending.iter_mut().find(|it| matches!(it.asked, Asked::Lock { .. }));
             if lock.is_some_and(|lock| lock.ticket.get_or_insert((ticket, None)).0 != ticket) {
                 self.fail("a waiter keeps its place", format!("c{client} takes another ticket, {}", named(ticket)));
@@ -256,25 +257,25 @@ impl World {
         let (now, is_done) = (self.now, matches!(reply, Reply::Done | Reply::Fenced { .. }));
         match request {
             Request::Grant { token, how: How::Lock, .. } if is_done => {
-                let fate = self.fate(slot, TokenId::of(token));
+                let history = self.history(slot, TokenId::of(token));
                 if !is_dummy_write(request) {
-                    fate.granted_ns = now;
+                    history.granted_ns = now;
                 }
-                fate.wanted_until_ns = fate.wanted_until_ns.max(now + GRACE_NS);
+                history.wanted_until_ns = history.wanted_until_ns.max(now + GRACE_NS);
             }
             Request::Grant { token, how: How::Renew, ttl_ms, .. } => {
                 let token = TokenId::of(token);
                 self.holders.iter_mut().filter(|holder| holder.token == token).for_each(|it| it.moved_ns = None);
                 // Like another client's release, the owner's own may have come first, through another master.
                 let is_released = || self.holders.iter().any(|holder| holder.token == token && holder.is_let_go);
-                if self.is_overtaken(conn, slot) && is_released() || self.fate(slot, token).is_released_by_other {
-                    self.fate(slot, token).may_stay = true;
+                if self.is_overtaken(conn, slot) && is_released() || self.history(slot, token).is_released_by_other {
+                    self.history(slot, token).may_stay = true;
                     self.note_taken(slot, now + ttl_ms * NS_PER_MS);
                 }
             }
             Request::Release { token, .. } if is_done => {
                 let is_late = self.conns[conn].denied_ns[slot].is_some_and(|denied_ns| now < denied_ns + GRACE_NS / 4);
-                self.fate(slot, TokenId::of(token)).is_released_twice |= is_late;
+                self.history(slot, TokenId::of(token)).is_released_twice |= is_late;
                 self.check_keys(slot);
             }
             Request::Enqueue { ticket, .. } => {
@@ -284,7 +285,7 @@ impl World {
                     since_ns.get_or_insert(now);
                 }
                 // The waiter may have left the queue on the other master by now, and then this place stays until it expires.
-                self.fate(slot, TokenId::of(ticket)).may_stay |= self.is_overtaken(conn, slot);
+                self.history(slot, TokenId::of(ticket)).may_stay |= self.is_overtaken(conn, slot);
             }
             _ => {}
         }
@@ -324,9 +325,9 @@ impl World {
     ) -> usize {
         let Asked::Lock { claim, extends_itself, .. } = &call.asked else { panic!("a lease answers {call:?}") };
         let (slot, token) = (call.slot, TokenId::of(token));
-        let fate = self.fate(slot, token);
-        fate.wanted_until_ns = u64::MAX;
-        let granted_ns = fate.granted_ns;
+        let history = self.history(slot, token);
+        history.wanted_until_ns = u64::MAX;
+        let granted_ns = history.granted_ns;
         self.holders.push(Holder {
             client,
             slot,
@@ -351,7 +352,7 @@ impl World {
         let is_rival = |old: &&Holder| {
             let until_ns = if old.is_let_go { old.rests_until_ns } else { old.until_ns };
             let conflicts = old.claim.overlaps(&new.claim) && !(old.claim.is_shared() && new.claim.is_shared());
-            self.now < until_ns && conflicts && !self.is_robbed(old) && !self.is_robbed(&new)
+            self.now < until_ns && conflicts && !self.may_have_lost_key(old) && !self.may_have_lost_key(&new)
         };
         let rivals: Vec<_> = self.holders[..holder].iter().filter(is_rival).map(|old| named(old.token)).collect();
         if rivals.len() >= usize::from(new.claim.limit()).max(1) {
@@ -361,7 +362,7 @@ impl World {
         if guarded_ns.is_some_and(|(since_ns, until_ns)| new.granted_ns > since_ns && self.now < until_ns) {
             self.fail("the restart guard follows its slot", format!("{token} gets its lock during {guarded_ns:?}"));
         }
-        if let Some((_, Some(since_ns))) = call.ticket.filter(|_| !self.is_troubled(slot) && !call.may_mistake_turn)
+        if let Some((_, Some(since_ns))) = call.ticket.filter(|_| !self.is_disrupted(slot) && !call.may_mistake_turn)
             && self.now < since_ns + STANDSTILL_NS
         {
             let mut places = self.clients.iter().flat_map(|of| &of.pending).filter_map(|other| other.ticket);
@@ -376,7 +377,7 @@ impl World {
     /// A client's own tokens grow even if the slot loses its counter.
     fn check_fence(&mut self, new: &Holder, fence: u64) {
         let mut highest = std::mem::replace(&mut self.clients[new.client].slots[new.slot].fence, fence);
-        if !self.is_robbed(new) {
+        if !self.may_have_lost_key(new) {
             let (last, granted_ns) = std::mem::replace(&mut self.slots[new.slot].fence, (fence, new.granted_ns));
             highest = highest.max(if self.has_lost_since(new.slot, granted_ns) { 0 } else { last });
         }
@@ -389,7 +390,7 @@ impl World {
         tell!(self, "c{client} sees {lease:?}: {view:?}");
         let found = self.holders.iter().rposition(|its| (its.client, its.lease) == (client, lease));
         let Some(holder) = found.filter(|&holder| !self.holders[holder].is_let_go) else { return };
-        let is_troubled = self.is_troubled(self.holders[holder].slot);
+        let is_disrupted = self.is_disrupted(self.holders[holder].slot);
         let its = &mut self.holders[holder];
         let token = named(its.token);
         if view.state == LeaseState::Held {
@@ -399,7 +400,7 @@ impl World {
             }
         } else if !std::mem::replace(&mut its.is_lost, true) {
             self.summary.lost += 1;
-            if self.now < its.until_ns && !is_troubled {
+            if self.now < its.until_ns && !is_disrupted {
                 self.fail("a move loses no lease", format!("{token} ends before its deadline"));
             }
         }
@@ -410,8 +411,8 @@ impl World {
         let (now, its) = (self.now, &mut self.holders[holder]);
         its.is_let_go = true;
         let Holder { client, slot, token, rests_until_ns, .. } = *its;
-        let fate = self.fate(slot, token);
-        (fate.wanted_until_ns, fate.is_released_by_other) = (now + GRACE_NS, releaser != client);
+        let history = self.history(slot, token);
+        (history.wanted_until_ns, history.is_released_by_other) = (now + GRACE_NS, releaser != client);
         let of = &mut self.clients[client];
         of.slots[slot].blocks_until_ns = now + GRACE_NS;
         of.pending.iter_mut().filter(|call| call.slot == slot).for_each(|call| call.has_met_release = true);
@@ -443,7 +444,7 @@ impl World {
     fn check_keys(&mut self, slot: usize) {
         let tokens = self.tokens_in(slot);
         let counts = |its: &&Holder| its.slot == slot && !its.is_let_go && self.now < its.until_ns;
-        let lacks_key = |its: &&Holder| !self.is_robbed(its) && !tokens.contains(&its.token);
+        let lacks_key = |its: &&Holder| !self.may_have_lost_key(its) && !tokens.contains(&its.token);
         if let Some(holder) = self.holders.iter().filter(counts).find(lacks_key) {
             self.fail("a key backs every valid lease", format!("{} has none", named(holder.token)));
         }
@@ -462,7 +463,7 @@ impl World {
         }
         for holder in 0..self.holders.len() {
             let its = &self.holders[holder];
-            if its.is_let_go || its.is_freed || self.is_troubled(its.slot) {
+            if its.is_let_go || its.is_freed || self.is_disrupted(its.slot) {
                 continue;
             }
             // A host runs no timers for a client without calls, unless it is told of such leases.
@@ -479,18 +480,19 @@ impl World {
     }
 
     fn check_leftover(&mut self, slot: usize, token: TokenId) {
-        let fate = self.fate(slot, token).clone();
-        let mut until_ns = fate.wanted_until_ns;
+        let history = self.history(slot, token).clone();
+        let mut until_ns = history.wanted_until_ns;
         // A client that closes its handle does not wait until it has left the queues.
         let has_ended = self.clients[token.client].has_ended;
-        let mut is_excused = fate.may_stay || fate.is_ticket && has_ended;
-        if self.is_troubled(slot) {
-            is_excused |= fate.is_chosen || fate.is_ticket || fate.is_extended_by_other || has_ended;
-            let calm_ns = (self.knobs.stormy_ns + FAULT_MAX_NS).max(self.slots[slot].circles_until_ns);
-            until_ns = until_ns.max(calm_ns + RECOVERY_NS);
+        let mut is_excused = history.may_stay || history.is_ticket && has_ended;
+        if self.is_disrupted(slot) {
+            is_excused |= history.is_chosen || history.is_ticket || history.is_extended_by_other || has_ended;
+            let faults_end_ns = (self.knobs.changes_until_ns + FAULT_MAX_NS).max(self.slots[slot].circles_until_ns);
+            until_ns = until_ns.max(faults_end_ns + RECOVERY_NS);
         }
         if self.now > until_ns && !is_excused {
-            let invariant = if fate.is_ticket { "a waiter leaves its queue" } else { "no released lock stays taken" };
+            let invariant =
+                if history.is_ticket { "a waiter leaves its queue" } else { "no released lock stays taken" };
             self.fail(invariant, format!("{} still has a key in s{slot}", named(token)));
         }
     }

@@ -154,10 +154,10 @@ pub struct Worker {
 
 /// What the checks know of one client and one slot.
 #[derive(Debug, Clone, Default)]
-pub struct Acquaintance {
+pub struct ClientSlot {
     /// The link to which the router sends the slot's requests, and how often that has changed.
     pub link: Option<LinkId>,
-    pub handovers: u64,
+    pub link_changes: u64,
     /// How often the slot has paused since its last reply.
     pub pauses: u32,
     /// The longest TTL that the client has used for the first name, if that is a long one.
@@ -181,7 +181,7 @@ pub struct Client {
     pub links: Vec<Link>,
     pub workers: Vec<Worker>,
     pub pending: Vec<Pending>,
-    pub slots: Vec<Acquaintance>,
+    pub slots: Vec<ClientSlot>,
     /// The longest TTL that it has used, except for long ones.
     pub ordinary_ttl_ms: u64,
     /// How many automatic extensions it may never remove. See [`World::note_freed`](super::World::note_freed).
@@ -202,7 +202,7 @@ impl Client {
             links: vec![Link::default()],
             workers: vec![Worker::default(); knobs.workers],
             pending: Vec::new(),
-            slots: vec![Acquaintance { link: Some(0), ..Acquaintance::default() }; knobs.slots.len()],
+            slots: vec![ClientSlot { link: Some(0), ..ClientSlot::default() }; knobs.slots.len()],
             ordinary_ttl_ms: 0,
             stray_extensions: 0,
             wake_ns: u64::MAX,

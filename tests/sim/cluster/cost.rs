@@ -15,7 +15,7 @@ use crate::rng::{Chance, Rng};
 const LEASES_IN_SLOT: usize = 10;
 
 /// The masters grant all that they are asked. Returns the number of requests.
-fn oblige(router: &mut Router, cx: &mut Context<'_>) -> usize {
+fn grant_all(router: &mut Router, cx: &mut Context<'_>) -> usize {
     let mut requests = 0;
     while let Some(emitted) = router.poll_output() {
         if let Action::Send { first, .. } = emitted.action() {
@@ -49,14 +49,14 @@ fn quickest_move(others: usize) -> Duration {
             fence: false,
         };
         router.submit(cx, Call::Lock(params));
-        oblige(&mut router, cx);
+        grant_all(&mut router, cx);
     }
     assert_eq!(router.census().leases, LEASES_IN_SLOT + others);
     let there_and_back = |_| {
         let began = Instant::now();
         for (from, to) in [(0, 1), (1, 0)] {
             router.move_slots(cx, from, to, &[slot::of(b"moves")], true);
-            assert_eq!(oblige(&mut router, cx), LEASES_IN_SLOT, "each lease of the slot is renewed");
+            assert_eq!(grant_all(&mut router, cx), LEASES_IN_SLOT, "each lease of the slot is renewed");
         }
         began.elapsed()
     };

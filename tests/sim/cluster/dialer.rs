@@ -216,7 +216,7 @@ impl World {
             LinkStep::Keep
         };
         // A replica's answer shows the failover. That of a process which has ended since does not.
-        self.note_handovers(client, info.is_replica || self.is_current(conn));
+        self.note_link_changes(client, info.is_replica || self.is_current(conn));
         self.take_step(client, link, step);
     }
 }

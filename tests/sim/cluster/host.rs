@@ -40,7 +40,7 @@ impl World {
 
     /// Performs the router's outputs, and schedules its next deadline.
     pub(super) fn settle(&mut self, client: usize) {
-        self.note_handovers(client, true);
+        self.note_link_changes(client, true);
         while let Some(emitted) = self.clients[client].router.poll_output() {
             match emitted.action() {
                 Action::Send { first, nodes, request } => {
@@ -93,8 +93,8 @@ impl World {
             return self.fail("a request stays in its slot", format!("c{client} sends {}", describe(&request)));
         }
         slot.into_iter().for_each(|slot| self.note_request(client, slot, &request));
-        let handovers = slot.map_or(0, |slot| self.clients[client].slots[slot].handovers);
-        self.transmit(conn, Item::Request(request, handovers));
+        let link_changes = slot.map_or(0, |slot| self.clients[client].slots[slot].link_changes);
+        self.transmit(conn, Item::Request(request, link_changes));
     }
 
     pub(super) fn read(&mut self, conn: usize) {
@@ -130,7 +130,7 @@ impl World {
                 self.note_reply(client, &request, &reply);
                 self.handle(client, Input::Reply { node: link, reply });
             }
-            Message::Moved { slot, to, handovers } => self.redirected(conn, slot, to, handovers),
+            Message::Moved { slot, to, link_changes } => self.redirected(conn, slot, to, link_changes),
             Message::Ask { .. } => unreachable!("it stays in line until the importer has answered"),
             Message::Importer(info) => self.handle(client, Input::Aside { node: link, info: *info }),
             Message::Push(push) => {
@@ -153,11 +153,11 @@ impl World {
         // A client cannot tell a failover from a move if the next master has a link already.
         let has_added_link = with_master(&self.clients[client].links) > links_before;
         let is_from_replica = topology.myself().is_some_and(|myself| myself.id != myself.master_id);
-        self.note_handovers(client, self.is_current(conn) || has_added_link && is_from_replica);
+        self.note_link_changes(client, self.is_current(conn) || has_added_link && is_from_replica);
         self.take_step(client, link, step);
     }
 
-    fn redirected(&mut self, conn: usize, slot: usize, named: ServerAddress, handovers: u64) {
+    fn redirected(&mut self, conn: usize, slot: usize, named: ServerAddress, link_changes: u64) {
         let Conn { client, link, master, .. } = self.conns[conn];
         tell!(self, "c{client} <- m{master} MOVED s{slot} {}", named.host);
         self.clients[client].links[link].redial.was_of_use();
@@ -166,8 +166,8 @@ impl World {
         let reply = Reply::Refused(Fault::new(FaultKind::Refused, text.clone()).because(Cause::Moved));
         let redirect = Redirect { moved: Some((number, named)), text };
         let step = self.decide(client, |router, cx, links| router.on_redirect(cx, links, link, redirect, reply));
-        self.check_redirection(client, slot, handovers);
-        self.note_handovers(client, self.is_current(conn));
+        self.check_redirection(client, slot, link_changes);
+        self.note_link_changes(client, self.is_current(conn));
         self.take_step(client, link, step);
     }
 

@@ -13,7 +13,7 @@ pub const SHORT_TTL_MS: u64 = 1_000;
 
 /// What happens besides the moves of slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Plot {
+pub enum Scenario {
     /// Nothing.
     Moves,
     /// All clients wait for one lock, without a limit.
@@ -48,7 +48,7 @@ pub struct SlotKnobs {
 
 #[derive(Debug, Clone)]
 pub struct Knobs {
-    pub plot: Plot,
+    pub scenario: Scenario,
     /// Some may have no slots at first.
     pub masters: usize,
     /// For each master, whether it has a slot without locks, which never moves. The others can lose their last slot.
@@ -72,7 +72,7 @@ pub struct Knobs {
     pub chooses: bool,
     pub closes: bool,
     /// Threads often hold a lock for longer than its TTL.
-    pub lingers: bool,
+    pub holds_long: bool,
     /// The usual time of a message, and how many messages take much longer.
     pub delay_ns: u64,
     pub tail_one_in: u64,
@@ -80,7 +80,7 @@ pub struct Knobs {
     pub pause_ns: u64,
     pub moves: u64,
     /// Moves and faults begin only until then.
-    pub stormy_ns: u64,
+    pub changes_until_ns: u64,
     /// Locks are requested only until then.
     pub busy_ns: u64,
 }
@@ -88,11 +88,11 @@ pub struct Knobs {
 impl Knobs {
     pub fn new(rng: &mut Rng) -> Knobs {
         use Kind::{Fenced, MinHold, Multi, Odd, Plain, ReadWrite, Semaphore};
-        use Plot::{Circle, Faults, Moves, Queue};
-        let plot = rng.pick(&[Moves, Moves, Moves, Queue, Faults, Faults, Faults, Circle]);
+        use Scenario::{Circle, Faults, Moves, Queue};
+        let scenario = rng.pick(&[Moves, Moves, Moves, Queue, Faults, Faults, Faults, Circle]);
         let masters = 2 + rng.index(3);
         let kinds = [Plain, Fenced, Plain, Fenced, Odd, ReadWrite, Semaphore, Multi, MinHold];
-        let (kinds, slots) = if plot == Queue { (&kinds[..2], 1) } else { (&kinds[..], 1 + rng.index(4)) };
+        let (kinds, slots) = if scenario == Queue { (&kinds[..2], 1) } else { (&kinds[..], 1 + rng.index(4)) };
         let slot = |_| SlotKnobs {
             kind: rng.pick(kinds),
             ttl_ms: rng.pick(&[SHORT_TTL_MS, 2_500, 10_000]),
@@ -101,19 +101,19 @@ impl Knobs {
         let slots: Vec<SlotKnobs> = (0..slots).map(slot).collect();
         // A client that knows of one master tries to queue for an odd name, and simulated servers have no CROSSSLOT.
         let fixed_at_least = if slots.iter().any(|slot| slot.kind == Kind::Odd) { 2 } else { 1 };
-        let stormy_ns = rng.between(300, 1_500) * NS_PER_MS;
-        let after_ms = match plot {
+        let changes_until_ns = rng.between(300, 1_500) * NS_PER_MS;
+        let after_ms = match scenario {
             Moves | Queue => 100,
             Faults => 2_500,
             Circle => 4_000,
         };
         Knobs {
-            plot,
+            scenario,
             masters,
             has_fixed_slot: (0..masters).map(|master| master < fixed_at_least || rng.one_in(2)).collect(),
             slots,
-            clients: if plot == Queue { 3 + rng.index(3) } else { 1 + rng.index(3) },
-            workers: if plot == Queue { 1 } else { 1 + rng.index(3) },
+            clients: if scenario == Queue { 3 + rng.index(3) } else { 1 + rng.index(3) },
+            workers: if scenario == Queue { 1 } else { 1 + rng.index(3) },
             guard: rng.pick(&[RestartGuard::Auto, RestartGuard::Auto, RestartGuard::Seen, RestartGuard::Strict]),
             patience: rng.pick(&[Patience::Full, Patience::Full, Patience::None]),
             confirms: rng.one_in(3),
@@ -127,9 +127,9 @@ impl Knobs {
             tail_one_in: rng.pick(&[0, 10, 50]),
             pause_ns: rng.pick(&[20, 100, 600]) * NS_PER_MS,
             moves: rng.spread(2, 40),
-            stormy_ns,
-            lingers: plot != Queue && rng.one_in(4),
-            busy_ns: stormy_ns + after_ms * NS_PER_MS,
+            changes_until_ns,
+            holds_long: scenario != Queue && rng.one_in(4),
+            busy_ns: changes_until_ns + after_ms * NS_PER_MS,
         }
     }
 

@@ -66,11 +66,11 @@ pub struct Slot {
     /// Until then, the master does not know that it has the slot, and sends clients back to the former one.
     pub circles_until_ns: u64,
     /// Until then, the masters that had no part in the move name the former one.
-    pub rumoured_until_ns: u64,
+    pub outdated_until_ns: u64,
     /// When a circle began that lasts for so long that calls fail.
     pub long_circle_ns: Option<u64>,
     /// It has moved on so often, and so fast, that a client took it for a circle.
-    pub has_outrun_client: bool,
+    pub has_moved_too_fast: bool,
     pub moved_ns: u64,
     /// The masters that have had it or its keys, as bits.
     pub visited: u8,
@@ -114,7 +114,7 @@ pub enum Message {
     Moved {
         slot: usize,
         to: ServerAddress,
-        handovers: u64,
+        link_changes: u64,
     },
     Ask {
         request: Request,
@@ -203,7 +203,7 @@ impl World {
         key_of(request).filter(|key| !is_dummy_write(request) || is_modelled(key)).map(|key| self.slot_of(key))
     }
 
-    pub(super) fn is_sound(&self, master: usize) -> bool {
+    pub(super) fn is_healthy(&self, master: usize) -> bool {
         let Master { down_until_ns, hangs_until_ns, lags_until_ns, .. } = self.masters[master];
         self.now >= down_until_ns.max(hangs_until_ns).max(lags_until_ns)
     }
@@ -259,7 +259,7 @@ impl World {
                     let topology = self.topology_for(conn);
                     self.answer(conn, Message::Topology(topology));
                 }
-                Item::Request(request, handovers) => self.route(conn, request, handovers),
+                Item::Request(request, link_changes) => self.route(conn, request, link_changes),
             }
         }
     }
@@ -307,7 +307,7 @@ impl World {
         self.topology_of(server)
     }
 
-    fn route(&mut self, conn: usize, request: Request, handovers: u64) {
+    fn route(&mut self, conn: usize, request: Request, link_changes: u64) {
         let master = self.conns[conn].master;
         let is_tracked = std::mem::replace(&mut self.conns[conn].tracks_next, matches!(request, Request::Track));
         if let Request::Confirm { timeout_ms, .. } = request {
@@ -324,7 +324,7 @@ impl World {
             self.conns[conn].denied_ns[slot] = Some(self.now);
             let is_foreign = matches!(self.former(self.conns[conn].server), Some(Former::Foreign { .. }));
             let to = if is_foreign { foreign_master_address() } else { address(to) };
-            self.answer(conn, Message::Moved { slot, to, handovers });
+            self.answer(conn, Message::Moved { slot, to, link_changes });
         } else if let Some(to) = self.slots[slot].importer {
             self.answer(conn, Message::Ask { request, to });
         } else {
@@ -339,7 +339,7 @@ impl World {
     pub(super) fn import(&mut self, conn: usize) {
         let Some((_, Message::Ask { request, to })) = self.conns[conn].to_client.pop_front() else { return };
         let slot = self.slot_of(key_of(&request).expect("only keys are redirected"));
-        let messages = if self.slots[slot].importer.unwrap_or(self.slots[slot].master) == to && self.is_sound(to) {
+        let messages = if self.slots[slot].importer.unwrap_or(self.slots[slot].master) == to && self.is_healthy(to) {
             let reply = self.execute(conn, slot, &request);
             self.slots[slot].data.take_read();
             let info = self.info(self.current(to), &self.topology_of(self.current(to)));

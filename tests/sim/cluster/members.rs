@@ -85,9 +85,9 @@ impl World {
 
     /// Which master has the slot, according to the master `asked`.
     pub(super) fn believed_master(&self, asked: usize, slot: usize) -> Member {
-        let Slot { master, former, circles_until_ns, rumoured_until_ns, .. } = self.slots[slot];
+        let Slot { master, former, circles_until_ns, outdated_until_ns, .. } = self.slots[slot];
         let is_outdated =
-            asked != former && self.now < if asked == master { circles_until_ns } else { rumoured_until_ns };
+            asked != former && self.now < if asked == master { circles_until_ns } else { outdated_until_ns };
         self.current(if is_outdated { former } else { master })
     }
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use redlock::core::time::{NS_PER_MS, Now};
 
 use self::changes::Change;
-use self::checks::{Fate, Holder};
+use self::checks::{Holder, TokenHistory};
 use self::client::Client;
 pub use self::knobs::Knobs;
 use self::masters::{Conn, Master, Slot};
@@ -73,7 +73,7 @@ pub struct World {
     conns: Vec<Conn>,
     holders: Vec<Holder>,
     /// By slot, client and count of the token.
-    fates: BTreeMap<(usize, usize, usize), Fate>,
+    histories: BTreeMap<(usize, usize, usize), TokenHistory>,
     pub summary: Summary,
     pub violation: Option<Violation>,
     is_told: bool,
@@ -92,7 +92,7 @@ impl World {
             clients: (0..knobs.clients).map(|client| Client::new(client, &knobs, Rng::new(rng.bits()))).collect(),
             conns: Vec::new(),
             holders: Vec::new(),
-            fates: BTreeMap::new(),
+            histories: BTreeMap::new(),
             summary: Summary::default(),
             violation: None,
             is_told,
@@ -148,8 +148,8 @@ impl World {
         Now { mono_ns: UPTIME_NS + self.now, lease_ns: UPTIME_NS + self.now }
     }
 
-    fn fate(&mut self, slot: usize, token: TokenId) -> &mut Fate {
-        self.fates.entry((slot, token.client, token.count)).or_default()
+    fn history(&mut self, slot: usize, token: TokenId) -> &mut TokenHistory {
+        self.histories.entry((slot, token.client, token.count)).or_default()
     }
 
     fn note(&self, line: String) {

@@ -8,15 +8,15 @@ use super::checks::GRACE_NS;
 use super::client::{Asked, Pending};
 use super::knobs::Kind;
 
-/// For how long a call may exceed its waiting time if its slot has had trouble: a connection, a pause and a reply.
+/// For how long a call may exceed its waiting time if its slot was disrupted: a connection, a pause and a reply.
 const OUTAGE_NS: u64 = 4_000 * NS_PER_MS;
 
 impl World {
     pub(super) fn check_deadlines(&mut self) {
         let is_late = |call: &&Pending| {
             let has_fault = self.masters.iter().any(|master| master.has_failed);
-            let is_troubled = self.is_troubled(call.slot) || has_fault && matches!(call.asked, Asked::Ready);
-            self.now > call.waits_until_ns.saturating_add(if is_troubled { OUTAGE_NS } else { GRACE_NS })
+            let is_disrupted = self.is_disrupted(call.slot) || has_fault && matches!(call.asked, Asked::Ready);
+            self.now > call.waits_until_ns.saturating_add(if is_disrupted { OUTAGE_NS } else { GRACE_NS })
         };
         if let Some(late) = self.clients.iter().flat_map(|of| &of.pending).find(is_late) {
             self.fail("operations end in time", format!("{late:?}"));
@@ -37,7 +37,7 @@ impl World {
         known.blocks_until_ns = now + GRACE_NS;
         if let (Asked::UnlockToken(holder), true) = (&call.asked, call.is_cancelled) {
             // It may not have found the lock's names yet.
-            self.fate(slot, self.holders[*holder].token).may_stay = true;
+            self.history(slot, self.holders[*holder].token).may_stay = true;
             self.note_taken(slot, now + self.knobs.slots[slot].ttl_ms * NS_PER_MS + GRACE_NS);
         }
         if self.knobs.slots[slot].kind == Kind::MinHold {
@@ -45,8 +45,9 @@ impl World {
         }
         let is_waiting = |other: &Pending| other.slot == slot && matches!(other.asked, Asked::Lock { .. });
         if !self.clients[client].pending.iter().any(is_waiting) {
-            let fates = self.fates.range_mut((slot, client, 0)..(slot, client + 1, 0)).map(|(_, fate)| fate);
-            for ticket in fates.filter(|fate| fate.is_ticket) {
+            let histories =
+                self.histories.range_mut((slot, client, 0)..(slot, client + 1, 0)).map(|(_, history)| history);
+            for ticket in histories.filter(|history| history.is_ticket) {
                 ticket.wanted_until_ns = ticket.wanted_until_ns.min(now + GRACE_NS);
             }
         }
@@ -68,14 +69,14 @@ impl World {
         let has_ended = |holder: usize| self.holders[holder].until_ns <= self.now;
         let is_justified = match (&call.asked, failure.status) {
             (Asked::Ready, _) => self.masters.iter().any(|master| master.has_failed),
-            _ if self.is_troubled(slot) => true,
+            _ if self.is_disrupted(slot) => true,
             // A writer's request to remove its flag does not follow the slot, so the flag may stay until it expires.
             (Asked::Lock { claim, .. }, Status::NotAcquired) if claim.is_shared() && self.slots[slot].moved_ns > 0 => {
                 true
             }
             (Asked::Lock { .. }, Status::NotAcquired) => self.was_contended(client, call),
             (&Asked::Unlock(holder) | &Asked::UnlockToken(holder), Status::Lost) => {
-                has_ended(holder) || self.fate(slot, self.holders[holder].token).is_released_twice
+                has_ended(holder) || self.history(slot, self.holders[holder].token).is_released_twice
             }
             (&Asked::Extend(holder) | &Asked::WaitLost(holder), Status::Lost) => {
                 has_ended(holder) || self.holders[holder].is_let_go

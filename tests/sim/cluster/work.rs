@@ -8,17 +8,17 @@ use redlock::core::router::{Answer, Call, CallId};
 use redlock::core::time::NS_PER_MS;
 
 use super::client::{Asked, Pending};
-use super::knobs::{Kind, ORDINARY_TTL_MAX_MS, Plot, SHORT_TTL_MS};
+use super::knobs::{Kind, ORDINARY_TTL_MAX_MS, SHORT_TTL_MS, Scenario};
 use super::{Event, World};
 use crate::world::tell;
 
 pub const MIN_HOLD_MS: u64 = 30;
 
 /// The engine looks this often whether a close must go on waiting.
-const NAP_NS: u64 = 2 * NS_PER_MS;
+const CLOSE_POLL_NS: u64 = 2 * NS_PER_MS;
 
 /// A lease with the short TTL does not last this long without an extension.
-const LINGERING_NS: u64 = 3 * SHORT_TTL_MS / 2 * NS_PER_MS;
+const LONG_HOLD_NS: u64 = 3 * SHORT_TTL_MS / 2 * NS_PER_MS;
 
 const CLOSE_TIMEOUT_NS: u64 = 5_000 * NS_PER_MS;
 
@@ -121,11 +121,11 @@ impl World {
         };
         let token = (self.knobs.chooses && !self.rng.one_in(3))
             .then(|| last.map_or_else(|| self.clients[client].chance.fresh(), |(_, token)| token));
-        token.into_iter().for_each(|token| self.fate(slot, token).is_chosen = true);
+        token.into_iter().for_each(|token| self.history(slot, token).is_chosen = true);
         let params = LockParams {
             claim: wish.claim().expect("a lock that can exist"),
             ttl_ms: if self.rng.one_in(3) { SHORT_TTL_MS } else { self.knobs.slots[slot].ttl_ms },
-            wait_ms: Some(self.rng.pick(&[0, 0, 30, 1_000])).filter(|_| self.knobs.plot != Plot::Queue),
+            wait_ms: Some(self.rng.pick(&[0, 0, 30, 1_000])).filter(|_| self.knobs.scenario != Scenario::Queue),
             retries: None,
             token: token.map(|token| token.bytes()),
             explain: self.rng.one_in(4),
@@ -157,7 +157,7 @@ impl World {
             0 => (Asked::Extend(holder), Call::Extend { lease, ttl_ms }),
             1 => {
                 client = self.any_client(client);
-                self.fate(slot, self.holders[holder].token).is_extended_by_other |= client != thread.0;
+                self.history(slot, self.holders[holder].token).is_extended_by_other |= client != thread.0;
                 (Asked::Extend(holder), Call::ExtendToken { key, token, ttl_ms })
             }
             2 => (Asked::Inspect, Call::Inspect { key }),
@@ -175,16 +175,16 @@ impl World {
         self.clients[client].workers[worker].holder = None;
         self.clients[client].workers[worker].last = None;
         match self.rng.below(40) {
-            0 if self.knobs.plot != Plot::Queue => {
+            0 if self.knobs.scenario != Scenario::Queue => {
                 self.note_abandonment(holder);
                 self.forget(holder);
                 self.plan_act(thread);
             }
             // A waiter tries out of turn if its own client releases the lock.
-            1..=5 if self.knobs.plot != Plot::Queue => {
+            1..=5 if self.knobs.scenario != Scenario::Queue => {
                 let releaser = self.any_client(client);
                 self.note_release(holder, releaser);
-                self.fate(slot, token).is_chosen = true;
+                self.history(slot, token).is_chosen = true;
                 if releaser != client {
                     self.forget(holder);
                 }
@@ -233,9 +233,9 @@ impl World {
                 self.check_lock(holder, &pending, fence);
                 let (_, worker) = pending.worker.expect("a thread waits for every lock");
                 self.clients[client].workers[worker].holder = Some(holder);
-                if self.knobs.lingers && self.rng.one_in(4) {
+                if self.knobs.holds_long && self.rng.one_in(4) {
                     self.note_end(client, &pending);
-                    return self.at(self.now + LINGERING_NS, Event::Act(client, worker));
+                    return self.at(self.now + LONG_HOLD_NS, Event::Act(client, worker));
                 }
             }
             Ok(_) => self.summary.unlocked += u64::from(matches!(pending.asked, Asked::Unlock(_))),
@@ -271,7 +271,7 @@ impl World {
         let goes_on = of.router.is_worth_waiting(now, closing) && self.now < *until_ns;
         self.settle(client);
         if goes_on {
-            return self.at(self.now + NAP_NS, Event::Close(client));
+            return self.at(self.now + CLOSE_POLL_NS, Event::Close(client));
         }
         tell!(self, "c{client} has closed: {:?}", self.clients[client].router.leftovers(now));
         (0..self.clients[client].links.len()).for_each(|link| self.give_up(client, link));
