@@ -2,8 +2,8 @@
 //! slots move and masters fail.
 //!
 //! It shares the servers' commands and the runner with the first world. It leaves out what a single machine handles alone,
-//! such as wrong clocks and refusals. `host.rs` and `work.rs` implement the clients, `masters.rs` the servers, `changes.rs`
-//! the moves and faults, and `checks.rs` and `results.rs` the conditions that must hold.
+//! such as wrong clocks and refusals. `host.rs`, `dialer.rs` and `work.rs` implement the clients, `masters.rs` and `members.rs`
+//! the servers, `changes.rs` the moves and faults, and `checks.rs` and `results.rs` the conditions that must hold.
 //!
 //! [`Router`]: redlock::core::router::Router
 
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use redlock::core::time::{NS_PER_MS, Now};
 
 use self::changes::Change;
-use self::checks::{Fate, Holder};
+use self::checks::{Holder, TokenHistory};
 use self::client::Client;
 pub use self::knobs::Knobs;
 use self::masters::{Conn, Master, Slot};
@@ -24,9 +24,11 @@ mod changes;
 mod checks;
 mod client;
 mod cost;
+mod dialer;
 mod host;
 mod knobs;
 mod masters;
+mod members;
 mod results;
 mod work;
 
@@ -71,7 +73,7 @@ pub struct World {
     conns: Vec<Conn>,
     holders: Vec<Holder>,
     /// By slot, client and count of the token.
-    fates: BTreeMap<(usize, usize, usize), Fate>,
+    histories: BTreeMap<(usize, usize, usize), TokenHistory>,
     pub summary: Summary,
     pub violation: Option<Violation>,
     is_told: bool,
@@ -90,7 +92,7 @@ impl World {
             clients: (0..knobs.clients).map(|client| Client::new(client, &knobs, Rng::new(rng.bits()))).collect(),
             conns: Vec::new(),
             holders: Vec::new(),
-            fates: BTreeMap::new(),
+            histories: BTreeMap::new(),
             summary: Summary::default(),
             violation: None,
             is_told,
@@ -146,8 +148,8 @@ impl World {
         Now { mono_ns: UPTIME_NS + self.now, lease_ns: UPTIME_NS + self.now }
     }
 
-    fn fate(&mut self, slot: usize, token: TokenId) -> &mut Fate {
-        self.fates.entry((slot, token.client, token.count)).or_default()
+    fn history(&mut self, slot: usize, token: TokenId) -> &mut TokenHistory {
+        self.histories.entry((slot, token.client, token.count)).or_default()
     }
 
     fn note(&self, line: String) {
