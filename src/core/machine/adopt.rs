@@ -34,7 +34,7 @@ impl Machine {
     pub(crate) fn adopt(&mut self, cx: &mut Context<'_>, state: SlotState) -> Renamed {
         let needs_server = self.guard_needs_connection() || state.has_work();
         let SlotState {
-            is_intact,
+            has_all_keys,
             leases,
             releases,
             answered_releases,
@@ -51,7 +51,7 @@ impl Machine {
         self.highest_fence = self.highest_fence.max(highest_fence);
         self.callers_tokens.has_adopted = true;
         // If this master was promoted, it may have replaced the one that the client could not reach.
-        self.nodes[0].process.may_have_rival |= !is_intact;
+        self.nodes[0].process.may_have_rival |= !has_all_keys;
         if self.sightings.append(now, sightings) {
             self.nodes[0].timers[NodeTimer::ReadRetry].within(now, 0);
         }
@@ -60,7 +60,7 @@ impl Machine {
         }
 
         renamed.leases =
-            leases.into_iter().map(|(old, lease)| (old, self.adopt_lease(now, lease, is_intact))).collect();
+            leases.into_iter().map(|(old, lease)| (old, self.adopt_lease(now, lease, has_all_keys))).collect();
         for (release, call) in releases {
             renamed.ops.extend(self.adopt_release(cx, release, call));
         }
@@ -94,7 +94,7 @@ impl Machine {
     }
 
     /// Enters a lease. If it is held, its key counts as doubtful until this master has renewed it.
-    fn adopt_lease(&mut self, now: Now, lease: Lease, is_intact: bool) -> LeaseId {
+    fn adopt_lease(&mut self, now: Now, lease: Lease, has_all_keys: bool) -> LeaseId {
         // Every field is named, so that the author of a new one has to decide whether it is valid in another machine.
         let Lease {
             // These are ids of the old machine.
@@ -120,7 +120,7 @@ impl Machine {
             trouble: _,
         } = &lease;
         // A lease that the promoted master has granted need not fear that master's predecessor (`Machine::lagging`).
-        let keeps_vote = is_intact && self.inherited_rival_left_ns(now, &lease.claim) > 0;
+        let keeps_vote = has_all_keys && self.inherited_old_master_left_ns(now, &lease.claim) > 0;
         let id = self.leases.insert(Lease { ops: Vec::new(), inquiry: None, confirmed_extension: None, ..lease });
         let lease = &mut self.leases[id];
         if lease.is_callers_token {

@@ -85,7 +85,7 @@ impl Machine {
             return Some(self.why_not_acquired(lock));
         }
         let own_ttl_ms = self.own_ttl_ms(&lock.params);
-        let inherited = || self.inherited_doubt(now, &lock.params.claim, own_ttl_ms);
+        let inherited = || self.inherited_guard_reason(now, &lock.params.claim, own_ttl_ms);
         let outcome = |node| match self.is_connected(node) {
             true => self.doubt(now, node, own_ttl_ms).or_else(inherited).map_or(Outcome::NotAwaited, Outcome::Guarded),
             false => Outcome::Failed(self.nodes[node].why_down()),

@@ -33,9 +33,8 @@ pub(crate) enum MasterHealth {
 }
 
 impl Machine {
-    /// Makes this the machine of one of several masters, and returns one for another. That does not connect until a lock
-    /// needs it.
-    pub(crate) fn sibling(&mut self) -> Machine {
+    /// Marks this machine as that of one of several masters. Returns a new one, which connects when it is first used.
+    pub(crate) fn add_sibling(&mut self) -> Machine {
         let mut sibling = Machine::with_timeouts(self.config.clone(), self.timeouts);
         (self.nodes[0].is_shard, sibling.nodes[0].is_shard) = (true, true);
         sibling.program_loop = self.program_loop.without_work();
@@ -48,7 +47,7 @@ impl Machine {
         let counters = self.nodes[0].counters;
         (self.nodes[0], self.cleared) = (Node::new(self.config.limits), NodeSet::EMPTY);
         (self.nodes[0].counters, self.nodes[0].is_shard) = (counters, true);
-        // The extension of a lease that its owner has freed has not left with its slot, and nothing else would end it.
+        // The automatic extensions of freed leases do not move with their slots, so they end here.
         for op in self.ops_that(|op| matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))) {
             self.take_op(op);
         }
@@ -73,11 +72,11 @@ impl Machine {
     }
 
     /// The operations that a caller has begun.
-    pub(crate) fn calls(&self) -> impl Iterator<Item = OpId> {
+    pub(crate) fn callers_operations(&self) -> impl Iterator<Item = OpId> {
         self.ops_that(|op| !matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))).into_iter()
     }
 
-    /// The leases that their owners have not freed, with their keys.
+    /// The acquired leases, without attempts, with their keys.
     pub(crate) fn leases_with_keys(&self) -> impl Iterator<Item = (LeaseId, &Bytes)> {
         let is_acquired = |(_, lease): &(LeaseId, &Lease)| !matches!(lease.stage, Stage::Attempt(_));
         self.leases.iter().filter(is_acquired).map(|(id, lease)| (id, lease.claim.key()))
@@ -138,7 +137,7 @@ impl Machine {
         Some(lease)
     }
 
-    /// The attempts in `slot` that have a key only if their unanswered vote sets one, with their generated tokens.
+    /// The attempts in `slot` that have a request in flight, no grant yet, and a generated token, each with that token.
     pub(crate) fn attempts_in_flight(&self, slot: slot::HashSlot) -> Vec<(LeaseId, Bytes)> {
         let attempt = |sent: &Pending| {
             let ReplyTo::Vote { lease: id, .. } = sent.reply_to else { return None };
@@ -155,13 +154,13 @@ impl Machine {
         self.nodes[0].parked.retain(|parked| parked.reply_to.release().is_none_or(|release| release.token != *token));
     }
 
-    /// Records that an importer gives the master's next reply.
+    /// Records that the master's next reply comes from the importing master, to which ASK has pointed.
     pub(crate) fn note_ask(&mut self, now: Now) {
         self.nodes[0].connection.ask_mono_ns = Some(now.mono_ns);
     }
 
-    /// Records that the master's next reply is MOVED. It may answer the connection's dummy write, which then has not counted.
-    pub(crate) fn note_redirection(&mut self) {
+    /// Records that the master's next reply is MOVED. If it answers the write that precedes `WAIT`, that write has not happened.
+    pub(crate) fn note_moved(&mut self) {
         self.nodes[0].connection.confirmations.has_written = false;
     }
 
@@ -206,8 +205,8 @@ impl Machine {
     }
 
     /// Whether the master cannot have lost keys since the machine last spoke to it, given that it now describes itself with
-    /// `info`. `None`: only another server could be asked.
-    pub(crate) fn is_intact(&self, info: Option<&ServerInfo>) -> bool {
+    /// `info`. That is `None` if another member has answered.
+    pub(crate) fn has_all_keys(&self, info: Option<&ServerInfo>) -> bool {
         self.nodes[0].connections == 0 || info.is_some_and(|info| self.nodes[0].is_same_process(info))
     }
 
@@ -220,8 +219,8 @@ impl Machine {
         !self.out.is_empty()
     }
 
-    /// The operations that wait for a connection.
-    pub(crate) fn waits_for_connections(&self) -> impl Iterator<Item = OpId> {
+    /// The `Ready` operations, which wait for a connection.
+    pub(crate) fn ready_calls(&self) -> impl Iterator<Item = OpId> {
         self.ops_that(|op| matches!(op, Op::Ready { .. })).into_iter()
     }
 

@@ -22,9 +22,9 @@ pub(crate) struct SlotMove<'a> {
     /// The operations in these slots. Releases of leases may be left out.
     pub(crate) ops: Vec<OpId>,
     pub(crate) leases: Vec<LeaseId>,
-    /// The slots were migrated by a server that is known to have lost no key. Otherwise, the move counts as a restart.
-    pub(crate) is_intact: bool,
-    /// The slots were taken before, or were never here, so the doubts about this master do not apply to them.
+    /// The old master is known to have lost no key. Otherwise, the restart guard applies to the slots.
+    pub(crate) has_all_keys: bool,
+    /// The slots were taken before, or were never here, so this master's restart guard does not apply to them.
     pub(crate) is_forwarding: bool,
     /// The answer MOVED, if that has announced the move. The machine gets it as an input afterwards.
     pub(crate) redirection: Option<&'a Reply>,
@@ -32,7 +32,7 @@ pub(crate) struct SlotMove<'a> {
 
 /// Everything that a machine had in the slots of a [`SlotMove`]. Its ids are those of that machine.
 pub(crate) struct SlotState {
-    pub(super) is_intact: bool,
+    pub(super) has_all_keys: bool,
     pub(super) leases: Vec<(LeaseId, Lease)>,
     /// The releases that the old master has not executed, oldest first. A call that waits for one travels with it, because
     /// it cannot begin again: it has already ended its lease.

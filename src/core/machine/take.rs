@@ -19,12 +19,12 @@ impl Machine {
     /// Removes everything that belongs to the slots of `slot_move`, for [`Machine::adopt`].
     #[cold]
     pub(crate) fn take(&mut self, cx: &mut Context<'_>, slot_move: SlotMove<'_>) -> SlotState {
-        let SlotMove { slots, ops, leases, is_intact, is_forwarding, redirection } = slot_move;
+        let SlotMove { slots, ops, leases, has_all_keys, is_forwarding, redirection } = slot_move;
         let has_moved = |key: &Bytes| slots.binary_search(&slot::of(key)).is_ok();
         let passed_on =
-            if is_forwarding { InheritedGuard::default() } else { self.guard_to_pass_on(cx.now, is_intact) };
+            if is_forwarding { InheritedGuard::default() } else { self.guard_to_pass_on(cx.now, has_all_keys) };
         let mut sightings = self.sightings.split_off(has_moved);
-        if !is_intact {
+        if !has_all_keys {
             let ttl_ms = self.config.max_ttl_ms.unwrap_or(self.largest_ttl_ms);
             sightings.restarted(cx.now.mono_ns, ttl_ms, |key| !self.resources.waiting(key).is_empty());
         }
@@ -33,7 +33,7 @@ impl Machine {
         let calls = self.take_calls(cx, ops);
         let leases = leases.into_iter().filter_map(|id| Some((id, self.take_lease(cx, id)?))).collect();
         let (releases, mut answered_releases) = self.nodes[0].take_releases(&has_moved, redirection);
-        if !is_intact {
+        if !has_all_keys {
             answered_releases.repeat_all();
         }
         self.ignore_replies_to_left_places(&has_moved);
@@ -75,7 +75,7 @@ impl Machine {
             leapt_mono_ns: _,
         } = self;
         SlotState {
-            is_intact,
+            has_all_keys,
             leases,
             releases,
             answered_releases,

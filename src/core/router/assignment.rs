@@ -55,7 +55,7 @@ pub enum LinkStep {
 
 /// A server's answer that it does not have the slot of a request: MOVED, or `CLUSTERDOWN Hash slot not served`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Redirect {
+pub struct SlotNotServed {
     /// The slot and the server that MOVED names. `None` if the server knows of no master for the slot.
     pub moved: Option<(HashSlot, ServerAddress)>,
     /// What the server has said.
@@ -64,7 +64,7 @@ pub struct Redirect {
 
 impl Router {
     /// Applies the topology from a handshake on `link`, before its machine learns how the connection attempt ends.
-    /// `info` describes the answering server, which may be the link's master or any other member. The host must have
+    /// `info` describes the answering server, which may be the link's master or any other member. The engine must have
     /// checked with [`Topology::is_of_cluster`] that it belongs to the client's cluster.
     pub fn on_handshake<L: MasterLink>(
         &mut self,
@@ -76,19 +76,19 @@ impl Router {
     ) -> LinkStep {
         let Some(master) = topology.find(links[link].sought()) else { return LinkStep::Keep };
         let cluster = self.route_by_slot(cx, links);
-        let is_intact = cluster.masters[link].machine.is_intact(Some(info).filter(|_| master.is_myself));
-        let successor = link_to(links, master).unwrap_or(link);
-        cluster.assign(links, successor, master);
-        if successor != link {
-            // A parked slot must not keep the link alive, because it would connect to the master of another link.
+        let has_all_keys = cluster.masters[link].machine.has_all_keys(Some(info).filter(|_| master.is_myself));
+        let master_link = link_to(links, master).unwrap_or(link);
+        cluster.assign(links, master_link, master);
+        if master_link != link {
+            // A paused slot would keep this link from retiring, and it would connect to the master of another link.
             cluster.backoffs.cut_pauses_short(link);
             cluster.end_pauses(cx);
         }
-        cluster.apply(cx, links, link, topology, is_intact, true);
-        if successor != link {
-            // The slots that no master has must not keep a second link to that master alive.
+        cluster.apply(cx, links, link, topology, has_all_keys, true);
+        if master_link != link {
+            // The unassigned slots move too, so that this second link to the master can retire.
             let rest: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| cluster.owner(slot) == link).collect();
-            cluster.move_listed_slots(cx, link, successor, &rest, is_intact);
+            cluster.move_by_topology(cx, link, master_link, &rest, has_all_keys);
         }
         self.prepare_reconnect(links, link)
     }
@@ -110,9 +110,9 @@ impl Router {
             cluster.apply(cx, links, link, topology, true, may_add_links);
         }
         let machine = &cluster.masters[link].machine;
-        match cluster.last_slot(link) {
+        match cluster.any_slot(link) {
             None if machine.is_idle() => LinkStep::Retire,
-            // Nothing else would make the link retire once its last requests are answered.
+            // Another refresh follows the last replies, so that the link can retire then.
             None if machine.awaited(0).is_some() => LinkStep::Refresh { is_urgent: true },
             _ => LinkStep::Keep,
         }
@@ -124,7 +124,7 @@ impl Router {
         cx: &mut Context<'_>,
         links: &mut [L],
         link: LinkId,
-        Redirect { moved, text }: Redirect,
+        SlotNotServed { moved, text }: SlotNotServed,
         reply: Reply,
     ) -> LinkStep {
         let slot = moved.as_ref().map(|&(slot, _)| slot).or(self.at(link).0.awaited_slot());
@@ -141,15 +141,15 @@ impl Router {
 
     /// Tells a link by which slot it finds its master after a failover. If it has no slot, it need not connect again.
     pub fn prepare_reconnect<L: MasterLink>(&self, links: &mut [L], link: LinkId) -> LinkStep {
-        let Some(slot) = self.last_slot(link) else { return LinkStep::Retire };
+        let Some(slot) = self.any_slot(link) else { return LinkStep::Retire };
         links[link].set_sought_slot(slot);
         LinkStep::Keep
     }
 
-    /// Like [`Router::begin_cluster`], and makes the only link the one to the first master.
+    /// Like [`Router::begin_routing`], and makes the only link the one to the first master.
     fn route_by_slot<L: MasterLink>(&mut self, cx: &mut Context<'_>, links: &mut [L]) -> &mut Cluster {
-        if !self.is_cluster() {
-            self.begin_cluster(cx);
+        if !self.routes_by_slot() {
+            self.begin_routing(cx);
             self.name_master(0, &links[0].master_address());
             links[0].set_sought_slot(HASH_SLOTS - 1);
         }
@@ -159,14 +159,15 @@ impl Router {
 
 impl Cluster {
     /// Moves the slots of `link` and of the dormant links to the masters that `topology` names. With `may_add_links`, a
-    /// master without a link gets one, and otherwise its slots stay where they are. `is_intact` applies to those of `link`.
+    /// master without a link gets one, and otherwise its slots stay where they are. `has_all_keys` says that the
+    /// master of `link` has lost no key.
     fn apply<L: MasterLink>(
         &mut self,
         cx: &mut Context<'_>,
         links: &mut Vec<L>,
         link: LinkId,
         topology: &Arc<Topology>,
-        is_intact: bool,
+        has_all_keys: bool,
         may_add_links: bool,
     ) {
         links.iter_mut().for_each(|link| link.set_known_topology(Arc::clone(topology)));
@@ -191,7 +192,7 @@ impl Cluster {
                 known => known,
             };
             if let Some(to) = to.filter(|&to| to != from) {
-                self.move_listed_slots(cx, from, to, &slots, is_intact || from != link);
+                self.move_by_topology(cx, from, to, &slots, has_all_keys || from != link);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Notices that masters redirect a slot in a circle, and decides for how long the slot then waits between tries.
+//! Notices that masters redirect a slot in a circle, and decides for how long the slot then pauses between tries.
 //!
 //! A short circle is normal: the old master may give a slot up a moment before the new one knows that it has it. So calls
 //! wait for as long as they would wait for a connection, and fail only after that.
@@ -27,7 +27,7 @@ struct Backoff {
     since_mono_ns: Option<u64>,
     /// When this record is forgotten, unless there is another redirection.
     expiry_mono_ns: u64,
-    /// While the slot waits: until when, and what is tried next.
+    /// While the slot is paused: until when, and what is tried next.
     pause: Option<(u64, Target)>,
     /// The attempts that were in flight when the pause began: their master, their ids there, and their tokens.
     attempts: (LinkId, Vec<(LeaseId, Bytes)>),
@@ -45,11 +45,11 @@ pub(super) struct Target {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
     Follow,
-    /// The slot waits, with its calls.
+    /// The slot pauses, with its calls.
     Pause,
-    /// The slot waits, and the attempts fail whose callers' time limit has passed.
-    FailLate,
-    /// The slot waits, and the calls that need an answer now fail.
+    /// The slot pauses. Attempts that are past their time limit fail.
+    FailOverdue,
+    /// The slot pauses, and the calls that need an answer now fail.
     Fail,
 }
 
@@ -74,7 +74,7 @@ impl Backoffs {
         backoff.pause = Some((now.mono_ns.saturating_add(pause_ns), target.clone()));
         match now.mono_ns.saturating_sub(*backoff.since_mono_ns.get_or_insert(now.mono_ns)) {
             waited_ns if waited_ns >= timeouts.needed_connection_ns() => Decision::Fail,
-            waited_ns if waited_ns >= timeouts.connection_ns() => Decision::FailLate,
+            waited_ns if waited_ns >= timeouts.connection_ns() => Decision::FailOverdue,
             _ => Decision::Pause,
         }
     }
@@ -99,12 +99,12 @@ impl Backoffs {
     }
 
     /// Records the attempts that the slot's pause abandons.
-    pub(super) fn abandon(&mut self, slot: HashSlot, master: LinkId, attempts: Vec<(LeaseId, Bytes)>) {
+    pub(super) fn note_abandoned(&mut self, slot: HashSlot, master: LinkId, attempts: Vec<(LeaseId, Bytes)>) {
         self.0.entry(slot).or_default().attempts = (master, attempts);
     }
 
     /// The token of such an attempt.
-    pub(super) fn abandoned(&self, slot: HashSlot, master: LinkId, attempt: LeaseId) -> Option<&Bytes> {
+    pub(super) fn abandoned_token(&self, slot: HashSlot, master: LinkId, attempt: LeaseId) -> Option<&Bytes> {
         let (_, attempts) = self.0.get(&slot).map(|backoff| &backoff.attempts).filter(|(its, _)| *its == master)?;
         attempts.iter().find(|(id, _)| *id == attempt).map(|(_, token)| token)
     }
@@ -114,8 +114,8 @@ impl Backoffs {
         self.0.iter().find(|(_, backoff)| backoff.since_mono_ns.is_some()).map(|(slot, _)| *slot)
     }
 
-    /// Whether no slot but this one is waiting.
-    pub(super) fn waits_alone(&self, slot: HashSlot) -> bool {
+    /// Whether no slot but this one is paused.
+    pub(super) fn is_only_paused_slot(&self, slot: HashSlot) -> bool {
         self.0.iter().all(|(its, backoff)| *its == slot || backoff.pause.is_none())
     }
 
@@ -124,7 +124,7 @@ impl Backoffs {
         self.0.values().filter_map(|backoff| Some(backoff.pause.as_ref()?.0)).min()
     }
 
-    /// Makes the slots due at once that are waiting to be tried on this master.
+    /// Ends the pauses now after which a slot would be tried on this master.
     pub(super) fn cut_pauses_short(&mut self, master: LinkId) {
         let pauses = self.0.values_mut().filter_map(|backoff| backoff.pause.as_mut());
         pauses.filter(|(_, target)| target.master == master).for_each(|(until_mono_ns, _)| *until_mono_ns = 0);
@@ -138,8 +138,8 @@ impl Backoffs {
         })
     }
 
-    /// A slot that is waiting to be tried on this master.
-    pub(super) fn parked_for(&self, master: LinkId) -> Option<HashSlot> {
+    /// A slot that is paused, and will be tried on this master.
+    pub(super) fn paused_for(&self, master: LinkId) -> Option<HashSlot> {
         let is_bound = |backoff: &Backoff| backoff.pause.as_ref().is_some_and(|(_, target)| target.master == master);
         self.0.iter().find(|(_, backoff)| is_bound(backoff)).map(|(slot, _)| *slot)
     }

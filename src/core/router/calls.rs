@@ -1,4 +1,4 @@
-//! What a host asks of the router, and what it gets back. These types mirror those of `operation.rs`, but with ids that
+//! What the engine asks of the router, and what it gets back. These types mirror those of `operation.rs`, but with ids that
 //! stay the same when a hash slot moves. So the compiler refuses a machine's id in place of the router's.
 
 use slotmap::{Key, new_key_type};
@@ -68,7 +68,7 @@ pub enum Answer {
     Inspected(Vec<NodeView>),
 }
 
-/// An output that [`Emitted::action`] converts where the host matches on it, so that the conversion costs no copy.
+/// An output that [`Emitted::action`] converts where the engine matches on it, so that the conversion costs no copy.
 #[derive(Debug, Clone)]
 pub struct Emitted {
     /// The link of the machine's first node.
@@ -105,17 +105,17 @@ fn answer(completion: Completion) -> Answer {
 }
 
 impl Call {
-    /// Converts the call for a machine. `own` returns that machine's id of a lease.
+    /// Converts the call for a machine. `local` returns that machine's id of a lease.
     #[inline(always)]
-    pub(super) fn operation(self, own: impl FnOnce(HoldId) -> LeaseId) -> Operation {
+    pub(super) fn operation(self, local: impl FnOnce(HoldId) -> LeaseId) -> Operation {
         match self {
             Call::Lock(params) => Operation::Lock(params),
-            Call::Unlock { lease } => Operation::Unlock { lease: own(lease) },
-            Call::Extend { lease, ttl_ms } => Operation::Extend { lease: own(lease), ttl_ms },
+            Call::Unlock { lease } => Operation::Unlock { lease: local(lease) },
+            Call::Extend { lease, ttl_ms } => Operation::Extend { lease: local(lease), ttl_ms },
             Call::UnlockToken { key, token } => Operation::UnlockToken { key, token },
             Call::ExtendToken { key, token, ttl_ms } => Operation::ExtendToken { key, token, ttl_ms },
             Call::Inspect { key } => Operation::Inspect { key },
-            Call::WaitLost { lease, wait_ms } => Operation::WaitLost { lease: own(lease), wait_ms },
+            Call::WaitLost { lease, wait_ms } => Operation::WaitLost { lease: local(lease), wait_ms },
             Call::Ready { wait_ms } => Operation::Ready { wait_ms },
         }
     }
@@ -142,7 +142,7 @@ impl Recast for HoldId {
     type Other = LeaseId;
 }
 
-/// Changes only the type of an id. As long as there is one machine, the router uses the numbers of its ids.
+/// Changes only the type of an id. With one machine, the router's ids have the same values as the machine's.
 #[inline(always)]
 pub(super) fn recast<K: Recast>(id: K) -> K::Other {
     id.data().into()

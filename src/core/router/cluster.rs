@@ -14,15 +14,15 @@ use crate::core::request::{Fault, FaultKind};
 use crate::core::slot::{self, HASH_SLOTS, HashSlot};
 use crate::core::time::Now;
 
-/// The number of the machine that has the parked slots. It is used wherever the number of a master is expected.
-pub(super) const PARKED: LinkId = u8::MAX as LinkId;
+/// The number of the machine that has the paused slots. It is used wherever the number of a master is expected.
+pub(super) const PAUSED: LinkId = u8::MAX as LinkId;
 
 #[derive(Debug, Clone)]
 pub(super) struct Master {
     pub(super) machine: Machine,
     /// Its host and port, for messages.
     pub(super) address: Box<str>,
-    /// A slot has arrived since the host last asked this master for the topology, so the answer may predate that move.
+    /// A slot has arrived since the engine last asked this master for the topology, so the answer may predate that move.
     pub(super) is_refresh_stale: bool,
 }
 
@@ -30,15 +30,15 @@ pub(super) struct Master {
 pub(super) struct Cluster {
     /// Each has the number of its link.
     pub(super) masters: Vec<Master>,
-    /// A machine without a connection. A slot is *parked* in it between two tries, while its masters redirect in a circle.
-    pub(super) parked: Master,
-    /// The master of each slot, or [`PARKED`].
+    /// A machine without a connection. It has the slots that are *paused* between two tries (`backoff.rs`).
+    pub(super) paused: Master,
+    /// The master of each slot, or [`PAUSED`].
     pub(super) owners: Box<[u8]>,
     pub(super) calls: Ids<OpId>,
     pub(super) leases: Ids<LeaseId>,
     pub(super) backoffs: Backoffs,
     /// The calls that wait for a connection to any master.
-    pub(super) awaiting_any: Vec<CallId>,
+    pub(super) ready_calls: Vec<CallId>,
     /// How often the client has reconnected to the masters that it has forgotten.
     pub(super) former_reconnects: u64,
     /// The masters whose machines may have outputs.
@@ -58,15 +58,15 @@ impl Cluster {
     pub(super) fn new(cx: &mut Context<'_>, mut first: Machine) -> Cluster {
         let out = std::iter::from_fn(|| first.poll_output()).map(|output| Emitted { first: 0, output }).collect();
         let slot_of = |op| first.key_of(op).map(|key| slot::of(key));
-        let calls = Ids::new(first.largest_index(), first.calls().map(|op| (op, slot_of(op))));
+        let calls = Ids::new(first.largest_index(), first.callers_operations().map(|op| (op, slot_of(op))));
         let leases =
             Ids::new(first.largest_index(), first.leases_with_keys().map(|(id, key)| (id, Some(slot::of(key)))));
         let cross_slot =
             |op| first.claim_of(op).and_then(|(claim, is_fenced)| slot::cross_slot_reason(claim, is_fenced));
         let impossible: Vec<_> = first.operations().filter_map(|op| Some((op, cross_slot(op)?))).collect();
         let mut cluster = Cluster {
-            awaiting_any: first.waits_for_connections().map(recast).collect(),
-            parked: Master::new(first.sibling()),
+            ready_calls: first.ready_calls().map(recast).collect(),
+            paused: Master::new(first.add_sibling()),
             masters: vec![Master::new(first)],
             owners: vec![0; HASH_SLOTS.into()].into(),
             calls,
@@ -84,22 +84,22 @@ impl Cluster {
     }
 
     pub(super) fn master(&self, number: LinkId) -> &Master {
-        self.masters.get(number).unwrap_or(&self.parked)
+        self.masters.get(number).unwrap_or(&self.paused)
     }
 
     /// The machine of a master, for a call that may cause outputs.
     pub(super) fn machine(&mut self, number: LinkId) -> &mut Machine {
-        let Some(master) = self.masters.get_mut(number) else { return &mut self.parked.machine };
+        let Some(master) = self.masters.get_mut(number) else { return &mut self.paused.machine };
         self.touched.insert(number);
         &mut master.machine
     }
 
-    /// All masters with their numbers, and then the machine of the parked slots.
+    /// All masters with their numbers, and then the machine of the paused slots.
     pub(super) fn all(&self) -> impl Iterator<Item = (LinkId, &Master)> {
-        self.masters.iter().enumerate().chain([(PARKED, &self.parked)])
+        self.masters.iter().enumerate().chain([(PAUSED, &self.paused)])
     }
 
-    /// Calls `visit` with each machine. That of the parked slots is the last.
+    /// Calls `visit` with each machine. That of the paused slots is the last.
     #[inline(never)]
     pub(super) fn each(&mut self, visit: &mut dyn FnMut(&mut Machine)) {
         for (number, master) in self.masters.iter_mut().enumerate() {
@@ -108,7 +108,7 @@ impl Cluster {
                 self.touched.insert(number);
             }
         }
-        visit(&mut self.parked.machine);
+        visit(&mut self.paused.machine);
     }
 
     #[inline(never)]
@@ -129,9 +129,9 @@ impl Cluster {
     pub(super) fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
         let by_key = |key: &[u8]| {
             let slot = slot::of(key);
-            Location { master: self.owner(slot), own: LeaseId::default(), slot: Some(slot) }
+            Location { master: self.owner(slot), local: LeaseId::default(), slot: Some(slot) }
         };
-        let Location { master, own: lease, slot } = match &call {
+        let Location { master, local: lease, slot } = match &call {
             Call::Lock(params) => match slot::cross_slot_reason(&params.claim, params.fence) {
                 None => by_key(params.claim.key()),
                 Some(why) => {
@@ -144,19 +144,19 @@ impl Cluster {
             Call::Unlock { lease } | Call::Extend { lease, .. } | Call::WaitLost { lease, .. } => {
                 self.leases.location(*lease)
             }
-            Call::Ready { .. } => Location { master: self.best_connected(cx.now), ..Location::default() },
+            Call::Ready { .. } => Location { master: self.preferred_master(cx.now), ..Location::default() },
         };
-        let is_ready = matches!(call, Call::Ready { .. });
+        let is_ready_call = matches!(call, Call::Ready { .. });
         let machine = self.machine(master);
         let ttls = machine.longest_ttls();
-        let own = machine.submit(cx, call.operation(|_| lease));
+        let local = machine.submit(cx, call.operation(|_| lease));
         let longer = machine.longest_ttls();
         if longer != ttls {
             self.each(&mut |machine| machine.assume_ttls(longer));
         }
-        let id = self.calls.allocate(Location { master, own, slot });
-        if is_ready {
-            self.awaiting_any.push(id);
+        let id = self.calls.allocate(Location { master, local, slot });
+        if is_ready_call {
+            self.ready_calls.push(id);
         }
         id
     }
@@ -170,8 +170,8 @@ impl Cluster {
     }
 
     /// The master that is most likely to be connected soon, for a call that waits for any of them.
-    fn best_connected(&self, now: Now) -> LinkId {
-        let mut have_slots = [false; PARKED + 1];
+    fn preferred_master(&self, now: Now) -> LinkId {
+        let mut have_slots = [false; PAUSED + 1];
         self.owners.iter().for_each(|&owner| have_slots[usize::from(owner)] = true);
         let rank = |&(number, master): &(LinkId, &Master)| {
             let machine = &master.machine;
@@ -180,10 +180,10 @@ impl Cluster {
         self.masters.iter().enumerate().min_by_key(rank).map_or(0, |(number, _)| number)
     }
 
-    /// One of the master's slots, which may be waiting to be tried there.
-    pub(super) fn last_slot(&self, master: LinkId) -> Option<HashSlot> {
+    /// A slot that the master owns, or that will be tried there after its pause.
+    pub(super) fn any_slot(&self, master: LinkId) -> Option<HashSlot> {
         let owned = (0..HASH_SLOTS).rfind(|&slot| self.owner(slot) == master);
-        owned.or_else(|| self.backoffs.parked_for(master))
+        owned.or_else(|| self.backoffs.paused_for(master))
     }
 
     /// The `node` in `input` is a link.
@@ -198,27 +198,29 @@ impl Cluster {
             | Input::Reply { node, .. }
             | Input::Push { node, .. } => std::mem::take(node),
             Input::Tick => return self.tick(cx),
-            Input::Cancel { .. } | Input::Expired { .. } => return debug_assert!(false, "an id of some machine"),
+            Input::Cancel { .. } | Input::Expired { .. } => {
+                return debug_assert!(false, "use Router::cancel or Router::expire");
+            }
         };
         if matches!(input, Input::Reply { .. }) && !self.backoffs.is_empty() {
             self.backoffs.answered(cx.now, self.masters[master].machine.awaited_slot());
         }
         let is_change = matches!(input, Input::Up { .. } | Input::Down { .. });
         self.pass(cx, master, input);
-        if is_change && !self.awaiting_any.is_empty() {
+        if is_change && !self.ready_calls.is_empty() {
             self.await_any(cx.now);
         }
     }
 
     /// Ends the calls that wait for a connection if any master has one, and otherwise tries the most promising master.
     fn await_any(&mut self, now: Now) {
-        let best_connected = self.best_connected(now);
-        if !self.masters[best_connected].machine.is_connected(0) {
-            return self.machine(best_connected).connect(now);
+        let preferred_master = self.preferred_master(now);
+        if !self.masters[preferred_master].machine.is_connected(0) {
+            return self.machine(preferred_master).connect(now);
         }
-        for call in std::mem::take(&mut self.awaiting_any) {
-            let Location { master, own, .. } = self.calls.location(call);
-            self.machine(master).declare_ready(own);
+        for call in std::mem::take(&mut self.ready_calls) {
+            let Location { master, local, .. } = self.calls.location(call);
+            self.machine(master).declare_ready(local);
         }
     }
 
@@ -230,7 +232,7 @@ impl Cluster {
 
     fn tick(&mut self, cx: &mut Context<'_>) {
         self.end_pauses(cx);
-        for master in (0..self.masters.len()).chain([PARKED]) {
+        for master in (0..self.masters.len()).chain([PAUSED]) {
             if self.master(master).machine.is_due(cx.now) {
                 self.pass(cx, master, Input::Tick);
             }
@@ -238,8 +240,8 @@ impl Cluster {
     }
 
     pub(super) fn forget(&mut self, now: &dyn Fn() -> Now, lease: HoldId) {
-        let Location { master, own, .. } = self.leases.location(lease);
-        self.machine(master).forget(now, own);
+        let Location { master, local, .. } = self.leases.location(lease);
+        self.machine(master).forget(now, local);
         self.leases.remove(lease);
     }
 
@@ -257,46 +259,46 @@ impl Cluster {
 
     fn next_output(&mut self) -> Option<Emitted> {
         loop {
-            let master = self.touched.iter().next().unwrap_or(PARKED);
+            let master = self.touched.iter().next().unwrap_or(PAUSED);
             let Some(output) = self.machine(master).poll_output() else {
-                if master == PARKED {
+                if master == PAUSED {
                     return None;
                 }
                 self.touched.remove(master);
                 continue;
             };
-            if let Some(output) = self.publish(master, output) {
+            if let Some(output) = self.translate(master, output) {
                 return Some(Emitted { first: master, output });
             }
         }
     }
 
-    /// Puts the router's ids and the master's address into a machine's output. `None`: the host has no use for the output,
+    /// Puts the router's ids and the master's address into a machine's output. `None`: the engine has no use for the output,
     /// for example because it is about a lease that its owner has freed.
-    fn publish(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
+    fn translate(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
         match &mut output {
             Output::Completed { op, result } => {
-                let call = self.calls.public(master, *op)?;
+                let call = self.calls.router_id(master, *op)?;
                 let slot = self.calls.remove(call);
                 *op = recast(call);
-                self.awaiting_any.retain(|&other| other != call);
+                self.ready_calls.retain(|&other| other != call);
                 let address = &self.master(master).address;
                 match result {
                     Ok(Completion::Locked { lease, .. }) => {
-                        *lease = recast(self.leases.allocate(Location { master, own: *lease, slot }));
+                        *lease = recast(self.leases.allocate(Location { master, local: *lease, slot }));
                     }
                     Ok(Completion::Done | Completion::Inspected(_)) => {}
                     Err(failure) => naming::name_in_failure(failure, address),
                 }
             }
             Output::Extended { lease, result } => {
-                *lease = recast(self.leases.public(master, *lease)?);
+                *lease = recast(self.leases.router_id(master, *lease)?);
                 if let Err(failure) = result {
                     naming::name_in_failure(failure, &self.master(master).address);
                 }
             }
-            Output::Lease { lease, .. } => *lease = recast(self.leases.public(master, *lease)?),
-            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } if master == PARKED => return None,
+            Output::Lease { lease, .. } => *lease = recast(self.leases.router_id(master, *lease)?),
+            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } if master == PAUSED => return None,
             Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } => {}
         }
         Some(output)

@@ -102,18 +102,19 @@ impl Router {
         first
     }
 
-    fn public_call(&self, master: LinkId, own: OpId) -> Option<CallId> {
-        let Machines::Cluster(cluster) = &self.0 else { return Some(recast(own)) };
-        cluster.calls.public(master, own)
+    fn call_id(&self, master: LinkId, local: OpId) -> Option<CallId> {
+        let Machines::Cluster(cluster) = &self.0 else { return Some(recast(local)) };
+        cluster.calls.router_id(master, local)
     }
 
     fn leases(&self, list: impl Fn(&Machine) -> Vec<LeaseId>) -> Vec<HoldId> {
-        let public = |master, own| match &self.0 {
-            Machines::One(_) => Some(recast(own)),
-            Machines::Cluster(cluster) => cluster.leases.public(master, own),
+        let router_id = |master, local| match &self.0 {
+            Machines::One(_) => Some(recast(local)),
+            Machines::Cluster(cluster) => cluster.leases.router_id(master, local),
         };
-        let own = self.all().flat_map(|(master, machine, _)| list(machine).into_iter().map(move |own| (master, own)));
-        own.filter_map(|(master, own)| public(master, own)).collect()
+        let local =
+            self.all().flat_map(|(master, machine, _)| list(machine).into_iter().map(move |local| (master, local)));
+        local.filter_map(|(master, local)| router_id(master, local)).collect()
     }
 
     #[must_use]
@@ -128,14 +129,14 @@ impl Router {
 
     /// The calls in progress. With one machine, they include its automatic extensions.
     pub fn calls(&self) -> impl Iterator<Item = CallId> {
-        let own = self.all().flat_map(|(master, machine, _)| machine.operations().map(move |own| (master, own)));
-        own.filter_map(|(master, own)| self.public_call(master, own))
+        let local = self.all().flat_map(|(master, machine, _)| machine.operations().map(move |local| (master, local)));
+        local.filter_map(|(master, local)| self.call_id(master, local))
     }
 
     pub fn waits(&self, until_mono_ns: u64) -> impl Iterator<Item = (CallId, &Claim, u64)> {
-        let own =
+        let local =
             self.all().flat_map(move |(master, machine, _)| machine.waits(until_mono_ns).map(move |it| (master, it)));
-        own.filter_map(|(master, (own, claim, since))| Some((self.public_call(master, own)?, claim, since)))
+        local.filter_map(|(master, (local, claim, since))| Some((self.call_id(master, local)?, claim, since)))
     }
 
     /// The only machine, or that of the least healthy master, and the address to name in messages.
@@ -144,7 +145,7 @@ impl Router {
             Machines::One(machine) => (machine, ""),
             Machines::Cluster(cluster) => {
                 let worst = cluster.masters.iter().rev().max_by_key(|master| master.machine.master_health(now));
-                let worst = worst.unwrap_or(&cluster.parked);
+                let worst = worst.unwrap_or(&cluster.paused);
                 (&worst.machine, &worst.address)
             }
         }
@@ -155,7 +156,7 @@ impl Router {
         self.at(0).0.node_count()
     }
 
-    /// Whether the node has a connection. A cluster has one unless a master that the handle has used has failed.
+    /// Whether the node has a connection. A cluster has one if some master is connected and none has failed.
     #[must_use]
     pub fn is_connected(&self, now: Now, node: NodeId) -> bool {
         self.worst_master(now).0.is_connected(node)
@@ -210,7 +211,7 @@ impl Router {
             |machine: &Machine| machine.leftovers(now) != Leftovers::default() || machine.dropped_releases(now) > 0;
         let masters = self.all().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
         let mut addresses: Vec<&str> = masters.map(|(_, _, address)| address).collect();
-        // The machine of the parked slots is the last, and has the address of another entry.
+        // The machine of the paused slots is the last, and has the address of another entry.
         if addresses.split_last().is_some_and(|(last, others)| others.contains(last)) {
             addresses.pop();
         }
@@ -230,7 +231,7 @@ impl Router {
             Machines::One(machine) => return machine.is_worth_waiting(now, closing),
             Machines::Cluster(cluster) => cluster,
         };
-        // The last entry is for the parked slots. A master that is added during the close takes it over.
+        // The last entry is for the paused slots. A master that is added during the close takes it over.
         closing.of_masters.resize_with(cluster.masters.len() + 1, || Closing::new(now));
         let (mut of_masters, mut is_worth_it) = (closing.of_masters.iter_mut(), false);
         cluster.each(&mut |machine| {

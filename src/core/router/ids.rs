@@ -11,84 +11,84 @@ use crate::core::slot::HashSlot;
 
 /// Where an operation or a lease is.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Location<Own> {
+pub(super) struct Location<Local> {
     pub(super) master: LinkId,
     /// Its id in the machine of that master.
-    pub(super) own: Own,
+    pub(super) local: Local,
     /// `None` for an operation that is about no lock.
     pub(super) slot: Option<HashSlot>,
 }
 
 /// Maps the router's ids to those of the machines, and back.
 #[derive(Debug, Clone)]
-pub(super) struct Ids<Own: Recast> {
-    allocated: SlotMap<Own::Other, ()>,
-    /// Ids up to this index were given out before the handle knew of several masters. They stay valid, and the host's
+pub(super) struct Ids<Local: Recast> {
+    allocated: SlotMap<Local::Other, ()>,
+    /// Ids up to this index were given out before the handle knew of several masters. They stay valid, and the engine's
     /// tables may still have entries for them.
     offset: u64,
-    locations: SecondaryMap<Own::Other, Location<Own>>,
-    public: HashMap<(LinkId, Own), Own::Other, RandomState>,
-    /// Lets a move take time in proportion to what its slots have.
-    by_slot: BTreeSet<(HashSlot, Own::Other)>,
+    locations: SecondaryMap<Local::Other, Location<Local>>,
+    router_ids: HashMap<(LinkId, Local), Local::Other, RandomState>,
+    /// Finds a slot's ids without scanning all of them.
+    by_slot: BTreeSet<(HashSlot, Local::Other)>,
 }
 
-impl<Own: Recast> Ids<Own> {
+impl<Local: Recast> Ids<Local> {
     /// `existing` are the ids of the first machine, none of which has ever had an index above `largest_index`.
-    pub(super) fn new(largest_index: usize, existing: impl Iterator<Item = (Own, Option<HashSlot>)>) -> Ids<Own> {
+    pub(super) fn new(largest_index: usize, existing: impl Iterator<Item = (Local, Option<HashSlot>)>) -> Ids<Local> {
         let mut ids = Ids {
             allocated: SlotMap::with_key(),
             offset: largest_index as u64,
             locations: SecondaryMap::new(),
-            public: HashMap::default(),
+            router_ids: HashMap::default(),
             by_slot: BTreeSet::new(),
         };
-        existing.for_each(|(own, slot)| ids.enter(recast(own), Location { master: 0, own, slot }));
+        existing.for_each(|(local, slot)| ids.enter(recast(local), Location { master: 0, local, slot }));
         ids
     }
 
-    fn enter(&mut self, id: Own::Other, location: Location<Own>) {
+    fn enter(&mut self, id: Local::Other, location: Location<Local>) {
         self.locations.insert(id, location);
-        self.public.insert((location.master, location.own), id);
+        self.router_ids.insert((location.master, location.local), id);
         self.by_slot.extend(location.slot.map(|slot| (slot, id)));
     }
 
     /// Returns a new id for something that a machine has created.
-    pub(super) fn allocate(&mut self, location: Location<Own>) -> Own::Other {
+    pub(super) fn allocate(&mut self, location: Location<Local>) -> Local::Other {
         let id = KeyData::from_ffi(self.allocated.insert(()).data().as_ffi() + self.offset).into();
         self.enter(id, location);
         id
     }
 
     /// An unknown id leads to an id that no machine knows either.
-    pub(super) fn location(&self, id: Own::Other) -> Location<Own> {
+    pub(super) fn location(&self, id: Local::Other) -> Location<Local> {
         self.locations.get(id).copied().unwrap_or_default()
     }
 
-    pub(super) fn public(&self, master: LinkId, own: Own) -> Option<Own::Other> {
-        self.public.get(&(master, own)).copied()
+    pub(super) fn router_id(&self, master: LinkId, local: Local) -> Option<Local::Other> {
+        self.router_ids.get(&(master, local)).copied()
     }
 
     /// The ids in the machine of `master` that belong to one of `slots`.
-    pub(super) fn in_slots(&self, master: LinkId, slots: &[HashSlot]) -> Vec<Own> {
+    pub(super) fn in_slots(&self, master: LinkId, slots: &[HashSlot]) -> Vec<Local> {
         let least = KeyData::from_ffi(0).into();
         let in_slot = |&slot| self.by_slot.range((slot, least)..).take_while(move |(its, _)| *its == slot);
         let locations = slots.iter().flat_map(in_slot).map(|&(_, id)| self.location(id));
-        locations.filter(|location| location.master == master).map(|location| location.own).collect()
+        locations.filter(|location| location.master == master).map(|location| location.local).collect()
     }
 
     /// Records the old and the new ids of what has moved from one machine to another.
-    pub(super) fn rename(&mut self, from: LinkId, to: LinkId, renamed: Vec<(Own, Own)>) {
+    pub(super) fn rename(&mut self, from: LinkId, to: LinkId, renamed: Vec<(Local, Local)>) {
         for (old, new) in renamed {
-            if let Some(id) = self.public.remove(&(from, old)) {
-                self.enter(id, Location { master: to, own: new, ..self.location(id) });
+            if let Some(id) = self.router_ids.remove(&(from, old)) {
+                self.enter(id, Location { master: to, local: new, ..self.location(id) });
             }
         }
     }
 
     /// Forgets an id, and returns its slot.
-    pub(super) fn remove(&mut self, id: Own::Other) -> Option<HashSlot> {
-        let Location { master, own, slot } = self.locations.remove(id)?;
-        self.public.remove(&(master, own));
+    pub(super) fn remove(&mut self, id: Local::Other) -> Option<HashSlot> {
+        let Location { master, local, slot } = self.locations.remove(id)?;
+        self.router_ids.remove(&(master, local));
         // The index is the lower half of the number.
         if id.data().as_ffi() & u64::from(u32::MAX) > self.offset {
             self.allocated.remove(KeyData::from_ffi(id.data().as_ffi() - self.offset).into());
@@ -98,6 +98,6 @@ impl<Own: Recast> Ids<Own> {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.locations.len().max(self.by_slot.len()).max(self.public.len())
+        self.locations.len().max(self.by_slot.len()).max(self.router_ids.len())
     }
 }

@@ -1,8 +1,8 @@
-//! The steps from which `assignment.rs` builds its decisions, and which a host or a test needs too. Without
-//! [`Router::begin_cluster`], they do nothing.
+//! Basic operations on masters and slots, for `assignment.rs`, the engine and tests. Before [`Router::begin_routing`], the
+//! only machine has all slots, and nothing changes.
 
 use super::calls::LinkId;
-use super::cluster::{Cluster, PARKED};
+use super::cluster::{Cluster, PAUSED};
 use super::{Machines, Router};
 use crate::core::config::Config;
 use crate::core::machine::{Context, Machine};
@@ -10,15 +10,16 @@ use crate::core::slot::{self, HashSlot};
 
 impl Router {
     /// Begins to route by hash slot. The handle must have one node, which becomes the first master, with all slots.
-    pub fn begin_cluster(&mut self, cx: &mut Context<'_>) {
+    pub fn begin_routing(&mut self, cx: &mut Context<'_>) {
         if let Machines::One(only) = &mut self.0 {
             let first = std::mem::replace(only, Machine::new(Config::new(1)));
             self.0 = Machines::Cluster(Box::new(Cluster::new(cx, first)));
         }
     }
 
+    /// Whether the handle has a machine for each master. That is not so with a single master or a hash tag.
     #[must_use]
-    pub fn is_cluster(&self) -> bool {
+    pub fn routes_by_slot(&self) -> bool {
         self.cluster().is_some()
     }
 
@@ -44,35 +45,43 @@ impl Router {
         }
     }
 
-    /// The master to which the slot's requests go. `None` while the slot waits between two tries.
+    /// The master to which the slot's requests go. `None` while the slot is paused between two tries.
     #[must_use]
     pub fn owner(&self, slot: HashSlot) -> Option<LinkId> {
-        Some(self.cluster().map_or(0, |cluster| cluster.owner(slot))).filter(|&owner| owner != PARKED)
+        Some(self.cluster().map_or(0, |cluster| cluster.owner(slot))).filter(|&owner| owner != PAUSED)
     }
 
     /// One of the master's slots. `None` if it has none, so that it may retire.
     #[must_use]
-    pub fn last_slot(&self, master: LinkId) -> Option<HashSlot> {
-        self.cluster()?.last_slot(master)
+    pub fn any_slot(&self, master: LinkId) -> Option<HashSlot> {
+        self.cluster()?.any_slot(master)
     }
 
     /// Gives `slots`, which belong to `from` and are in ascending order, to the master `to`. Either `from` has no connection,
-    /// or its latest reply says that it has lost them. Unless the move `is_intact`, it counts as a restart.
-    pub fn move_slots(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slots: &[HashSlot], is_intact: bool) {
+    /// or its latest reply says that it has lost them. Unless `from` certainly `has_all_keys`, the restart
+    /// guard applies to these slots.
+    pub fn move_by_topology(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        to: LinkId,
+        slots: &[HashSlot],
+        has_all_keys: bool,
+    ) {
         if let Some(cluster) = self.cluster_mut() {
             debug_assert!(slots.is_sorted() && slots.iter().all(|&slot| cluster.owner(slot) == from));
-            cluster.move_listed_slots(cx, from, to, slots, is_intact);
+            cluster.move_by_topology(cx, from, to, slots, has_all_keys);
         }
     }
 
-    /// Records that the host is asking a connected master for the topology.
+    /// Records that the engine is asking a connected master for the topology.
     pub fn begin_refresh(&mut self, master: LinkId) {
         if let Some(cluster) = self.cluster_mut() {
             cluster.masters[master].is_refresh_stale = false;
         }
     }
 
-    /// Forgets the server of a master without slots, whose link the host has closed. The number can then be used for
+    /// Forgets the server of a master without slots, whose link the engine has closed. The number can then be used for
     /// another master.
     pub fn retire(&mut self, cx: &mut Context<'_>, master: LinkId) {
         if let Some(cluster) = self.cluster_mut() {

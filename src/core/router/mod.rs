@@ -1,11 +1,11 @@
-//! The router, through which a host runs the state machines of a handle. Not a stable interface.
+//! The router, through which the engine runs the state machines of a handle. Not a stable interface.
 //!
 //! There is one [`Machine`], unless the handle's only node is a cluster of several masters. Then each master has a machine
 //! with a single node, and the link with the same number. The router picks the machine by the hash slot of a lock's key,
 //! and moves a slot's leases and calls when the cluster moves the slot (`moves.rs`).
 //!
 //! Most methods have the names of those of [`Machine`]. This file has those that pick one machine, `combined.rs` those that
-//! ask all, and `assignment.rs` those through which the host passes on what the cluster says about its slots.
+//! ask all, and `assignment.rs` those through which the engine passes on what the cluster says about its slots.
 #![allow(missing_docs, reason = "the items mirror those of `Machine` and `operation.rs`")]
 
 use self::calls::recast;
@@ -20,7 +20,7 @@ use crate::core::report::{Failure, Status};
 use crate::core::request::{Bytes, NodeId};
 use crate::core::time::Now;
 
-pub use self::assignment::{LinkStep, MasterLink, Redirect};
+pub use self::assignment::{LinkStep, MasterLink, SlotNotServed};
 pub use self::calls::{Action, Answer, Call, CallId, Emitted, HoldId, LinkId};
 pub use self::links::{LinkSet, MASTERS_MAX};
 pub use self::topology::{AddressSource, Member, ServerAddress, SoughtMaster, Topology};
@@ -65,14 +65,14 @@ impl Router {
     }
 
     pub fn submit_lazy_wait_lost(&mut self, cx: &mut Context<'_>, lease: HoldId, wait_ms: Option<u64>) -> CallId {
-        let (machine, own) = self.machine_of_lease_mut(lease);
-        let own = machine.submit_lazy_wait_lost(cx, own, wait_ms);
-        let Machines::Cluster(cluster) = &mut self.0 else { return recast(own) };
+        let (machine, local) = self.machine_of_lease_mut(lease);
+        let local = machine.submit_lazy_wait_lost(cx, local, wait_ms);
+        let Machines::Cluster(cluster) = &mut self.0 else { return recast(local) };
         let Location { master, slot, .. } = cluster.leases.location(lease);
-        cluster.calls.allocate(Location { master, own, slot })
+        cluster.calls.allocate(Location { master, local, slot })
     }
 
-    /// Passes a tick, or an input whose `node` is a link. [`Router::cancel`] and [`Router::expire`] replace the others.
+    /// Passes a tick, or an input whose `node` is a link. For the others, call [`Router::cancel`] or [`Router::expire`].
     #[inline(always)]
     pub fn handle(&mut self, cx: &mut Context<'_>, input: Input) {
         match &mut self.0 {
@@ -90,8 +90,8 @@ impl Router {
         match &mut self.0 {
             Machines::One(machine) => machine.handle(cx, Input::Cancel { op: recast(call), status }),
             Machines::Cluster(cluster) => {
-                let Location { master, own, .. } = cluster.calls.location(call);
-                cluster.pass(cx, master, Input::Cancel { op: own, status });
+                let Location { master, local, .. } = cluster.calls.location(call);
+                cluster.pass(cx, master, Input::Cancel { op: local, status });
             }
         }
     }
@@ -133,8 +133,8 @@ impl Router {
         match &self.0 {
             Machines::One(machine) => (machine, recast(lease), ""),
             Machines::Cluster(cluster) => {
-                let Location { master, own, .. } = cluster.leases.location(lease);
-                (&cluster.master(master).machine, own, &cluster.master(master).address)
+                let Location { master, local, .. } = cluster.leases.location(lease);
+                (&cluster.master(master).machine, local, &cluster.master(master).address)
             }
         }
     }
@@ -143,8 +143,8 @@ impl Router {
         match &mut self.0 {
             Machines::One(machine) => (machine, recast(lease)),
             Machines::Cluster(cluster) => {
-                let Location { master, own, .. } = cluster.leases.location(lease);
-                (cluster.machine(master), own)
+                let Location { master, local, .. } = cluster.leases.location(lease);
+                (cluster.machine(master), local)
             }
         }
     }
@@ -158,44 +158,44 @@ impl Router {
     }
 
     pub fn void(&mut self, lease: HoldId) {
-        let (machine, own) = self.machine_of_lease_mut(lease);
-        machine.void(own);
+        let (machine, local) = self.machine_of_lease_mut(lease);
+        machine.void(local);
     }
 
     pub fn stop_extending(&mut self, now: Now, lease: HoldId) {
-        let (machine, own) = self.machine_of_lease_mut(lease);
-        machine.stop_extending(now, own);
+        let (machine, local) = self.machine_of_lease_mut(lease);
+        machine.stop_extending(now, local);
     }
 
     #[must_use]
     pub fn extends_itself(&self, lease: HoldId) -> bool {
-        let (machine, own, _) = self.machine_of_lease(lease);
-        machine.extends_itself(own)
+        let (machine, local, _) = self.machine_of_lease(lease);
+        machine.extends_itself(local)
     }
 
     #[must_use]
     pub fn health(&self, now: Now, lease: HoldId) -> Option<Health> {
-        let (machine, own, _) = self.machine_of_lease(lease);
-        machine.health(now, own)
+        let (machine, local, _) = self.machine_of_lease(lease);
+        machine.health(now, local)
     }
 
     #[must_use]
     pub fn explain_health(&self, now: Now, lease: HoldId) -> Option<(&Bytes, u64, Failure)> {
-        let (machine, own, address) = self.machine_of_lease(lease);
-        let (key, left_ms, why) = machine.explain_health(now, own)?;
+        let (machine, local, address) = self.machine_of_lease(lease);
+        let (key, left_ms, why) = machine.explain_health(now, local)?;
         Some((key, left_ms, named(why, address)))
     }
 
     #[must_use]
     pub fn why_over(&self, lease: HoldId) -> Failure {
-        let (machine, own, address) = self.machine_of_lease(lease);
-        named(machine.why_over(own), address)
+        let (machine, local, address) = self.machine_of_lease(lease);
+        named(machine.why_over(local), address)
     }
 
     #[must_use]
     pub fn extension_failure(&self, now: Now, lease: HoldId) -> Option<Failure> {
-        let (machine, own, address) = self.machine_of_lease(lease);
-        Some(named(machine.extension_failure(now, own)?, address))
+        let (machine, local, address) = self.machine_of_lease(lease);
+        Some(named(machine.extension_failure(now, local)?, address))
     }
 
     /// Like [`Router::machine_of_lease`], for a call.
@@ -203,8 +203,8 @@ impl Router {
         match &self.0 {
             Machines::One(machine) => (machine, recast(call), ""),
             Machines::Cluster(cluster) => {
-                let Location { master, own, .. } = cluster.calls.location(call);
-                (&cluster.master(master).machine, own, &cluster.master(master).address)
+                let Location { master, local, .. } = cluster.calls.location(call);
+                (&cluster.master(master).machine, local, &cluster.master(master).address)
             }
         }
     }
@@ -215,8 +215,8 @@ impl Router {
 
     #[must_use]
     pub fn obstacle(&self, now: Now, call: CallId) -> Option<Obstacle> {
-        let (machine, own, address) = self.machine_of_call(call);
-        Some(match machine.obstacle(now, own)? {
+        let (machine, local, address) = self.machine_of_call(call);
+        Some(match machine.obstacle(now, local)? {
             Obstacle::Nodes(failure) => Obstacle::Nodes(named(failure, address)),
             other => other,
         })

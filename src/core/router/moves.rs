@@ -1,12 +1,13 @@
 //! Moves hash slots from one master's machine to another's.
 //!
 //! A wrong belief about a slot's master costs only time, because a server executes requests only for its own slots. But a
-//! slot may be taken from a machine only when its master will execute none of the slot's requests in flight. So the host
-//! believes a connected master alone about the slots that it has been given, and in the order of its replies.
+//! slot may be taken from a machine only when its master will execute none of the slot's requests in flight. So a slot
+//! leaves a connected master only when that master's own reply says so. Replies come in order, so the master will execute
+//! none of the slot's later requests.
 
 use super::backoff::{Decision, Target};
 use super::calls::LinkId;
-use super::cluster::{Cluster, Master, PARKED};
+use super::cluster::{Cluster, Master, PAUSED};
 use super::links::MASTERS_MAX;
 use crate::core::machine::Context;
 use crate::core::machine::slot_state::SlotMove;
@@ -21,7 +22,7 @@ impl Cluster {
     /// Adds a master without slots, and returns its number. `None` if there are [`MASTERS_MAX`] already.
     pub(super) fn add_master(&mut self) -> Option<LinkId> {
         (self.masters.len() < MASTERS_MAX).then(|| {
-            self.masters.push(Master::new(self.parked.machine.sibling()));
+            self.masters.push(Master::new(self.paused.machine.add_sibling()));
             self.masters.len() - 1
         })
     }
@@ -40,18 +41,18 @@ impl Cluster {
     ) {
         let fault = Fault::new(FaultKind::Refused, text).because(Cause::Moved);
         let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
-        self.machine(from).note_redirection();
+        self.machine(from).note_moved();
         if self.owner(slot) != from {
             if let Some(attempt) = self.masters[from].machine.awaited_attempt().filter(|_| !is_partial)
-                && let Some(token) = self.backoffs.abandoned(slot, from, attempt)
+                && let Some(token) = self.backoffs.abandoned_token(slot, from, attempt)
             {
-                // The attempt has set no key. Otherwise every round of a circle would add a release to all later rounds.
-                self.parked.machine.forget_release(token);
+                // The attempt has set no key, so its release is dropped. Otherwise each retry would add one more.
+                self.paused.machine.forget_release(token);
             }
-            // The slot was handed over before. This collects what has arisen since, such as a repeated release.
+            // The slot has already moved. This forwards the releases that were queued here since then.
             self.forward(cx, from, self.owner(slot), &[slot], Some(&reply));
         } else if self.masters[from].machine.awaited_slot() == Some(slot) {
-            // If nothing depends on the answer, it may be an old one, from before the slot returned to this master.
+            // Only an awaited MOVED counts. Any other may predate the slot's return to this master.
             let unknown_server = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
             self.follow(
                 cx,
@@ -65,18 +66,18 @@ impl Cluster {
         self.pass(cx, from, Input::Reply { node: 0, reply });
     }
 
-    /// Moves slots as a master's list of slots says. Two masters without other slots can pass one back and forth by their
-    /// handshakes alone, and no request ever gets a MOVED.
-    pub(super) fn move_listed_slots(
+    /// Moves slots as a topology says. A small move during a handshake counts as a redirection, because two masters could
+    /// otherwise pass a slot back and forth for ever without a MOVED.
+    pub(super) fn move_by_topology(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
         to: LinkId,
         slots: &[HashSlot],
-        is_intact: bool,
+        has_all_keys: bool,
     ) {
-        if !is_intact || slots.len() > REDIRECTED_SLOTS_MAX || !self.masters[from].machine.is_connecting() {
-            return self.move_slots(cx, from, to, slots, is_intact, None);
+        if !has_all_keys || slots.len() > REDIRECTED_SLOTS_MAX || !self.masters[from].machine.is_connecting() {
+            return self.move_slots(cx, from, to, slots, has_all_keys, None);
         }
         let said = format!("that {} has it", self.masters[to].address);
         slots
@@ -84,7 +85,7 @@ impl Cluster {
             .for_each(|&slot| self.follow(cx, from, Target { master: to, unknown_server: None }, slot, None, &said));
     }
 
-    /// Gives a redirected slot to its next master, or lets it wait if it has been redirected too often.
+    /// Gives a redirected slot to its next master, or pauses it if it has been redirected too often.
     fn follow(
         &mut self,
         cx: &mut Context<'_>,
@@ -94,28 +95,28 @@ impl Cluster {
         reply: Option<&Reply>,
         said: &str,
     ) {
-        let decision = self.backoffs.redirected(cx.now, self.parked.machine.timeouts(), slot, &target);
+        let decision = self.backoffs.redirected(cx.now, self.paused.machine.timeouts(), slot, &target);
         if decision == Decision::Follow {
             return self.try_target(cx, from, target, slot, reply);
         }
-        // A call may also end while its slot waits, for example because of the restart guard.
-        self.parked.address = self.masters[from].address.clone();
-        let address = &self.parked.address;
+        // The errors of paused calls name this master, also those that the restart guard causes.
+        self.paused.address = self.masters[from].address.clone();
+        let address = &self.paused.address;
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
         let fault = Fault::new(FaultKind::Refused, text);
-        self.backoffs.abandon(slot, from, self.masters[from].machine.attempts_in_flight(slot));
-        self.parked.machine.hold_requests(fault.clone());
-        self.move_slots(cx, from, PARKED, &[slot], true, reply);
-        if decision == Decision::Fail && self.backoffs.waits_alone(slot) {
+        self.backoffs.note_abandoned(slot, from, self.masters[from].machine.attempts_in_flight(slot));
+        self.paused.machine.hold_requests(fault.clone());
+        self.move_slots(cx, from, PAUSED, &[slot], true, reply);
+        if decision == Decision::Fail && self.backoffs.is_only_paused_slot(slot) {
             // New calls fail at once too, and a close stops waiting.
-            self.pass(cx, PARKED, Input::Down { node: 0, fault });
+            self.pass(cx, PAUSED, Input::Down { node: 0, fault });
         } else if decision != Decision::Pause {
-            self.parked.machine.fail_requests(cx, slot, decision == Decision::FailLate);
+            self.paused.machine.fail_requests(cx, slot, decision == Decision::FailOverdue);
         }
     }
 
-    /// The new handshake for an unknown server comes after any pause, because it can move only the slots that its master
-    /// has at that moment.
+    /// Moves the slot to `target`, which reconnects if it has named an unknown server. That must follow the slot's pause,
+    /// because a handshake moves only the slots that its link has at that moment.
     fn try_target(
         &mut self,
         cx: &mut Context<'_>,
@@ -130,12 +131,12 @@ impl Cluster {
         self.move_slots(cx, from, target.master, &[slot], true, reply);
     }
 
-    /// Tries the slots again that have waited long enough.
+    /// Tries the slots again whose pause is over.
     pub(super) fn end_pauses(&mut self, cx: &mut Context<'_>) {
         while let Some((slot, target)) = self.backoffs.end_pause(cx.now) {
-            self.try_target(cx, PARKED, target, slot, None);
+            self.try_target(cx, PAUSED, target, slot, None);
             if self.backoffs.next_deadline().is_none() {
-                self.parked.machine.forget_server();
+                self.paused.machine.forget_server();
             }
         }
     }
@@ -147,14 +148,14 @@ impl Cluster {
         from: LinkId,
         to: LinkId,
         slots: &[HashSlot],
-        is_intact: bool,
+        has_all_keys: bool,
         redirection: Option<&Reply>,
     ) {
         slots.iter().for_each(|&slot| self.owners[usize::from(slot)] = to as u8);
         if let Some(master) = self.masters.get_mut(to) {
             master.is_refresh_stale = true;
         }
-        let slot_move = SlotMove { is_intact, redirection, ..self.slot_move(from, slots) };
+        let slot_move = SlotMove { has_all_keys, redirection, ..self.slot_move(from, slots) };
         self.hand_over(cx, from, to, slot_move);
     }
 
@@ -168,11 +169,11 @@ impl Cluster {
     fn slot_move<'a>(&mut self, from: LinkId, slots: &'a [HashSlot]) -> SlotMove<'a> {
         self.collect_outputs();
         let (ops, leases) = (self.calls.in_slots(from, slots), self.leases.in_slots(from, slots));
-        SlotMove { slots, ops, leases, is_intact: true, is_forwarding: false, redirection: None }
+        SlotMove { slots, ops, leases, has_all_keys: true, is_forwarding: false, redirection: None }
     }
 
     fn hand_over(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slot_move: SlotMove<'_>) {
-        let paused = slot_move.slots.first().copied().filter(|_| from == PARKED);
+        let paused = slot_move.slots.first().copied().filter(|_| from == PAUSED);
         let state = self.machine(from).take(cx, slot_move);
         if let Some(slot) = paused.filter(|_| !state.has_work()) {
             self.backoffs.note_no_request(slot);
@@ -182,7 +183,7 @@ impl Cluster {
         self.leases.rename(from, to, renamed.leases);
     }
 
-    /// Forgets the server of a master without slots, whose link the host has closed. The number can then be used for
+    /// Forgets the server of a master without slots, whose link the engine has closed. The number can then be used for
     /// another master.
     pub(super) fn retire(&mut self, cx: &mut Context<'_>, retired: LinkId) {
         if self.masters[retired].machine.is_connected(0) {
@@ -191,7 +192,7 @@ impl Cluster {
         }
         if !self.masters[retired].machine.is_idle() {
             // Releases may have arisen after their slots had left.
-            for to in (0..self.masters.len()).chain([PARKED]).filter(|&to| to != retired) {
+            for to in (0..self.masters.len()).chain([PAUSED]).filter(|&to| to != retired) {
                 let slots: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| self.owner(slot) == to).collect();
                 if !slots.is_empty() {
                     self.forward(cx, retired, to, &slots, None);

@@ -70,7 +70,7 @@ impl Scripted {
     /// All masters are connected, and the first has all slots.
     fn connected(config: Config) -> Scripted {
         let mut script = Scripted::new(config);
-        script.begin_cluster();
+        script.begin_routing();
         (0..MASTERS).for_each(|master| script.up(master, process(&master.to_string())));
         script
     }
@@ -88,8 +88,8 @@ impl Scripted {
         result
     }
 
-    fn begin_cluster(&mut self) {
-        self.with(|router, cx| router.begin_cluster(cx));
+    fn begin_routing(&mut self) {
+        self.with(|router, cx| router.begin_routing(cx));
         (1..MASTERS).for_each(|master| assert_eq!(self.router.add_master(), Some(master)));
         (0..MASTERS).for_each(|master| self.router.name_master(master, &format!("10.0.0.{master}:6379")));
     }
@@ -114,10 +114,10 @@ impl Scripted {
     }
 
     /// Gives the slot of this name to another master.
-    fn move_slot(&mut self, name: &str, to: LinkId, is_intact: bool) {
+    fn move_slot(&mut self, name: &str, to: LinkId, has_all_keys: bool) {
         let slot = slot::of(name.as_bytes());
         let from = self.router.owner(slot).expect("the slot does not wait");
-        self.with(|router, cx| router.move_slots(cx, from, to, &[slot], is_intact));
+        self.with(|router, cx| router.move_by_topology(cx, from, to, &[slot], has_all_keys));
     }
 
     /// The master grants or confirms its oldest request. Returns that request.
@@ -196,7 +196,7 @@ fn ids_from_before_the_cluster_was_recognised_stay_valid() {
     let (old_lease, _) = script.lock(0, attempt("b"));
     script.unlock(0, freed);
     let old_call = script.submit(Call::WaitLost { lease: old_lease, wait_ms: None });
-    script.begin_cluster();
+    script.begin_routing();
     script.up(1, process("1"));
     script.move_slot("b", 1, true);
     assert!(matches!(script.oblige(1)[..], [Request::Grant { how: How::Renew, .. }]));
@@ -228,7 +228,7 @@ fn a_lock_that_no_cluster_can_grant_is_refused_once_and_sends_nothing() {
     for ((params, cause), is_early) in impossible.iter().flat_map(|case| [(case, true), (case, false)]) {
         let mut script = Scripted::new(Config::new(1));
         let early = is_early.then(|| script.submit(Call::Lock(params.clone())));
-        script.begin_cluster();
+        script.begin_routing();
         script.up(0, process("0"));
         let call = early.unwrap_or_else(|| script.submit(Call::Lock(params.clone())));
         let failure = script.failure(call);
@@ -274,13 +274,13 @@ fn the_lag_after_a_promotion_follows_its_slot_and_no_other() {
 
 #[test]
 fn a_release_that_a_replica_has_confirmed_is_repeated_only_after_a_move_that_is_not_intact() {
-    for is_intact in [true, false] {
+    for has_all_keys in [true, false] {
         let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
         let (lease, _) = script.lock(0, attempt("a"));
         script.unlock(0, lease);
         script.lock(0, attempt("b"));
-        script.move_slot("a", 1, is_intact);
-        assert_eq!(has_release(&script.oblige(1)), !is_intact);
+        script.move_slot("a", 1, has_all_keys);
+        assert_eq!(has_release(&script.oblige(1)), !has_all_keys);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The topology of a cluster as one of its members sees it: who the members are, and which master has which hash slots.
 //!
-//! The cluster specification says "node" where this code says "member", because a node is an entry in the client's list
-//! of servers, and so the whole cluster.
+//! The cluster specification says "node" where this code says "member". Here a node is one entry in the client's list of
+//! servers, and a whole cluster is one such entry.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -59,7 +59,7 @@ pub struct SoughtMaster {
 impl SoughtMaster {
     /// Whether the client knows of several masters, and so routes its requests by hash slot.
     #[must_use]
-    pub fn is_routed(&self) -> bool {
+    pub fn routes_by_slot(&self) -> bool {
         self.slot.is_some()
     }
 }
@@ -168,8 +168,8 @@ impl Topology {
         match source {
             AddressSource::Url => true,
             AddressSource::Redirection | AddressSource::RememberedMember => shared.next().is_some(),
-            // A server keeps its id when it is removed and joins another cluster. So that id alone counts only after
-            // the URL has failed, unless the cluster had no other member.
+            // A removed server keeps its id in the next cluster that it joins. So it must list another known member,
+            // unless the cluster had only one.
             AddressSource::RememberedMaster => shared.any(|member| !member.is_myself || known.members.len() == 1),
         }
     }
@@ -188,7 +188,7 @@ impl Topology {
         } else if self.members.is_empty() {
             refused("does not list the masters of its cluster; the user needs CLUSTER NODES or CLUSTER SLOTS")
         } else if masters == 0 {
-            // The word CLUSTERDOWN is fixed, because the layers repeat a call if its error has it.
+            // The word CLUSTERDOWN is fixed, because the compatibility layers retry on it.
             refused("knows no master with slots (CLUSTERDOWN), so it has left its cluster or that is not set up yet")
         } else if self.masters().filter(|master| !master.is_unreachable).count() <= masters / 2 {
             refused("cannot reach most masters of its cluster, so the cluster is down there")

@@ -14,7 +14,7 @@ use crate::core::router::{AddressSource, Member, Topology};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::stream::Endpoint;
 use crate::net::tls::TlsContext;
-use crate::redis::cluster::{MEMBERS_MAX, ServerAddress};
+use crate::redis::cluster::{REMEMBERED_MEMBERS_MAX, ServerAddress};
 use crate::redis::handshake::Login;
 use crate::redis::url::SEVERAL;
 use hosts::HostChoice;
@@ -87,7 +87,7 @@ pub(super) struct Route {
     /// The latest topology of the client's cluster. Empty if there is none.
     pub(super) known_topology: Arc<Topology>,
     /// The route is for one of several masters.
-    is_routed: bool,
+    routes_by_slot: bool,
     hosts: HostChoice,
 }
 
@@ -115,7 +115,7 @@ impl Route {
             source: AddressSource::Url,
             has_skipped_url: false,
             known_topology: Arc::default(),
-            is_routed: false,
+            routes_by_slot: false,
             hosts: HostChoice::default(),
         }
     }
@@ -130,7 +130,7 @@ impl Route {
 
     /// Lets the next connection to one of several masters try its last address, and the URL at once if that fails.
     pub(super) fn try_last_address(&mut self) {
-        (self.hops, self.place, self.next, self.is_routed) = (0, None, None, true);
+        (self.hops, self.place, self.next, self.routes_by_slot) = (0, None, None, true);
         if self.last_address.clone().is_some_and(|address| self.send_on(address, 0).is_ok()) {
             (self.source, self.has_skipped_url) = (AddressSource::RememberedMaster, true);
         }
@@ -150,7 +150,7 @@ impl Route {
         let (new, own) = (self.seed_at(&master), self.names.len());
         if !self.seeds.iter().any(|seed| seed.is_at(&new)) {
             self.seeds.insert(own, new);
-            self.seeds.truncate(own + MEMBERS_MAX);
+            self.seeds.truncate(own + REMEMBERED_MEMBERS_MAX);
         }
     }
 
@@ -335,7 +335,7 @@ impl Route {
         {
             *member = other;
         }
-        let is_pass_over = !self.is_routed || self.place.is_some() || self.failed + 1 == self.pass_length();
+        let is_pass_over = !self.routes_by_slot || self.place.is_some() || self.failed + 1 == self.pass_length();
         if self.sentinels.is_none() && self.is_start_remembered && is_pass_over {
             // Rotate the cluster members that are not in the URL, so that a different one is asked next time. The one
             // that was just tried may be cut off from the cluster, and may keep reporting a master that is down.
@@ -343,7 +343,7 @@ impl Route {
         }
         if self.place.is_some() {
             (self.current, self.failed) = (if self.sentinels.is_some() { self.current } else { 0 }, 0);
-            return self.tries_fallback(fault) || self.has_skipped_url;
+            return self.defer_failure(fault) || self.has_skipped_url;
         }
         let count = self.pass_length();
         self.current = (self.current + 1) % count;
@@ -365,7 +365,7 @@ impl Route {
     }
 
     fn pass_length(&self) -> usize {
-        self.seeds.len().min(self.names.len() + if self.is_routed { MEMBERS_ASKED_MAX } else { 1 })
+        self.seeds.len().min(self.names.len() + if self.routes_by_slot { MEMBERS_ASKED_MAX } else { 1 })
     }
 
     /// Returns the failure to report when there is nothing left to try after `fault`.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::core::request::{Reply, ServerInfo};
-use crate::core::router::{LinkId, LinkStep, MasterLink as _, Redirect, Topology};
+use crate::core::router::{LinkId, LinkStep, MasterLink as _, SlotNotServed, Topology};
 use crate::core::time::Now;
 
 use super::State;
@@ -16,29 +16,29 @@ impl State {
     /// Handles the topology from a handshake with the server that `info` describes.
     #[cold]
     pub(super) fn on_topology(&mut self, now: Now, link: LinkId, topology: &Arc<Topology>, info: &ServerInfo) {
-        if !self.router.is_cluster() && topology.masters().count() <= 1 {
+        if !self.router.routes_by_slot() && topology.masters().count() <= 1 {
             return self.links[link].note_single_master(topology);
         }
         let step = self.router.on_handshake(&mut self.entropy.context(now), &mut self.links, link, topology, info);
-        self.take_link_step(now, link, step);
+        self.apply_link_step(now, link, step);
     }
 
     /// Handles a connected master's answer to a refresh of the topology.
     #[cold]
     pub(super) fn on_refresh(&mut self, now: Now, link: LinkId, topology: &Arc<Topology>) {
         let step = self.router.on_refresh(&mut self.entropy.context(now), &mut self.links, link, topology);
-        self.take_link_step(now, link, step);
+        self.apply_link_step(now, link, step);
     }
 
     /// Handles a reply which says that the master does not have the request's slot.
     #[cold]
-    pub(super) fn on_redirect(&mut self, now: Now, link: LinkId, redirect: Redirect, reply: Reply) {
+    pub(super) fn on_redirect(&mut self, now: Now, link: LinkId, redirect: SlotNotServed, reply: Reply) {
         self.links[link].answered(&reply);
         let step = self.router.on_redirect(&mut self.entropy.context(now), &mut self.links, link, redirect, reply);
-        self.take_link_step(now, link, step);
+        self.apply_link_step(now, link, step);
     }
 
-    /// Prepares the next attempt of a link without a connection. If its master has no slots left, it makes none.
+    /// Prepares the next attempt of a link without a connection. Retires the link if its master has no slots left.
     #[cold]
     pub(super) fn prepare_reconnect(&mut self, now: Now, link: LinkId) {
         if self.links[link].is_dormant() {
@@ -50,10 +50,10 @@ impl State {
             self.links[link].remember_member(master);
         }
         let step = self.router.prepare_reconnect(&mut self.links, link);
-        self.take_link_step(now, link, step);
+        self.apply_link_step(now, link, step);
     }
 
-    fn take_link_step(&mut self, now: Now, link: LinkId, step: LinkStep) {
+    fn apply_link_step(&mut self, now: Now, link: LinkId, step: LinkStep) {
         self.settle(now);
         match step {
             LinkStep::Refresh { is_urgent } if self.links[link].refresh(now, is_urgent) => {

@@ -12,8 +12,8 @@ impl Shared {
     pub(crate) fn contacts(&self) -> Result<Vec<Contacts>, Error> {
         let state = self.enter_quietly()?;
         let mut contacts: Vec<Contacts> = state.links.iter().map(Link::contacts).collect();
-        if state.router.is_cluster() {
-            let with_slots = state.links.iter().enumerate().filter(|(link, _)| state.router.last_slot(*link).is_some());
+        if state.router.routes_by_slot() {
+            let with_slots = state.links.iter().enumerate().filter(|(link, _)| state.router.any_slot(*link).is_some());
             let can_be_listed = !state.links.iter().any(Link::uses_cluster_slots);
             let masters = with_slots.filter_map(|(_, link)| link.master_contact().filter(|_| can_be_listed)).collect();
             let connected = state.links.iter().position(Link::is_ready).unwrap_or(0);

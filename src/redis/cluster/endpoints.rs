@@ -37,41 +37,45 @@ impl EndpointType {
 }
 
 /// The types to try, in this order, if the client has come through `host` and knows of no preference.
-pub(crate) fn like(host: &str) -> [EndpointType; 2] {
+pub(crate) fn default_types(host: &str) -> [EndpointType; 2] {
     use EndpointType::{Hostname, Ip};
     if host.parse::<IpAddr>().is_ok() { [Ip, Hostname] } else { [Hostname, Ip] }
 }
 
 /// Whether to ask for the cluster's preference. That is unnecessary if the client has reached the answering member at an
 /// address which this member lists, because the others can then be dialled likewise.
-pub(in crate::redis) fn needs_preference(nodes: &Topology, dialled: &ServerAddress) -> bool {
-    let own_address = nodes.myself().and_then(|myself| myself.address.as_ref());
-    let ranges: usize = nodes.masters().map(|master| master.slots.len()).sum();
+pub(in crate::redis) fn needs_preference(from_nodes: &Topology, dialled: &ServerAddress) -> bool {
+    let own_address = from_nodes.myself().and_then(|myself| myself.address.as_ref());
+    let ranges: usize = from_nodes.masters().map(|master| master.slots.len()).sum();
     !own_address.is_some_and(|address| address.is_named_by(dialled)) && ranges <= RANGES_MAX
 }
 
-/// The types to try, in this order. `slots` is the answer to `CLUSTER SLOTS`, which has the preferred endpoints.
+/// The types to try, in this order. `from_slots` is the answer to `CLUSTER SLOTS`, which has the preferred endpoints.
 ///
 /// A preference for IP addresses does not come first. It is the default, and a useless address tends to hang, whereas a
 /// useless name usually fails at once.
-pub(in crate::redis) fn choose(nodes: &Topology, slots: &Topology, dialled: &ServerAddress) -> [EndpointType; 2] {
-    let preference = nodes.masters().filter(|master| !master.is_myself).find_map(|master| {
-        let (address, preferred) = (master.address.as_ref()?, &slots.master(&master.id)?.address.as_ref()?.host);
+pub(in crate::redis) fn choose(
+    from_nodes: &Topology,
+    from_slots: &Topology,
+    dialled: &ServerAddress,
+) -> [EndpointType; 2] {
+    let preference = from_nodes.masters().filter(|master| !master.is_myself).find_map(|master| {
+        let (address, preferred) = (master.address.as_ref()?, &from_slots.master(&master.id)?.address.as_ref()?.host);
         let by_name = (address.name.as_ref() == Some(preferred)).then_some(EndpointType::Hostname);
         if preferred.is_empty() { Some(EndpointType::SameHost) } else { by_name }
     });
-    let guess = like(&dialled.host);
+    let guess = default_types(&dialled.host);
     match preference {
         Some(EndpointType::Hostname) => [EndpointType::Hostname, EndpointType::Ip],
-        Some(EndpointType::SameHost) if have_own_ports(nodes) => [EndpointType::SameHost, guess[0]],
+        Some(EndpointType::SameHost) if have_distinct_ports(from_nodes) => [EndpointType::SameHost, guess[0]],
         _ => guess,
     }
 }
 
 /// Whether no two masters have the same port. Otherwise they cannot all be reached at one host.
-fn have_own_ports(nodes: &Topology) -> bool {
+fn have_distinct_ports(from_nodes: &Topology) -> bool {
     let mut ports = BTreeSet::new();
-    nodes.masters().filter_map(|master| master.address.as_ref()).all(|address| ports.insert(address.port))
+    from_nodes.masters().filter_map(|master| master.address.as_ref()).all(|address| ports.insert(address.port))
 }
 
 #[cfg(test)]
@@ -117,7 +121,7 @@ mod tests {
 
     #[test]
     fn masters_with_the_same_port_are_not_sought_at_one_host() {
-        let nodes = nodes::parse(&NODES.replace(":2@", ":1@"));
-        assert_eq!(choose(&nodes, &preferring(""), &at("10.9.9.9")), [Ip, Hostname]);
+        let from_nodes = nodes::parse(&NODES.replace(":2@", ":1@"));
+        assert_eq!(choose(&from_nodes, &preferring(""), &at("10.9.9.9")), [Ip, Hostname]);
     }
 }

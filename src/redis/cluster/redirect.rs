@@ -1,8 +1,8 @@
-//! The errors with which a member of a cluster says that a request belongs on another one.
+//! The errors about hash slots: MOVED, ASK, TRYAGAIN and CLUSTERDOWN.
 
 use super::{ServerAddress, parse_address, parse_slot};
 use crate::core::request::{Cause, FAULT_TEXT_MAX, Fault, FaultKind};
-use crate::core::router::Redirect;
+use crate::core::router::SlotNotServed;
 use crate::redis::error;
 
 /// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
@@ -13,11 +13,11 @@ pub(in crate::redis) fn target(wanted: &[u8], words: &[u8]) -> Option<ServerAddr
 }
 
 /// Recognises `-MOVED 3999 127.0.0.1:6381` and `-CLUSTERDOWN Hash slot not served`.
-pub(crate) fn parse(frame: &[u8]) -> Option<Redirect> {
+pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
     let words = error::words(frame)?;
     let moved = || Some((parse_slot(str::from_utf8(words).ok()?.split(' ').nth(1)?)?, target(b"MOVED", words)?));
     let moved = if words.starts_with(b"CLUSTERDOWN Hash slot not served") { None } else { Some(moved()?) };
-    Some(Redirect { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
+    Some(SlotNotServed { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
 }
 
 /// Marks an error that only the migration of one slot has caused, so that it counts as temporary, and nothing is concluded

@@ -35,10 +35,10 @@ pub(crate) struct Membership {
 }
 
 impl Handshake {
-    /// Lets the handshake accept a cluster of several masters. `is_member`: a cluster has led the client to this server.
-    pub(crate) fn seeking(self, search: Option<MasterSearch>, is_member: bool) -> Handshake {
+    /// Lets the handshake accept a cluster of several masters.
+    pub(crate) fn seeking(self, search: Option<MasterSearch>, is_named_by_cluster: bool) -> Handshake {
         let search = search.filter(|_| !self.login.has_tag());
-        Handshake { is_member: is_member && search.is_some(), search, ..self }
+        Handshake { is_named_by_cluster: is_named_by_cluster && search.is_some(), search, ..self }
     }
 
     /// After the handshake, what the server has said about its cluster.
@@ -53,7 +53,7 @@ impl Handshake {
 
     /// Some servers call themselves standalone although they share the slots with others, and so send MOVED.
     pub(super) fn may_be_member(&self) -> bool {
-        self.server.is_in_cluster || self.is_member
+        self.server.is_in_cluster || self.is_named_by_cluster
     }
 
     /// The search, if it has to choose endpoint types because the answering server is not the only master.
@@ -72,10 +72,12 @@ impl Handshake {
     }
 
     pub(super) fn ask_for_slots(&mut self, out: &mut Vec<u8>) {
-        if self.server.membership.topology.members().is_empty() && !self.login.leave_out.contains(Step::ClusterState) {
+        if self.server.membership.topology.members().is_empty()
+            && !self.login.leave_out.contains(Step::ClusterDownCheck)
+        {
             // `CLUSTER SLOTS` does not show that a member is cut off from the others, but it then refuses every key.
             pack(&[b"PTTL", &self.login.key_prefix], out);
-            self.awaited.push_back(Step::ClusterState);
+            self.awaited.push_back(Step::ClusterDownCheck);
         }
         self.ask(out, Step::Slots, &["CLUSTER", "SLOTS"]);
     }
@@ -100,7 +102,7 @@ impl Handshake {
         } else if self.server.is_in_cluster && ranges.as_ref().is_some_and(Vec::is_empty) {
             // This is what `CLUSTER NODES` would say about a server without any slots in sight.
             self.server.set_topology(Topology::new(vec![Member { is_myself: true, ..Member::default() }]));
-        } else if sought.is_routed() || listed.masters().count() > 1 {
+        } else if sought.routes_by_slot() || listed.masters().count() > 1 {
             // A single master needs no topology, and may be reachable only through the URL.
             self.server.set_topology(listed);
             self.server.membership.is_from_slots = ranges.is_some();
@@ -109,8 +111,8 @@ impl Handshake {
         Ok(())
     }
 
-    /// The server must know a master with slots. Without a tag, it must also be the master that is sought, or the only
-    /// master of its cluster.
+    /// Fails if the server knows no master with slots. Without a hash tag, sets `elsewhere` if another member is the master
+    /// to use.
     pub(super) fn judge_cluster(&mut self) -> Result<(), Fault> {
         self.read_slots()?;
         let topology = &self.server.membership.topology;
@@ -122,7 +124,7 @@ impl Handshake {
         }
         let has_several_masters = topology.masters().count() > 1;
         self.server.elsewhere = match &self.search {
-            Some(MasterSearch { sought, .. }) if sought.is_routed() || has_several_masters => {
+            Some(MasterSearch { sought, .. }) if sought.routes_by_slot() || has_several_masters => {
                 topology.locate(sought)?
             }
             None if has_several_masters => {

@@ -107,7 +107,7 @@ impl World {
         let keys: Vec<Bytes> = self.slots[slot].data.entries().map(|(key, _)| key.clone()).collect();
         if self.knobs.announces {
             self.announce(self.slots[slot].master, &keys);
-            for of in self.clients.iter_mut().filter(|of| !of.router.is_cluster()) {
+            for of in self.clients.iter_mut().filter(|of| !of.router.routes_by_slot()) {
                 of.pending.iter_mut().for_each(|call| call.may_mistake_turn |= call.slot == slot);
             }
         }
@@ -132,7 +132,7 @@ impl World {
         let migrates = |to: usize, from: usize| master == to || master == from;
         self.is_healthy(master)
             && !self.slots.iter().any(|slot| slot.importer.is_some_and(|to| migrates(to, slot.master)))
-            && self.clients.iter().all(|client| client.router.is_cluster() || client.has_ended)
+            && self.clients.iter().all(|client| client.router.routes_by_slot() || client.has_ended)
     }
 
     fn begin_fault(&mut self, slot: usize) {

@@ -31,7 +31,7 @@ fn quickest_move(others: usize) -> Duration {
     let entropy = &mut Chance { rng: Rng::new(0), client: 0, tokens: 0 };
     let cx = &mut Context { now: Now { mono_ns: 1, lease_ns: 1 }, entropy };
     let mut router = Router::new(Machine::new(Config::new(1)));
-    router.begin_cluster(cx);
+    router.begin_routing(cx);
     router.add_master();
     (0..2).for_each(|node| router.handle(cx, Input::Up { node, info: ServerInfo::default() }));
     for number in 0..LEASES_IN_SLOT + others {
@@ -55,7 +55,7 @@ fn quickest_move(others: usize) -> Duration {
     let there_and_back = |_| {
         let began = Instant::now();
         for (from, to) in [(0, 1), (1, 0)] {
-            router.move_slots(cx, from, to, &[slot::of(b"moves")], true);
+            router.move_by_topology(cx, from, to, &[slot::of(b"moves")], true);
             assert_eq!(grant_all(&mut router, cx), LEASES_IN_SLOT, "each lease of the slot is renewed");
         }
         began.elapsed()

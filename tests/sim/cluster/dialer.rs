@@ -84,7 +84,7 @@ impl World {
     pub(super) fn hurry(&mut self, client: usize, link: LinkId) {
         let (now, of) = (self.clocks(), &mut self.clients[client]);
         let its = &mut of.links[link];
-        if its.sought.id.is_empty() && of.router.is_cluster() {
+        if its.sought.id.is_empty() && of.router.routes_by_slot() {
             return self.fail("a retired link stays closed", format!("c{client} dials link {link}"));
         }
         match its.phase {
@@ -119,7 +119,7 @@ impl World {
     pub(super) fn give_up(&mut self, client: usize, link: LinkId) {
         let (now, its) = (self.clocks(), &mut self.clients[client].links[link]);
         let Some(conn) = its.conn() else { return };
-        if its.is_ready() && its.sought.is_routed() {
+        if its.is_ready() && its.sought.routes_by_slot() {
             its.try_last_address();
         }
         let until_ns = its.redial.ended(now) - UPTIME_NS;
@@ -150,7 +150,7 @@ impl World {
 
     fn prepare_reconnect(&mut self, client: usize, link: LinkId) {
         let of = &mut self.clients[client];
-        if !of.router.is_cluster() || of.links[link].is_dormant() {
+        if !of.router.routes_by_slot() || of.links[link].is_dormant() {
             return;
         }
         let connected = of.links.iter().filter(|other| other.is_ready()).filter_map(|other| other.last_address);
@@ -209,7 +209,7 @@ impl World {
     fn on_topology(&mut self, conn: usize, topology: &Arc<Topology>, info: &ServerInfo) {
         let Conn { client, link, .. } = self.conns[conn];
         let of = &mut self.clients[client];
-        let step = if of.router.is_cluster() || topology.masters().count() > 1 {
+        let step = if of.router.routes_by_slot() || topology.masters().count() > 1 {
             self.decide(client, |router, cx, links| router.on_handshake(cx, links, link, topology, info))
         } else {
             topology.myself().into_iter().for_each(|myself| of.links[link].set_master(myself));

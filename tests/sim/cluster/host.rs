@@ -6,7 +6,9 @@ use std::sync::Arc;
 use redlock::core::machine::Context;
 use redlock::core::operation::Input;
 use redlock::core::request::{Cause, Fault, FaultKind, Reply, Request};
-use redlock::core::router::{Action, LinkId, LinkStep, MasterLink as _, Redirect, Router, ServerAddress, Topology};
+use redlock::core::router::{
+    Action, LinkId, LinkStep, MasterLink as _, Router, ServerAddress, SlotNotServed, Topology,
+};
 
 use super::client::{Link, Phase};
 use super::masters::{Conn, Item, Message, key_of};
@@ -89,7 +91,7 @@ impl World {
         };
         tell!(self, "c{client} -> m{} {}", self.conns[conn].master, describe(&request));
         let slot = self.slot_for(&request);
-        if slot.is_none() && key_of(&request).is_some() && self.clients[client].router.is_cluster() {
+        if slot.is_none() && key_of(&request).is_some() && self.clients[client].router.routes_by_slot() {
             return self.fail("a request stays in its slot", format!("c{client} sends {}", describe(&request)));
         }
         slot.into_iter().for_each(|slot| self.note_request(client, slot, &request));
@@ -164,7 +166,7 @@ impl World {
         let number = self.slots[slot].number;
         let text: Box<str> = format!("MOVED {number} {}:{}", named.host, named.port).into();
         let reply = Reply::Refused(Fault::new(FaultKind::Refused, text.clone()).because(Cause::Moved));
-        let redirect = Redirect { moved: Some((number, named)), text };
+        let redirect = SlotNotServed { moved: Some((number, named)), text };
         let step = self.decide(client, |router, cx, links| router.on_redirect(cx, links, link, redirect, reply));
         self.check_redirection(client, slot, link_changes);
         self.note_link_changes(client, self.is_current(conn));

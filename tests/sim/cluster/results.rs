@@ -119,7 +119,7 @@ impl World {
         let is_last_redirection = failure.status == Status::Lost && text.contains("MOVED");
         if is_in_circle && !text.contains("in a circle") && !is_last_redirection {
             self.fail("a call in a circle says so", format!("c{client}'s {call:?} ends with {failure:?}"));
-        } else if !text.contains(":6379") && self.clients[client].router.is_cluster() {
+        } else if !text.contains(":6379") && self.clients[client].router.routes_by_slot() {
             self.fail("errors name their master", format!("c{client}'s {call:?} ends with {failure:?}"));
         }
     }

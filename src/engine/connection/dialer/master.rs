@@ -20,11 +20,11 @@ impl Dialer {
     }
 
     /// Whether the client knows of several masters.
-    pub(in crate::engine) fn is_routed(&self) -> bool {
-        self.sought.is_routed()
+    pub(in crate::engine) fn routes_by_slot(&self) -> bool {
+        self.sought.routes_by_slot()
     }
 
-    /// What a handshake on the current connection looks for. `None` if several masters need a hash tag.
+    /// What a handshake on the current connection looks for. `None` if the link does not accept several masters.
     pub(in crate::engine) fn master_search(&self) -> Option<MasterSearch> {
         self.accepts_several_masters.then(|| MasterSearch {
             sought: self.sought.clone(),

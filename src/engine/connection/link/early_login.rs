@@ -92,7 +92,8 @@ impl Link {
                 let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
                 let handshake = Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
                 Box::new(
-                    handshake.seeking(self.dialer.master_search().filter(|search| search.sought.is_routed()), true),
+                    handshake
+                        .seeking(self.dialer.master_search().filter(|search| search.sought.routes_by_slot()), true),
                 )
             }
             Step::Continue(handshake, commands) => {

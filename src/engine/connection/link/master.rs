@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Connection, Link};
 use crate::core::request::{Cause, Fault, FaultKind, Reply, ServerInfo};
-use crate::core::router::{MasterLink, Member, Redirect, ServerAddress, SoughtMaster, Topology};
+use crate::core::router::{MasterLink, Member, ServerAddress, SlotNotServed, SoughtMaster, Topology};
 use crate::core::slot::HashSlot;
 use crate::core::time::Now;
 use crate::engine::connection::contacts::MasterContact;
@@ -15,19 +15,20 @@ use crate::redis::reply::{self, Incoming};
 /// The minimum time between two refreshes of the topology, so that a resharding does not flood a master with them.
 const REFRESH_INTERVAL_MS: u64 = 1_000;
 
-/// For this long after an importer has answered MOVED for a slot, another such answer counts as an ordinary error.
+/// For this long after an *importer* has answered MOVED for a slot, another such answer counts as an ordinary error. An
+/// importer is the importing master, to which ASK points.
 const IMPORTER_REFUSAL_MS: u64 = 1_000;
 
 /// The state that a link has only in a cluster.
 #[derive(Default)]
-pub(super) struct ClusterState {
+pub(super) struct ClusterLink {
     /// The link does not connect until a lock needs it.
     is_dormant: bool,
     /// In a cluster with one master: the replicas of that master. MOVED to any other server shows a second master. `None`
     /// for all other servers.
     replicas: Option<Vec<ServerAddress>>,
     /// The server does not have the slot of the request that it is answering.
-    redirect: Option<Redirect>,
+    redirect: Option<SlotNotServed>,
     /// That server is an importer.
     is_from_importer: bool,
     /// The answer to the last refresh.
@@ -37,14 +38,14 @@ pub(super) struct ClusterState {
     importer_refusal: Option<(HashSlot, u64)>,
 }
 
-impl ClusterState {
+impl ClusterLink {
     /// Returns whether `frame`, an error, is a redirection that the router follows, and then keeps it.
-    pub(super) fn note_redirect(&mut self, frame: &[u8], is_routed: bool) -> bool {
-        let is_second_master = |redirect: &Redirect| match (&self.replicas, &redirect.moved) {
+    pub(super) fn note_redirect(&mut self, frame: &[u8], routes_by_slot: bool) -> bool {
+        let is_second_master = |redirect: &SlotNotServed| match (&self.replicas, &redirect.moved) {
             (Some(replicas), Some((_, named))) => !replicas.iter().any(|replica| replica.is_named_by(named)),
             _ => false,
         };
-        let redirect = redirect::parse(frame).filter(|redirect| is_routed || is_second_master(redirect));
+        let redirect = redirect::parse(frame).filter(|redirect| routes_by_slot || is_second_master(redirect));
         redirect.map(|redirect| (self.redirect, self.is_from_importer) = (Some(redirect), false)).is_some()
     }
 
@@ -52,7 +53,7 @@ impl ClusterState {
     /// just ended or been aborted, so the request begins again. But if only the importer has ended it, the two servers name
     /// each other until an operator steps in. Then the request fails, and the slot's existing keys stay usable.
     pub(super) fn note_importers_answer(&mut self, now: Now, frame: &[u8], mut incoming: Incoming) -> Incoming {
-        let Some(redirect @ Redirect { moved: Some((slot, _)), .. }) = redirect::parse(frame) else {
+        let Some(redirect @ SlotNotServed { moved: Some((slot, _)), .. }) = redirect::parse(frame) else {
             if let Incoming::Reply(Reply::Refused(fault) | Reply::Unclear(fault)) = &mut incoming {
                 redirect::mark_if_migrating(fault);
             }
@@ -76,6 +77,7 @@ impl ClusterState {
         (self.redirect, self.refreshed) = (None, None);
     }
 
+    /// Keeps a later request from waking a link whose handle is closed.
     pub(super) fn closed(&mut self) {
         self.is_dormant = false;
     }
@@ -167,7 +169,7 @@ impl Link {
     pub(crate) fn retire(&mut self, now: Now) {
         self.give_up(now);
         self.dialer.retire(&mut self.registration);
-        self.cluster = ClusterState { is_dormant: true, ..ClusterState::default() };
+        self.cluster = ClusterLink { is_dormant: true, ..ClusterLink::default() };
     }
 
     /// What the server of the last handshake has said about its cluster and about itself.
@@ -186,7 +188,7 @@ impl Link {
     }
 
     /// Set if the server does not have the slot of the request that it has just answered.
-    pub(crate) fn take_redirect(&mut self) -> Option<Redirect> {
+    pub(crate) fn take_redirect(&mut self) -> Option<SlotNotServed> {
         let mut redirect = self.cluster.redirect.take()?;
         if let (Some((_, named)), Some(own)) = (&mut redirect.moved, self.last_address())
             && named.host.is_empty()

@@ -138,7 +138,7 @@ impl AskRedirect {
         &mut self,
         frame: &[u8],
         awaited: Option<RequestKind>,
-        is_routed: bool,
+        routes_by_slot: bool,
     ) -> Result<Option<ServerAddress>, Fault> {
         if awaited == Some(RequestKind::Confirm)
             && let Some(other) = self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None)
@@ -147,7 +147,8 @@ impl AskRedirect {
             self.old_replicas = Some(replicas);
             return Ok(Some(other.place.clone()));
         }
-        Ok(asked(frame).filter(|_| !(is_routed && matches!(awaited, Some(RequestKind::Enqueue | RequestKind::Leave)))))
+        Ok(asked(frame)
+            .filter(|_| !(routes_by_slot && matches!(awaited, Some(RequestKind::Enqueue | RequestKind::Leave)))))
     }
 
     /// The host and port of the server to which the last command was redirected.
@@ -269,20 +270,20 @@ impl AskRedirect {
     }
 
     /// Returns the importing server's answer to the redirected command, once that answer has arrived. The redirection
-    /// then ends, and the replies of the node's own server are processed again. If the connection `is_routed`, `interpret`
+    /// then ends, and the replies of the node's own server are processed again. If the connection `routes_by_slot`, `interpret`
     /// also gets the answer MOVED.
     pub(super) fn answer(
         &mut self,
         now: Now,
         registration: &mut Registration,
-        is_routed: bool,
+        routes_by_slot: bool,
         interpret: impl FnOnce(&[u8]) -> Result<Incoming, Fault>,
     ) -> Result<Option<Incoming>, Fault> {
         self.log_in(now, registration)?;
         if let Stage::Failed(fault) = &self.stage {
             // The redirected command was never sent to the importing server, so it has certainly not been executed.
             let (mut fault, importer) = (fault.clone(), self.importer_address());
-            if is_routed && !fault.text.contains(&importer) {
+            if routes_by_slot && !fault.text.contains(&importer) {
                 // The router would blame the master that has answered ASK.
                 fault.text = format!("importer {importer}: {}", fault.text).into();
             }
@@ -301,7 +302,7 @@ impl AskRedirect {
                 channel.consume(length);
                 continue;
             }
-            if let Some((fault, _)) = farewell(frame, false, false, true).filter(|_| !is_routed) {
+            if let Some((fault, _)) = farewell(frame, false, false, true).filter(|_| !routes_by_slot) {
                 // The importing server has answered MOVED. Either the migration has ended, or the slot is going to yet
                 // another server. The error makes the client reconnect to the node, which finds out where the slot is.
                 // The fault is `Unreachable` (outcome unknown) and not a definite refusal, because the node's own

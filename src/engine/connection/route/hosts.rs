@@ -31,7 +31,7 @@ impl Route {
     }
 
     fn endpoint_types(&self) -> [EndpointType; 2] {
-        self.hosts.types.unwrap_or_else(|| endpoints::like(&self.dialled().host))
+        self.hosts.types.unwrap_or_else(|| endpoints::default_types(&self.dialled().host))
     }
 
     /// The host at which a server that a Sentinel or a cluster has named is dialled first.
@@ -68,7 +68,7 @@ impl Route {
 
     /// Records that the server to which the client was redirected has failed. Returns true if its other host is to be
     /// tried before the failure is reported.
-    pub(super) fn tries_fallback(&mut self, fault: &Fault) -> bool {
+    pub(super) fn defer_failure(&mut self, fault: &Fault) -> bool {
         let Some(Fallback { types: [own, _], .. }) = self.dialled().fallback else { return false };
         self.hosts.failed = self.place.clone();
         if self.source.is_remembered() || self.hosts.unreported.is_some() {
