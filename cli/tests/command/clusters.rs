@@ -1,14 +1,15 @@
 //! The commands on a cluster of several masters, without a hash tag in the prefix.
 
 use std::io::{BufRead as _, BufReader};
-use std::process::Output;
+use std::net::TcpListener;
+use std::process::{Output, Stdio};
 use std::time::Instant;
 
 use serde_json::{Value, json};
 use support::cluster_mode::{begin_move, configured_members, detect_failure, finish_move, join, move_key, move_slot};
 use support::spawn::free_port;
 use support::tls::{Certificates, server_has_tls};
-use support::{Cluster, Node, SOON, wait_for};
+use support::{Cluster, Node, Proxy, SOON, wait_for};
 
 use crate::{PATIENT, Running, bare, code, json, stderr, stdout};
 
@@ -326,6 +327,25 @@ fn all_masters_are_found_although_their_announced_names_are_useless() {
     NAMES.iter().for_each(|name| _ = lock(&url, name));
     assert_eq!(each(&json(&run(&url, "--json status"))["locks"], "name"), ["a", "b", "c"]);
     assert_eq!(found(&run(&url, "--json doctor"), "unreachable"), []);
+
+    let _silent = TcpListener::bind(("127.0.0.2", cluster[1].port())).expect("the port is reserved");
+    let top = run(&url, "--json top -c 1");
+    assert_eq!(code(&top), 0, "{top:?}");
+}
+
+#[test]
+fn the_master_of_a_tag_is_searched_although_a_load_balancer_chooses_another() {
+    let Some(cluster) = start(2, 0, DURABLE) else { return };
+    lock(&cluster[0].url(), "-k {locks}: job");
+    let balancer = Proxy::to(cluster[0].port());
+    balancer.hold_to_server();
+    let mut status = bare(&["-S", &balancer.url(), "-k", "{locks}:", "--connect-timeout", "30s", "--json", "status"]);
+    let clients = || cluster[0].cli(&["CLIENT", "LIST"]).lines().filter(|line| line.contains("cmd=NULL")).count();
+    let status = status.stdout(Stdio::piped()).spawn().unwrap();
+    assert!(wait_for(SOON, || clients() > 0), "the library's connection does not reach the master");
+    balancer.lead_to(cluster[1].port());
+    balancer.release();
+    assert_eq!(each(&json(&status.wait_with_output().unwrap())["locks"], "name"), ["job"]);
 }
 
 #[test]

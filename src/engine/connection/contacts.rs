@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::core::slot::HashSlot;
 use crate::net::stream::Endpoint;
+use crate::redis::cluster::redirect;
 use crate::redis::handshake::Login;
 
 /// The last servers that have answered for a node.
@@ -65,8 +66,20 @@ pub struct Contact {
     pub endpoint: Arc<Endpoint>,
     /// The endpoint to try if that one fails, for a member of a cluster that has both an IP address and a name.
     pub fallback: Option<Arc<Endpoint>>,
+    /// The server has all locks of a cluster. Its endpoint may be a load balancer, which can choose another member next
+    /// time.
+    pub is_only_master: bool,
     /// The current credentials, and the database.
     pub login: Login,
+}
+
+impl Contact {
+    /// If `error` is the answer MOVED of this server, returns the contact of the server that it names.
+    #[must_use]
+    pub fn after_moved(&self, error: &str) -> Option<Contact> {
+        let named = redirect::target(b"MOVED", error.as_bytes())?;
+        Some(Contact { endpoint: Arc::new(self.endpoint.redirected(&named.host, named.port)?), ..self.clone() })
+    }
 }
 
 /// The endpoints of the [`Contacts`]. They are kept without credentials, which may be replaced.
@@ -85,7 +98,12 @@ impl Answered {
 
     pub(super) fn contacts(&self, login: &Login, sentinel_login: Option<&Login>) -> Contacts {
         let contact = |endpoint: &Option<Arc<Endpoint>>, login: &Login| {
-            endpoint.clone().map(|endpoint| Contact { endpoint, fallback: None, login: login.clone() })
+            endpoint.clone().map(|endpoint| Contact {
+                endpoint,
+                fallback: None,
+                is_only_master: false,
+                login: login.clone(),
+            })
         };
         Contacts {
             server: contact(&self.server, login),

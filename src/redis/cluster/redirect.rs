@@ -6,7 +6,7 @@ use crate::core::router::SlotNotServed;
 use crate::redis::error;
 
 /// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
-pub(in crate::redis) fn target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
+pub(crate) fn target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
     let mut words = str::from_utf8(words).ok()?.split(' ');
     let (code, _slot, address) = (words.next()?, words.next()?, words.next()?);
     parse_address(address).filter(|_| code.as_bytes() == wanted)

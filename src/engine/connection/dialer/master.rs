@@ -73,6 +73,9 @@ impl Dialer {
     pub(in crate::engine) fn contact_for(&self, member: &ServerAddress) -> MasterContact {
         let seed = self.route.seed_at(member);
         let (address, fallback) = (seed.address(), self.route.fallback_of(&seed).map(|other| other.endpoint));
-        MasterContact { address, contact: Contact { endpoint: seed.endpoint, fallback, login: self.login.clone() } }
+        MasterContact {
+            address,
+            contact: Contact { endpoint: seed.endpoint, fallback, is_only_master: false, login: self.login.clone() },
+        }
     }
 }
