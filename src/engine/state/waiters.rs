@@ -66,6 +66,10 @@ impl Waiters {
         self.of_ops.insert(op, place);
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.of_ops.len()
+    }
+
     pub(super) fn remove(&mut self, op: CallId) -> Option<Waiter> {
         let place = self.of_ops.remove(op)?;
         if let Some(by_tag) = &mut self.by_tag {
