@@ -202,6 +202,7 @@ impl World {
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
                     self.check_warning(client, before);
                     self.check_place(client, kind, &reply);
+                    self.check_attention(conn, kind, Some(&reply));
                     self.note_search(conn, kind, &reply);
                     // After a flush, an answer that makes no sense ends the connection at once.
                     if self.clients[client].links[node].conn() != Some(conn) && !self.conns[conn].was_flushed {
@@ -214,6 +215,7 @@ impl World {
                     self.conns[conn].unanswered -= 1;
                     let fault = Fault::new(FaultKind::Refused, "NOSCRIPT");
                     self.handle(client, Input::Rephrase { node, fault });
+                    self.check_attention(conn, kind, None);
                 }
                 Message::Push(push) => {
                     tell!(self, "c{client} <- n{node} {push:?}");
@@ -359,6 +361,7 @@ impl World {
                 self.check_nothing_new(conn, &request);
                 self.check_memory(client, &request);
                 self.note_read(conn, &request);
+                self.note_place(conn, &request);
                 self.conns[conn].unanswered += 1;
                 self.clients[client].unsent.push((conn, Item::Request(request)));
             }
