@@ -13,6 +13,7 @@ use crate::knobs::{Guarding, Knobs};
 use crate::node::key_of;
 use crate::rng::Rng;
 use crate::trace::named;
+use crate::waiting::RENEWAL_MS;
 use crate::world::World;
 
 const CALLS: &str = "a slow moment fails no call";
@@ -135,7 +136,11 @@ impl World {
         };
         let of = &mut self.clients[client];
         let may_join_others = self.nodes.len() > 1 && of.machine.stats().nodes[node].is_up == 1;
-        of.has_left_queue |= !may_join_others && !of.pending.iter().any(is_later_name);
+        // A node that has just connected may be the one that should keep the queue. The waiter can have decided to move
+        // there just before the old node timed out, in the same tick.
+        let is_new = |other: usize| other != node && self.now < of.history.connected_ns[other] + RENEWAL_MS * NS_PER_MS;
+        let may_move = may_join_others || (0..self.nodes.len()).any(is_new);
+        of.has_left_queue |= !may_move && !of.pending.iter().any(is_later_name);
     }
 
     /// Called when the client has nothing more to send.
