@@ -5,8 +5,13 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-/// Never fails here: `ring` is always built in.
+/// Never fails here: the provider is `ring`, unless the feature `aws-lc-rs` selects that one.
 #[allow(deprecated, reason = "rustls warns that ring has no post-quantum algorithms")]
 pub(crate) fn provider() -> Result<Arc<CryptoProvider>, String> {
-    Ok(Arc::new(rustls::crypto::ring::default_provider()))
+    #[cfg(feature = "aws-lc-rs")]
+    use rustls::crypto::aws_lc_rs::default_provider;
+    #[cfg(not(feature = "aws-lc-rs"))]
+    use rustls::crypto::ring::default_provider;
+
+    Ok(Arc::new(default_provider()))
 }

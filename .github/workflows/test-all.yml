@@ -27,7 +27,8 @@ jobs:
         with:
           distribution: temurin
           java-version: 25
-      # The suites `newest` and `cmake` take the newest release of each runtime and of CMake from conda-forge.
+      # The suites `newest` and `cmake` take the newest release of each runtime and of CMake from conda-forge, and
+      # `aws-lc-rs` takes its server from there.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

@@ -114,7 +114,7 @@ const CURES: [RegExp, string][] = [
   [/CERT_NOT_YET_VALID/, "the server's certificate is not valid yet: compare the clocks"],
   [/INVALID_PURPOSE/, "the server's certificate is not valid for servers (extendedKeyUsage), or its issuer is no CA"],
   [/ALERT_CERTIFICATE_REQUIRED/, "the server requires a client certificate: set tls_cert_file and tls_key_file"],
-  [/ALERT_HANDSHAKE_FAILURE/, "the server refuses the connection: handshake failure. It requires a client certificate (tls_cert_file), or other ciphers"],
+  [/ALERT_HANDSHAKE_FAILURE/, "the server refuses the connection: handshake failure. It requires a client certificate (tls_cert_file), other ciphers, or a post-quantum key exchange (OpenSSL 3.5)"],
   [/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/, "the port does not speak TLS: use redis:// instead of rediss://"],
 ];
 const REFUSALS = /ALERT_(UNKNOWN_CA|.*CERTIFICATE|ACCESS_DENIED|PROTOCOL_VERSION)|UNSUPPORTED_PROTOCOL/;
