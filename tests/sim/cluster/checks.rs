@@ -215,11 +215,30 @@ impl World {
         }
     }
 
+    /// The router has handled the answer to a refresh on `link`, which it had sent after `link_changes` moves of each slot.
+    pub(super) fn check_refresh(&mut self, client: usize, link: LinkId, link_changes: &[u64]) {
+        let of = &self.clients[client];
+        let has_arrived =
+            |slot: &usize| of.slots[*slot].link == Some(link) && of.slots[*slot].link_changes != link_changes[*slot];
+        let has_left = |slot: &usize| of.router.owner(self.slots[*slot].number) != Some(link);
+        if let Some(slot) = (0..self.slots.len()).filter(has_arrived).find(has_left) {
+            // The master may have the slot by now, and execute the requests that were sent since.
+            self.fail("an old topology is ignored", format!("c{client} moves s{slot} because of one"));
+        }
+    }
+
+    /// A link is about to retire. Its master may still execute a request in flight, and nobody would learn of that.
+    pub(super) fn check_retirement(&mut self, client: usize, link: LinkId) {
+        if let Some(kind) = self.clients[client].router.at(link).0.awaited(0) {
+            self.fail("a link retires after its last reply", format!("link {link} of c{client} awaits {kind:?}"));
+        }
+    }
+
     /// The router has handled a MOVED for a request that it had sent after `link_changes` moves of the slot.
-    pub(super) fn check_redirection(&mut self, client: usize, slot: usize, link_changes: u64) {
+    pub(super) fn check_redirection(&mut self, client: usize, slot: usize, link_changes: Option<u64>) {
         let (its, of) = (&self.slots[slot], &mut self.clients[client]);
         let known = &mut of.slots[slot];
-        if link_changes != known.link_changes && of.router.owner(its.number) != known.link {
+        if link_changes.is_some_and(|then| then != known.link_changes) && of.router.owner(its.number) != known.link {
             // The master may have the slot again, and execute the requests that were sent since.
             return self.fail("an old MOVED is ignored", format!("c{client} moves s{slot} because of one"));
         }
@@ -434,7 +453,9 @@ impl World {
     pub(super) fn note_freed(&mut self, holder: usize) {
         let Holder { client, slot, .. } = self.holders[holder];
         let of = &mut self.clients[client];
-        of.stray_extensions += usize::from(of.slots[slot].link.is_some_and(|link| !of.links[link].is_ready()));
+        if let Some(link) = of.slots[slot].link.filter(|&link| !of.links[link].is_ready()) {
+            of.links[link].stray_extensions += 1;
+        }
     }
 
     pub(super) fn note_taken(&mut self, slot: usize, until_ns: u64) {
@@ -501,7 +522,8 @@ impl World {
     pub(super) fn check_rest(&mut self) {
         for client in 0..self.clients.len() {
             let mut census = self.clients[client].router.census();
-            census.operations = census.operations.saturating_sub(self.clients[client].stray_extensions);
+            let stray_extensions = self.clients[client].links.iter().map(|link| link.stray_extensions).sum();
+            census.operations = census.operations.saturating_sub(stray_extensions);
             if census != Census::default() && !self.clients[client].has_ended {
                 self.fail("no state is kept forever", format!("c{client} has {census:?}"));
             }

@@ -43,6 +43,8 @@ pub struct Link {
     /// The master to which its machine was last connected.
     pub met: Option<usize>,
     pub next_refresh_ns: u64,
+    /// How many automatic extensions of freed leases may stay in its machine until it retires.
+    pub stray_extensions: usize,
 }
 
 impl Link {
@@ -184,8 +186,6 @@ pub struct Client {
     pub slots: Vec<ClientSlot>,
     /// The longest TTL that it has used, except for long ones.
     pub ordinary_ttl_ms: u64,
-    /// How many automatic extensions it may never remove. See [`World::note_freed`](super::World::note_freed).
-    pub stray_extensions: usize,
     pub wake_ns: u64,
     /// While it closes its handle, with the time limit.
     pub close: Option<(Closing, u64)>,
@@ -204,7 +204,6 @@ impl Client {
             pending: Vec::new(),
             slots: vec![ClientSlot { link: Some(0), ..ClientSlot::default() }; knobs.slots.len()],
             ordinary_ttl_ms: 0,
-            stray_extensions: 0,
             wake_ns: u64::MAX,
             close: None,
             has_ended: false,

@@ -8,7 +8,7 @@ use redlock::core::operation::Input;
 use redlock::core::request::{Cause, Fault, FaultKind, Reply, Request};
 use redlock::core::router::{Action, LinkId, LinkStep, MasterLink as _, Redirect, Router, ServerAddress, Topology};
 
-use super::client::{Link, Phase};
+use super::client::{ClientSlot, Link, Phase};
 use super::masters::{Conn, Item, Message, key_of};
 use super::{Event, UPTIME_NS, World};
 use crate::trace::{describe, short};
@@ -93,7 +93,11 @@ impl World {
             return self.fail("a request stays in its slot", format!("c{client} sends {}", describe(&request)));
         }
         slot.into_iter().for_each(|slot| self.note_request(client, slot, &request));
-        let link_changes = slot.map_or(0, |slot| self.clients[client].slots[slot].link_changes);
+        // A machine also releases what its master grants after the slot has left, and needs the answer to that.
+        let is_late_release =
+            |known: &&ClientSlot| known.link != Some(link) && matches!(request, Request::Release { .. });
+        let known = slot.map(|slot| &self.clients[client].slots[slot]).filter(|known| !is_late_release(known));
+        let link_changes = known.map(|known| known.link_changes);
         self.transmit(conn, Item::Request(request, link_changes));
     }
 
@@ -146,10 +150,11 @@ impl World {
     fn refreshed(&mut self, conn: usize, topology: &Arc<Topology>) {
         let Conn { client, link, master, .. } = self.conns[conn];
         tell!(self, "c{client} <- m{master} its topology");
-        self.conns[conn].is_refreshing = false;
+        let link_changes = self.conns[conn].refresh.take().expect("it has asked");
         let with_master = |links: &[Link]| links.iter().filter(|link| link.last_address.is_some()).count();
         let links_before = with_master(&self.clients[client].links);
         let step = self.decide(client, |router, cx, links| router.on_refresh(cx, links, link, topology));
+        self.check_refresh(client, link, &link_changes);
         // A client cannot tell a failover from a move if the next master has a link already.
         let has_added_link = with_master(&self.clients[client].links) > links_before;
         let is_from_replica = topology.myself().is_some_and(|myself| myself.id != myself.master_id);
@@ -157,7 +162,7 @@ impl World {
         self.take_step(client, link, step);
     }
 
-    fn redirected(&mut self, conn: usize, slot: usize, named: ServerAddress, link_changes: u64) {
+    fn redirected(&mut self, conn: usize, slot: usize, named: ServerAddress, link_changes: Option<u64>) {
         let Conn { client, link, master, .. } = self.conns[conn];
         tell!(self, "c{client} <- m{master} MOVED s{slot} {}", named.host);
         self.clients[client].links[link].redial.was_of_use();
@@ -177,15 +182,17 @@ impl World {
         let its = &mut self.clients[client].links[link];
         match (step, its.phase) {
             (LinkStep::Refresh { is_urgent }, Phase::Ready { conn })
-                if !self.conns[conn].is_refreshing && (is_urgent || its.next_refresh_ns <= self.now) =>
+                if self.conns[conn].refresh.is_none() && (is_urgent || its.next_refresh_ns <= self.now) =>
             {
                 its.next_refresh_ns = self.now + self.knobs.refresh_interval_ns;
-                self.conns[conn].is_refreshing = true;
+                self.conns[conn].refresh =
+                    Some(self.clients[client].slots.iter().map(|known| known.link_changes).collect());
                 self.clients[client].router.begin_refresh(link);
                 self.transmit(conn, Item::Refresh);
             }
             (LinkStep::Retire, _) => {
                 tell!(self, "c{client} retires link {link}");
+                self.check_retirement(client, link);
                 self.with(client, |router, cx| router.retire(cx, link));
                 self.settle(client);
                 self.give_up(client, link);

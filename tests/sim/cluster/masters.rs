@@ -99,8 +99,8 @@ impl Slot {
 #[derive(Debug)]
 pub enum Item {
     Hello,
-    /// With how often its slot had changed machines in the client when the request was sent.
-    Request(Request, u64),
+    /// With how often its slot had changed machines in the client when the request was sent, if that matters.
+    Request(Request, Option<u64>),
     /// The question for the topology.
     Refresh,
 }
@@ -114,7 +114,7 @@ pub enum Message {
     Moved {
         slot: usize,
         to: ServerAddress,
-        link_changes: u64,
+        link_changes: Option<u64>,
     },
     Ask {
         request: Request,
@@ -144,7 +144,8 @@ pub struct Conn {
     pub waits: Option<(u64, Request, bool)>,
     /// The client reads no further while it follows an ASK.
     pub is_following: bool,
-    pub is_refreshing: bool,
+    /// While a refresh is in flight: how often each slot had changed machines in the client when it was sent.
+    pub refresh: Option<Vec<u64>>,
     /// When the server last said that it does not have each slot.
     pub denied_ns: [Option<u64>; 4],
     tracks_next: bool,
@@ -165,7 +166,7 @@ impl Conn {
             to_client: VecDeque::new(),
             waits: None,
             is_following: false,
-            is_refreshing: false,
+            refresh: None,
             denied_ns: [None; 4],
             tracks_next: false,
             watched: BTreeSet::new(),
@@ -307,7 +308,7 @@ impl World {
         self.topology_of(server)
     }
 
-    fn route(&mut self, conn: usize, request: Request, link_changes: u64) {
+    fn route(&mut self, conn: usize, request: Request, link_changes: Option<u64>) {
         let master = self.conns[conn].master;
         let is_tracked = std::mem::replace(&mut self.conns[conn].tracks_next, matches!(request, Request::Track));
         if let Request::Confirm { timeout_ms, .. } = request {
