@@ -12,7 +12,7 @@ use redlock::core::time::NS_PER_MS;
 use super::changes::FAULT_MAX_NS;
 use super::client::{Asked, Link, Pending};
 use super::knobs::{Kind, Scenario};
-use super::masters::Conn;
+use super::masters::{Conn, Message};
 use super::members::{is_foreign, member_at};
 use super::work::MIN_HOLD_MS;
 use super::{Event, UPTIME_NS, World};
@@ -269,6 +269,17 @@ impl World {
     fn is_overtaken(&self, conn: usize, slot: usize) -> bool {
         let Conn { client, link, .. } = self.conns[conn];
         self.clients[client].slots[slot].link != Some(link)
+    }
+
+    /// An importer is about to execute a request. If the migration was aborted and the slot has moved there after all, the
+    /// source may have executed the token's release meanwhile. The key then stays until it expires.
+    pub(super) fn note_import(&mut self, conn: usize, slot: usize, request: &Request) {
+        let Request::Grant { token, ttl_ms, .. } = request else { return };
+        let is_release = |message: &Message| matches!(message, Message::Reply(Request::Release { token: its, .. }, _) if its == token);
+        if self.conns[conn].to_client.iter().any(|(_, message)| is_release(message)) {
+            self.history(slot, TokenId::of(token)).may_stay = true;
+            self.note_taken(slot, self.now + ttl_ms * NS_PER_MS);
+        }
     }
 
     /// A server has executed a request.

@@ -341,6 +341,7 @@ impl World {
         let Some((_, Message::Ask { request, to })) = self.conns[conn].to_client.pop_front() else { return };
         let slot = self.slot_of(key_of(&request).expect("only keys are redirected"));
         let messages = if self.slots[slot].importer.unwrap_or(self.slots[slot].master) == to && self.is_healthy(to) {
+            self.note_import(conn, slot, &request);
             let reply = self.execute(conn, slot, &request);
             self.slots[slot].data.take_read();
             let info = self.info(self.current(to), &self.topology_of(self.current(to)));
