@@ -47,10 +47,6 @@ impl Machine {
         let counters = self.nodes[0].counters;
         (self.nodes[0], self.cleared) = (Node::new(self.config.limits), NodeSet::EMPTY);
         (self.nodes[0].counters, self.nodes[0].is_shard) = (counters, true);
-        // The automatic extensions of freed leases do not move with their slots, so they end here.
-        for op in self.ops_that(|op| matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))) {
-            self.take_op(op);
-        }
     }
 
     pub(crate) fn timeouts(&self) -> &Timeouts {

@@ -2,7 +2,8 @@
 //!
 //! Requests for these slots may still be in flight. They stay in line, but nobody waits for their answers any more,
 //! because their operations and leases are gone. The old master answers them with MOVED. If the slot has returned to it by
-//! then, it executes them instead. That leaves no key behind, because every abandoned attempt is followed by its release.
+//! then, it executes them instead. An attempt then leaves no key behind, because it is followed by its release. A renewal
+//! can restore a key that was released in the meantime, which stays for one TTL.
 
 use super::slot_state::{MovedCall, SlotMove, SlotState};
 use super::{Context, Machine};
@@ -37,6 +38,7 @@ impl Machine {
             answered_releases.repeat_all();
         }
         self.ignore_replies_to_left_places(&has_moved);
+        self.end_extensions_of_freed_leases();
         let mut with_call = |op: Option<OpId>| Some((op?, self.take_op(op?)?.op));
         let releases = releases.into_iter().map(|(release, op)| (release, with_call(op))).collect();
 
@@ -105,6 +107,14 @@ impl Machine {
             if matches!(reply_to, ReplyTo::LeftPlace(id) if moved.iter().any(|place| place.id == *id)) {
                 *reply_to = ReplyTo::Nobody;
             }
+        }
+    }
+
+    /// Such an extension may have lost its unsent request with the slot, so nothing else would end it.
+    fn end_extensions_of_freed_leases(&mut self) {
+        let is_freed = |lease| !self.leases.contains_key(lease);
+        for op in self.ops_that(|op| matches!(op, Op::Extend(it) if it.is_automatic && is_freed(it.lease))) {
+            self.take_op(op);
         }
     }
 

@@ -459,16 +459,6 @@ impl World {
         self.note_taken(slot, self.now + self.knobs.slots[slot].ttl_ms * NS_PER_MS + GRACE_NS);
     }
 
-    /// The owner of a lease frees it. If an automatic extension is waiting for a connection, and the slot moves before there
-    /// is one, the machine keeps that operation until its link retires.
-    pub(super) fn note_freed(&mut self, holder: usize) {
-        let Holder { client, slot, .. } = self.holders[holder];
-        let of = &mut self.clients[client];
-        if let Some(link) = of.slots[slot].link.filter(|&link| !of.links[link].is_ready()) {
-            of.links[link].stray_extensions += 1;
-        }
-    }
-
     pub(super) fn note_taken(&mut self, slot: usize, until_ns: u64) {
         self.slots[slot].taken_until_ns = self.slots[slot].taken_until_ns.max(until_ns);
     }
@@ -532,9 +522,7 @@ impl World {
     /// Nothing is left to happen.
     pub(super) fn check_rest(&mut self) {
         for client in 0..self.clients.len() {
-            let mut census = self.clients[client].router.census();
-            let stray_extensions = self.clients[client].links.iter().map(|link| link.stray_extensions).sum();
-            census.operations = census.operations.saturating_sub(stray_extensions);
+            let census = self.clients[client].router.census();
             if census != Census::default() && !self.clients[client].has_ended {
                 self.fail("no state is kept forever", format!("c{client} has {census:?}"));
             }

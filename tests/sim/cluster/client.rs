@@ -43,8 +43,6 @@ pub struct Link {
     /// The master to which its machine was last connected.
     pub met: Option<usize>,
     pub next_refresh_ns: u64,
-    /// How many automatic extensions of freed leases may stay in its machine until it retires.
-    pub stray_extensions: usize,
 }
 
 impl Link {

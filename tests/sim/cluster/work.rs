@@ -209,7 +209,6 @@ impl World {
         let (now, its) = (self.clocks(), &mut self.holders[holder]);
         let (client, lease) = (its.client, its.lease);
         if !std::mem::replace(&mut its.is_freed, true) && !self.clients[client].has_ended {
-            self.note_freed(holder);
             self.clients[client].router.forget(|| now, lease);
             self.settle(client);
         }
