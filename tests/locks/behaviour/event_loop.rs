@@ -71,7 +71,7 @@ fn spurious_calls_do_nothing_and_an_idle_loop_is_not_woken() {
     assert!(!is_readable(fd, 300), "an idle handle keeps its loop asleep");
     assert_eq!(handle.timeout_ms().expect("live"), -1);
     submit(&handle, "spurious", 1, 0);
-    assert_ne!(handle.timeout_ms().expect("live"), -1, "a reply is due");
+    assert_eq!(handle.timeout_ms().expect("live"), 0, "something is to be sent");
     let (tag, lease) = next_lease(&handle);
     assert_eq!((tag, lease.state()), (1, LeaseState::Held));
     for _ in 0..100 {
@@ -85,58 +85,6 @@ fn spurious_calls_do_nothing_and_an_idle_loop_is_not_woken() {
         handle.process().expect("live");
         handle.next_event().expect("live").is_none() && !is_readable(fd, 100)
     }));
-}
-
-/// Runs the loop until it has had nothing to do for a moment, and drops the events.
-fn settle(handle: &Redlock) {
-    while is_readable(handle.fd().expect("a descriptor"), 50) {
-        handle.process().expect("live");
-        while handle.next_event().expect("live").is_some() {}
-    }
-}
-
-#[test(without_moves)]
-fn a_lone_operation_is_sent_at_once_and_the_next_wakes_the_loop() {
-    let cluster = Cluster::start(1);
-    let proxy = Proxy::to(cluster[0].port());
-    let handle = connect_with(&[proxy.url()], &options());
-    let fd = handle.fd().expect("a descriptor");
-    settle(&handle);
-    proxy.delay_to_client(300);
-    submit(&handle, "alone", 1, 0);
-    assert!(!is_readable(fd, 0), "there is nothing to do before the reply");
-    submit(&handle, "second", 2, 0);
-    assert!(is_readable(fd, 0) && handle.timeout_ms().expect("live") == 0, "something is to be sent");
-    assert!(wait_for(Duration::from_secs(5), || cluster.holding("alone") == 1));
-    assert_eq!(cluster.holding("second"), 0);
-    end_of(&handle, 2).expect("free");
-}
-
-#[test(without_moves)]
-fn operations_that_follow_several_events_are_sent_together() {
-    let cluster = Cluster::start(1);
-    let handle = connect(&cluster);
-    settle(&handle);
-    (0..2).for_each(|_| handle.submit_inspect(b"any", 1).expect("valid"));
-    assert_eq!(handle.cancel(1).expect("live"), 2);
-    settle(&handle);
-    submit(&handle, "first-of-several", 2, 0);
-    assert_eq!(handle.timeout_ms().expect("live"), 0, "something is to be sent");
-    let (_, lease) = next_lease(&handle);
-    settle(&handle);
-    lease.submit_unlock(3).expect("held");
-    assert!(wait_for(Duration::from_secs(5), || cluster.holding("first-of-several") == 0), "it is alone again");
-}
-
-#[test(without_moves)]
-fn a_lone_operation_survives_a_connection_that_the_server_has_closed() {
-    let cluster = Cluster::start(1);
-    let handle = connect(&cluster);
-    settle(&handle);
-    cluster[0].cli(&["CLIENT", "KILL", "TYPE", "normal"]);
-    assert!(is_readable(handle.fd().expect("a descriptor"), 5_000));
-    submit(&handle, "after-a-pause", 1, 0);
-    end_of(&handle, 1).expect("free");
 }
 
 /// A loop that polls at fixed times only.

@@ -61,16 +61,13 @@ static int64_t glue_now_ms(void)
 static redlock_status_t glue_turn(const redlock_t *rl, int32_t wait_ms, glue_event_t *out, size_t *count)
 {
     int64_t until_ms = wait_ms > 0 ? glue_now_ms() + wait_ms : 0;
-    for (int64_t left_ms = wait_ms;;) {
-        // The poll comes first, because a lone request has been sent already, and other work ends the poll at once.
-        if (left_ms > 0) {
-            struct pollfd ready = {redlock_fd(rl), POLLIN, 0};
-            poll(&ready, 1, (int)left_ms);
-        }
+    for (;;) {
         redlock_status_t status = redlock_process(rl);
         *count = glue_events(rl, out);
-        left_ms = wait_ms > 0 ? until_ms - glue_now_ms() : 0;
+        int64_t left_ms = wait_ms > 0 ? until_ms - glue_now_ms() : 0;
         if (status != REDLOCK_OK || *count > 0 || left_ms <= 0) return status;
+        struct pollfd ready = {redlock_fd(rl), POLLIN, 0};
+        poll(&ready, 1, (int)left_ms);
     }
 }
 
