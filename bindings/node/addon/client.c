@@ -91,8 +91,10 @@ static void on_readable(void *data)
         return;
     if (status != REDLOCK_OK)
         call_on_events(client, status); // which closes the client
+    // A lone result is fetched without asking for more, so that the next operation needs no wake-up of the loop.
+    size_t capacity = client->busy == 1 ? 1 : ROWS;
     while (!client->is_closed && !client->has_closer &&
-           (client->event_count = redlock_next_events(client->rl, client->events, ROWS)) > 0) {
+           (client->event_count = redlock_next_events(client->rl, client->events, capacity)) > 0) {
         int32_t rows = 0;
         for (size_t i = 0; i < client->event_count; i++) {
             redlock_event_t *event = client->events[i];
@@ -114,6 +116,7 @@ static void on_readable(void *data)
         for (size_t i = 0; i < client->event_count; i++)
             redlock_event_free(client->events[i]);
         client->event_count = 0;
+        capacity = ROWS;
     }
     napi_close_handle_scope(client->env, handles);
 }

@@ -87,6 +87,30 @@ fn spurious_calls_do_nothing_and_an_idle_loop_is_not_woken() {
     }));
 }
 
+#[test(without_moves)]
+fn an_operation_that_replies_to_the_last_event_is_sent_when_no_more_events_are_left() {
+    let cluster = Cluster::start(1);
+    let proxy = Proxy::to(cluster[0].port());
+    let handle = connect_with(&[proxy.url()], &options());
+    let fd = handle.fd().expect("a descriptor");
+    submit(&handle, "first", 1, 0);
+    let _first = next_lease(&handle);
+    while is_readable(fd, 50) {
+        handle.process().expect("live");
+        while handle.next_event().expect("live").is_some() {}
+    }
+    handle.submit_inspect(b"any", 2).expect("valid");
+    assert_eq!(handle.cancel(2).expect("live"), 1);
+    proxy.hold_to_client();
+    handle.process().expect("live");
+    assert!(handle.next_event().expect("live").is_some() && is_readable(fd, 0));
+    submit(&handle, "reply", 3, 0);
+    assert_eq!(cluster.holding("reply"), 0, "the program may still be busy");
+    assert!(handle.next_event().expect("live").is_none() && !is_readable(fd, 0));
+    assert!(wait_for(Duration::from_secs(5), || cluster.holding("reply") == 1));
+    proxy.release();
+}
+
 /// A loop that polls at fixed times only.
 #[test(with_moves)]
 fn a_loop_without_the_descriptor_lives_by_the_timeout() {
