@@ -115,8 +115,8 @@ pub enum Command {
     Unlock(Unlock),
     /// Extend a lock by its owner token
     ///
-    /// If too few nodes answer, the command keeps trying for 5 s, unless a node timeout is set. With --min-replicas, it
-    /// always keeps trying for 15 s.
+    /// If too few nodes answer, the command keeps trying for 5 s, or 15 s with --min-replicas, unless a node timeout is
+    /// set.
     Extend(Extend),
     /// Show who holds a lock and for how long, or list all held locks
     ///

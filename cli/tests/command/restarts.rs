@@ -207,4 +207,7 @@ fn extend_and_unlock_give_up_after_five_seconds_or_at_once_with_a_node_timeout()
             assert!(code(&output) == 69 && seconds.contains(&begun.elapsed().as_secs()), "{output:?}");
         }
     }
+    let (options, begun) = (["-S", &server.url(), "--node-timeout", "2s", "--min-replicas", "1"], Instant::now());
+    let output = isolated().args(options).args(&commands[0]).output().unwrap();
+    assert!(code(&output) == 69 && begun.elapsed().as_secs() < 10, "{output:?}");
 }
