@@ -82,8 +82,10 @@ pub(super) struct Route {
     pub(super) last_address: Option<ServerAddress>,
     /// How the client has come by the address of the current connection.
     pub(super) source: AddressSource,
-    /// The current connection attempt has begun at `last_address`, so the URL is tried before a failure is reported.
+    /// The current connection attempt has not begun at the URL, which is tried before a failure is reported.
     has_skipped_url: bool,
+    /// The current connection attempt has begun at the address in a MOVED of the last connection.
+    pub(super) follows_moved: bool,
     /// The latest topology of the client's cluster. Empty if there is none.
     pub(super) known_topology: Arc<Topology>,
     /// The route is for one of several masters.
@@ -114,6 +116,7 @@ impl Route {
             last_address: None,
             source: AddressSource::Url,
             has_skipped_url: false,
+            follows_moved: false,
             known_topology: Arc::default(),
             routes_by_slot: false,
             hosts: HostChoice::default(),
@@ -167,7 +170,7 @@ impl Route {
             return next;
         }
         self.hops = 0;
-        (self.place, self.has_skipped_url) = (None, false);
+        (self.place, self.has_skipped_url, self.follows_moved) = (None, false, false);
         self.master_for_s = 0;
         (self.start, self.is_start_remembered) = (self.seeds[self.current].clone(), self.current >= self.names.len());
         self.source = if self.is_start_remembered { AddressSource::RememberedMember } else { AddressSource::Url };
@@ -249,6 +252,8 @@ impl Route {
         next: Option<&ServerAddress>,
     ) -> Result<(), Fault> {
         if !topology.is_of_cluster(&self.known_topology, self.source) {
+            // The cluster may have been rebuilt, which only the URL can confirm.
+            self.has_skipped_url |= self.follows_moved;
             return Err(Fault::new(FaultKind::Refused, "does not belong to the client's cluster"));
         }
         if !topology.members().is_empty() && self.sentinels.is_none() {

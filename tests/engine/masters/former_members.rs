@@ -162,6 +162,21 @@ fn a_cluster_that_was_rebuilt_behind_the_same_url_keeps_working() {
 }
 
 #[test]
+fn if_moved_leads_to_another_cluster_the_url_is_asked_before_a_call_fails() {
+    explore_long(3, || {
+        let (masters, slot) = (cluster::form(3), slot_of(TAG));
+        cluster::move_slot(slot, masters[0]);
+        let handle = client_with(&url(masters[1]), &options(TAG));
+        let foreign = cluster::join();
+        deployment::reuse_address(foreign, false);
+        cluster::move_slot(slot, masters[2]);
+        cluster::assign(masters[0], slot, foreign);
+        let _lease = within(SOON_MS, || try_lock(&handle, "job")).expect("a free lock");
+        assert!(servers::has_key(masters[2], format!("{TAG}job").as_bytes()));
+    });
+}
+
+#[test]
 fn a_host_in_the_url_that_has_left_the_cluster_is_passed_over() {
     for (prefix, uses_slots) in [("", false), ("", true), (TAG, false)] {
         explore_long(2, move || {
