@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::core::slot::HashSlot;
 use crate::net::stream::Endpoint;
-use crate::redis::cluster::redirect;
+use crate::redis::cluster::{ServerAddress, nodes, redirect};
 use crate::redis::handshake::Login;
 
 /// The last servers that have answered for a node.
@@ -66,6 +66,8 @@ pub struct Contact {
     pub endpoint: Arc<Endpoint>,
     /// The endpoint to try if that one fails, for a member of a cluster that has both an IP address and a name.
     pub fallback: Option<Arc<Endpoint>>,
+    /// The address that the cluster lists for that member.
+    pub(super) announced: Option<ServerAddress>,
     /// The server has all locks of a cluster. Its endpoint may be a load balancer, which can choose another member next
     /// time.
     pub is_only_master: bool,
@@ -74,6 +76,13 @@ pub struct Contact {
 }
 
 impl Contact {
+    /// Whether this answer to `CLUSTER NODES` is from another member than the one that the contact is for.
+    #[must_use]
+    pub fn is_from_other_member(&self, answer: &str) -> bool {
+        let own = nodes::parse(answer).myself().and_then(|myself| myself.address.clone());
+        own.zip(self.announced.as_ref()).is_some_and(|(own, announced)| !own.is_named_by(announced))
+    }
+
     /// If `error` is the answer MOVED of this server, returns the contact of the server that it names.
     #[must_use]
     pub fn after_moved(&self, error: &str) -> Option<Contact> {
@@ -101,6 +110,7 @@ impl Answered {
             endpoint.clone().map(|endpoint| Contact {
                 endpoint,
                 fallback: None,
+                announced: None,
                 is_only_master: false,
                 login: login.clone(),
             })

@@ -75,7 +75,13 @@ impl Dialer {
         let (address, fallback) = (seed.address(), self.route.fallback_of(&seed).map(|other| other.endpoint));
         MasterContact {
             address,
-            contact: Contact { endpoint: seed.endpoint, fallback, is_only_master: false, login: self.login.clone() },
+            contact: Contact {
+                endpoint: seed.endpoint,
+                fallback,
+                announced: Some(member.clone()),
+                is_only_master: false,
+                login: self.login.clone(),
+            },
         }
     }
 }
