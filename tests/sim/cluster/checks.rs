@@ -172,12 +172,18 @@ impl World {
 
     /// A link is about to apply the topology from a handshake. If that gives its master no slots, the client cannot rule out
     /// a failover. So the move counts as a fault of that master, and of the next one to which the link connects.
-    pub(super) fn note_handshake(&mut self, conn: usize, topology: &Topology) {
+    pub(super) fn note_handshake(&mut self, conn: usize, topology: &Topology, info: &ServerInfo) {
         let Conn { client, link, master, .. } = self.conns[conn];
         let its = &self.clients[client].links[link];
         let Some(met) = its.met else { return };
         self.masters[met].has_failed |= topology.master(&its.sought.id).is_none();
-        self.masters[master].has_failed |= master != met && topology.locate(&its.sought) == Ok(None);
+        let is_successor = master != met && topology.locate(&its.sought) == Ok(None);
+        self.masters[master].has_failed |= is_successor;
+        // If that master was once promoted, it passes for the replica that has confirmed every lease.
+        if is_successor && !info.promotion.is_empty() && self.knobs.confirms && self.knobs.guard == RestartGuard::Auto {
+            let slots = self.clients[client].slots.iter_mut().filter(|known| known.link == Some(link));
+            slots.for_each(|known| known.guarded_ns = None);
+        }
     }
 
     /// Two masters that have no other slots keep sending a link to each other. The link reports a failure after a few

@@ -189,7 +189,7 @@ impl World {
             }
             None => {}
         }
-        self.note_handshake(conn, topology);
+        self.note_handshake(conn, topology, &info);
         self.conns[conn].source = AddressSource::Redirection;
         self.on_topology(conn, topology, &info);
         if self.clients[client].links[link].conn() != Some(conn) {
