@@ -88,9 +88,10 @@ pub fn discover<C: AsMut<Probe> + Send>(
         (server, answer)
     };
     let (mut answered, mut failed, mut missing) = (Vec::new(), BTreeMap::new(), Vec::new());
-    let mut visited = BTreeSet::new();
+    // Several masters may announce the same name and port, such as those of a load balancer, so only ids tell them apart.
+    let mut sought_ids = BTreeSet::new();
     for _ in 0..=STEPS_MAX {
-        known.retain(|(server, _)| visited.insert(server.address.clone()));
+        known.retain(|(server, _)| !failed.contains_key(&server.address));
         if known.is_empty() {
             break;
         }
@@ -101,7 +102,8 @@ pub fn discover<C: AsMut<Probe> + Send>(
             }
         }
         missing = missing_masters(&Vec::from_iter(answered.iter().map(|(_, report, _)| report)));
-        known = missing.iter().filter_map(|master| Some((master.contact.clone()?, None))).collect();
+        let new = missing.iter().filter(|master| master.contact.is_some() && sought_ids.insert(master.id.clone()));
+        known = new.filter_map(|master| Some((master.contact.clone()?, None))).collect();
     }
 
     let mut masters: Vec<(Master, Answer<C>)> = Vec::new();
