@@ -6,7 +6,7 @@ use redlock::core::invalidation::Invalidation;
 use redlock::core::request::{Bytes, Lineage, Reply, Request, RequestKind, ServerInfo};
 
 use crate::busy::Proof;
-use crate::places::Renewal;
+use crate::places::Renewals;
 use crate::refusals::TrackedRead;
 use crate::rng::TokenId;
 
@@ -87,7 +87,7 @@ pub struct Conn {
     /// `CLIENT CACHING YES` was the last command.
     pub tracks_next: bool,
     pub tracked_read: TrackedRead,
-    pub renewals: VecDeque<Renewal>,
+    pub renewals: Renewals,
     /// When the client last read a message.
     pub heard_ns: u64,
     /// Until then the server knows the script for releases, which it had to be sent again.
@@ -125,7 +125,7 @@ impl Conn {
             client_buffer: VecDeque::new(),
             tracks_next: false,
             tracked_read: TrackedRead::Obsolete,
-            renewals: VecDeque::new(),
+            renewals: Renewals::default(),
             heard_ns: 0,
             remembers_until_ns: 0,
             watched: BTreeSet::new(),
