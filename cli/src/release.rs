@@ -38,6 +38,20 @@ pub struct End {
     pub asked_to_stop: Option<Instant>,
 }
 
+/// Until when a release is kept up.
+#[derive(Clone, Copy)]
+struct Deadlines {
+    for_masters: Instant,
+    /// Applies while only replicas have yet to confirm the release.
+    for_replicas: Instant,
+}
+
+impl Deadlines {
+    fn both(until: Instant) -> Deadlines {
+        Deadlines { for_masters: until, for_replicas: until }
+    }
+}
+
 /// What is known of a lock after the wait for its release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Release {
@@ -63,19 +77,21 @@ impl From<Leftovers> for Release {
 /// one line if there is a noticeable wait.
 pub fn await_confirmation(session: &mut Session, end: &End, say: impl FnOnce(&str)) -> Result<Release, Failure> {
     let begun = Instant::now();
-    let [for_masters, for_replicas] = match session.redlock.needs_replicas {
-        _ if !outlasts_outages(&session.redlock) => [begun; 2],
-        true if end.has_min_hold && end.asked_to_stop.is_none() => [begun + SCHEDULED_FAILOVER, begun + FAILOVER],
-        true => [begun + FAILOVER; 2],
-        false => [end.asked_to_stop.unwrap_or(begun) + RESTART; 2],
+    let deadlines = match session.redlock.needs_replicas {
+        _ if !outlasts_outages(&session.redlock) => Deadlines::both(begun),
+        true if end.has_min_hold && end.asked_to_stop.is_none() => {
+            Deadlines { for_masters: begun + SCHEDULED_FAILOVER, for_replicas: begun + FAILOVER }
+        }
+        true => Deadlines::both(begun + FAILOVER),
+        false => Deadlines::both(end.asked_to_stop.unwrap_or(begun) + RESTART),
     };
-    await_until(session, [for_masters, for_replicas], end.has_failed, say)
+    await_until(session, deadlines, end.has_failed, say)
 }
 
-/// Like [`await_confirmation`], with given deadlines. The second applies while only replicas have yet to confirm.
+/// Like [`await_confirmation`], with given deadlines.
 fn await_until(
     session: &mut Session,
-    [for_masters, for_replicas]: [Instant; 2],
+    Deadlines { for_masters, for_replicas }: Deadlines,
     has_failed: bool,
     say: impl FnOnce(&str),
 ) -> Result<Release, Failure> {
@@ -121,7 +137,7 @@ pub fn await_failed_attempt(session: &mut Session, name: &str, is_quiet: bool) {
         }
     };
     let release = match session.interrupted {
-        Some(asked_to_stop) => await_until(session, [asked_to_stop + RESTART; 2], false, say),
+        Some(asked_to_stop) => await_until(session, Deadlines::both(asked_to_stop + RESTART), false, say),
         None => await_confirmation(session, &End { has_failed: false, has_min_hold: true, asked_to_stop: None }, say),
     };
     let warning =
@@ -144,13 +160,12 @@ pub fn is_unconfirmed(error: &Error) -> bool {
     matches!(error.status, Status::NoQuorum | Status::Unknown)
 }
 
-/// Makes a call by token, and repeats it during an outage, until a signal arrives or the time is up. `call` is told whether
-/// an earlier attempt is unconfirmed, and may therefore have taken effect.
+/// Makes a call by token, and repeats it during an outage, until a signal arrives or the time is up.
 pub fn repeat(
     redlock: Client,
-    call: impl Fn(&Redlock, bool) -> Result<(), Error>,
+    mut call: impl FnMut(&Redlock) -> Result<(), Error>,
 ) -> Result<Result<(), Error>, Failure> {
-    let mut result = call(&redlock, false);
+    let mut result = call(&redlock);
     if !result.as_ref().is_err_and(is_unconfirmed) || !outlasts_outages(&redlock) {
         return Ok(result);
     }
@@ -162,7 +177,7 @@ pub fn repeat(
             session.redlock.end();
             break;
         }
-        result = call(&session.redlock, true);
+        result = call(&session.redlock);
     }
     Ok(result)
 }
