@@ -148,12 +148,14 @@ impl Router {
 
     /// Like [`Router::begin_routing`], and makes the only link the one to the first master.
     fn route_by_slot<L: MasterLink>(&mut self, cx: &mut Context<'_>, links: &mut [L]) -> &mut Cluster {
-        if !self.routes_by_slot() {
-            self.begin_routing(cx);
-            self.name_master(0, &links[0].master_address());
+        let is_new = !self.routes_by_slot();
+        self.begin_routing(cx);
+        let cluster = self.cluster_mut().expect("it has begun");
+        if is_new {
+            cluster.masters[0].address = links[0].master_address().into();
             links[0].set_sought_slot(HASH_SLOTS - 1);
         }
-        self.cluster_mut().expect("it has just begun")
+        cluster
     }
 }
 

@@ -63,7 +63,7 @@ impl Backoffs {
 
     /// Records that the slot was redirected.
     pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, target: &Target) -> Decision {
-        self.forget_old(now);
+        self.answered(now, None);
         let backoff = self.0.entry(slot).or_default();
         backoff.hops = backoff.hops.saturating_add(1);
         // The next redirection may come after a pause, a new connection and a reply.
@@ -79,7 +79,7 @@ impl Backoffs {
         }
     }
 
-    /// Records that a master has answered a request for `slot` with something other than MOVED.
+    /// Forgets the expired records, and that of `slot`, for which a master has answered something other than MOVED.
     pub(super) fn answered(&mut self, now: Now, slot: Option<HashSlot>) {
         self.0.retain(|its, backoff| {
             backoff.pause.is_some() || Some(*its) != slot && now.mono_ns < backoff.expiry_mono_ns
@@ -92,10 +92,6 @@ impl Backoffs {
         if let Some(backoff) = self.0.get_mut(&slot) {
             backoff.since_mono_ns = None;
         }
-    }
-
-    fn forget_old(&mut self, now: Now) {
-        self.answered(now, None);
     }
 
     /// Records the attempts that the slot's pause abandons.

@@ -2,7 +2,7 @@
 //! of its masters, and its state is that of the least healthy master.
 
 use super::calls::{CallId, HoldId, LinkId, recast};
-use super::cluster::Master;
+use super::cluster::{Cluster, Master};
 use super::{Machines, Router, naming};
 use crate::core::claim::Claim;
 use crate::core::machine::Machine;
@@ -46,11 +46,8 @@ impl Router {
 
     /// Each machine with its number, and with the address to name in messages.
     fn all(&self) -> impl Iterator<Item = (LinkId, &Machine, &str)> {
-        let (one, cluster) = match &self.0 {
-            Machines::One(machine) => (Some((0, machine, "")), None),
-            Machines::Cluster(cluster) => (None, Some(cluster.all())),
-        };
-        let of_masters = cluster.into_iter().flatten();
+        let one = (!self.routes_by_slot()).then(|| (0, self.at(0).0, ""));
+        let of_masters = self.cluster().into_iter().flat_map(Cluster::all);
         one.into_iter().chain(of_masters.map(|(number, Master { machine, address, .. })| (number, machine, &**address)))
     }
 
@@ -103,15 +100,11 @@ impl Router {
     }
 
     fn call_id(&self, master: LinkId, local: OpId) -> Option<CallId> {
-        let Machines::Cluster(cluster) = &self.0 else { return Some(recast(local)) };
-        cluster.calls.router_id(master, local)
+        self.cluster().map_or(Some(recast(local)), |cluster| cluster.calls.router_id(master, local))
     }
 
     fn leases(&self, list: impl Fn(&Machine) -> Vec<LeaseId>) -> Vec<HoldId> {
-        let router_id = |master, local| match &self.0 {
-            Machines::One(_) => Some(recast(local)),
-            Machines::Cluster(cluster) => cluster.leases.router_id(master, local),
-        };
+        let router_id = |master, id| self.cluster().map_or(Some(recast(id)), |it| it.leases.router_id(master, id));
         let local =
             self.all().flat_map(|(master, machine, _)| list(machine).into_iter().map(move |local| (master, local)));
         local.filter_map(|(master, local)| router_id(master, local)).collect()
@@ -221,8 +214,7 @@ impl Router {
     /// A slot that the masters of a cluster redirect in a circle.
     #[must_use]
     pub fn slot_in_circle(&self) -> Option<HashSlot> {
-        let Machines::Cluster(cluster) = &self.0 else { return None };
-        cluster.backoffs.in_circle()
+        self.cluster()?.backoffs.in_circle()
     }
 
     /// Whether a close should keep waiting, for any master.

@@ -23,7 +23,7 @@ impl Router {
         self.cluster().is_some()
     }
 
-    fn cluster(&self) -> Option<&Cluster> {
+    pub(super) fn cluster(&self) -> Option<&Cluster> {
         let Machines::Cluster(cluster) = &self.0 else { return None };
         Some(cluster)
     }
@@ -36,13 +36,6 @@ impl Router {
     /// Adds a master without slots, and returns the number of its link. `None` if there are too many.
     pub fn add_master(&mut self) -> Option<LinkId> {
         self.cluster_mut()?.add_master()
-    }
-
-    /// Sets the address by which messages name a master.
-    pub fn name_master(&mut self, master: LinkId, address: &str) {
-        if let Some(cluster) = self.cluster_mut() {
-            cluster.masters[master].address = address.into();
-        }
     }
 
     /// The master to which the slot's requests go. `None` while the slot is paused between two tries.

@@ -54,14 +54,8 @@ impl Cluster {
         } else if self.masters[from].machine.awaited_slot() == Some(slot) {
             // Only an awaited MOVED counts. Any other may predate the slot's return to this master.
             let unknown_server = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
-            self.follow(
-                cx,
-                from,
-                Target { master: to.unwrap_or(from), unknown_server },
-                slot,
-                Some(&reply),
-                &fault.text,
-            );
+            let target = Target { master: to.unwrap_or(from), unknown_server };
+            self.follow(cx, from, target, slot, Some(&reply), &fault.text);
         }
         self.pass(cx, from, Input::Reply { node: 0, reply });
     }
@@ -80,9 +74,9 @@ impl Cluster {
             return self.move_slots(cx, from, to, slots, has_all_keys, None);
         }
         let said = format!("that {} has it", self.masters[to].address);
-        slots
-            .iter()
-            .for_each(|&slot| self.follow(cx, from, Target { master: to, unknown_server: None }, slot, None, &said));
+        for &slot in slots {
+            self.follow(cx, from, Target { master: to, unknown_server: None }, slot, None, &said);
+        }
     }
 
     /// Gives a redirected slot to its next master, or pauses it if it has been redirected too often.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Action, Answer, Call, CallId, HoldId, LinkId, Router};
+use super::{Action, Answer, Call, CallId, Cluster, HoldId, LinkId, Router};
 use crate::core::claim::Wish;
 use crate::core::config::{Config, Patience};
 use crate::core::entropy::Entropy;
@@ -59,6 +59,10 @@ fn process(run_id: &str) -> ServerInfo {
     ServerInfo { run_id: run_id.to_owned(), uptime_s: 86_400, time_us: 1_700_000_000_000_000, ..ServerInfo::default() }
 }
 
+fn cluster(router: &mut Router) -> &mut Cluster {
+    router.cluster_mut().expect("it routes by slot")
+}
+
 impl Scripted {
     /// A handle that does not know yet that its node is a cluster.
     fn new(config: Config) -> Scripted {
@@ -91,7 +95,7 @@ impl Scripted {
     fn begin_routing(&mut self) {
         self.with(|router, cx| router.begin_routing(cx));
         (1..MASTERS).for_each(|master| assert_eq!(self.router.add_master(), Some(master)));
-        (0..MASTERS).for_each(|master| self.router.name_master(master, &format!("10.0.0.{master}:6379")));
+        (0..MASTERS).for_each(|it| cluster(&mut self.router).masters[it].address = format!("10.0.0.{it}:6379").into());
     }
 
     fn handle(&mut self, input: Input) {
@@ -138,16 +142,7 @@ impl Scripted {
         while let Some(from) = (0..2).find(|&master| !self.asked[master].is_empty()) {
             let request = self.asked[from].pop_front().expect("it was asked");
             let slot = slot::of(request.key().expect("it is about a lock"));
-            self.with(|router, cx| {
-                router.cluster_mut().expect("a cluster").redirected(
-                    cx,
-                    from,
-                    slot,
-                    Some(1 - from),
-                    "MOVED".into(),
-                    false,
-                );
-            });
+            self.with(|router, cx| cluster(router).redirected(cx, from, slot, Some(1 - from), "MOVED".into(), false));
         }
     }
 
