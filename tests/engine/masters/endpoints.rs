@@ -114,6 +114,24 @@ fn a_master_that_has_moved_is_not_sought_only_at_the_useless_kind_of_host() {
 }
 
 #[test]
+fn locks_survive_at_the_ip_addresses_if_the_preferred_names_stop_working() {
+    explore_long(2, || {
+        let masters = cluster::form(3);
+        let (preference, backend) = (Preference::Hostname, masters[0]);
+        let with_names = |path| Deployment { preference, names: Some(path), backend, ..Deployment::default() };
+        deployment::deploy(with_names(Path::Works));
+        let handle = behind_balancer();
+        let leases = [1, 2].map(|at| hold(&handle, &name_on(masters[at])));
+        deployment::deploy(with_names(Path::IsRefused));
+        for master in [masters[1], masters[2]] {
+            servers::stop(master);
+            servers::start(master);
+        }
+        assert_survive(&leases);
+    });
+}
+
+#[test]
 fn an_error_names_both_hosts_of_a_master_until_one_has_worked() {
     explore_long(2, || {
         let masters = cluster::form(3);

@@ -1,7 +1,7 @@
 //! Chooses the host at which a member of a cluster is dialled (`redis/cluster/endpoints.rs` has the rule).
 //!
-//! Two endpoint types take turns until one of them has led to the master. The client asks the cluster again between two
-//! tries, so that it notices a failover as early as with a single type.
+//! Two endpoint types take turns after failures. The client asks the cluster again between two tries, so that it notices
+//! a failover as early as with a single type.
 
 use super::Route;
 use super::seed::{Fallback, Seed};
@@ -11,8 +11,8 @@ use crate::redis::cluster::{EndpointType, ServerAddress, endpoints};
 /// The endpoint types of one route, and how they have failed.
 #[derive(Default)]
 pub(super) struct HostChoice {
-    /// The type to try first, and the one to try if that fails. They are equal once one has led to the master. `None`
-    /// until a handshake has chosen them.
+    /// The type to try first, and the one to try if that fails. They are equal once the URL's own type has led to the
+    /// master. `None` until a handshake has chosen them.
     pub(super) types: Option<[EndpointType; 2]>,
     /// The last address that has failed although it has a fallback.
     failed: Option<Seed>,
@@ -88,9 +88,13 @@ impl Route {
         Fault { text: shortened(format!("{}; {}", first.text, second.text)), ..first }
     }
 
-    /// Keeps the endpoint type of the current connection, which has led to the master, and forgets the failures.
+    /// Prefers the endpoint type of the current connection, which has led to the master, and forgets the failures.
+    ///
+    /// The URL's own type remains the second choice. One success proves little: a name may stop working, or belong to a
+    /// load balancer that has chosen the master by chance.
     pub(super) fn keep_endpoint_type(&mut self) {
-        let proven = self.dialled().fallback.as_ref().map(|fallback| [fallback.types[0]; 2]);
+        let [of_url, _] = endpoints::default_types(&self.names[0]);
+        let proven = self.dialled().fallback.as_ref().map(|fallback| [fallback.types[0], of_url]);
         self.hosts = HostChoice { types: proven.or(self.hosts.types), ..HostChoice::default() };
     }
 }
