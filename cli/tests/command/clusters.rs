@@ -334,6 +334,24 @@ fn all_masters_are_found_although_their_announced_names_are_useless() {
 }
 
 #[test]
+fn a_master_that_lists_its_former_address_is_not_given_up_for_a_silent_name() {
+    let Some(cluster) = start(3, 0, "--cluster-announce-hostname 127.0.0.2") else { return };
+    let (moved, port) = (&cluster[2], cluster[2].port());
+    let _silent = ["127.0.0.2", "127.0.0.3"].map(|host| TcpListener::bind((host, port)).expect("the port is reserved"));
+    set(moved, "CLUSTER SAVECONFIG");
+    moved.kill();
+    let path = moved.socket_path().with_file_name("nodes.conf");
+    let saved = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(&path, saved.replace(&format!("127.0.0.1:{port}@"), &format!("127.0.0.3:{port}@"))).unwrap();
+    moved.restart();
+    assert!(wait_for(SOON, || moved.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok")));
+
+    let url = cluster[0].url();
+    NAMES.iter().for_each(|name| _ = lock(&url, name));
+    assert_eq!(each(&json(&run(&url, "--json status"))["locks"], "name"), ["a", "b", "c"]);
+}
+
+#[test]
 fn the_master_of_a_tag_is_searched_although_a_load_balancer_chooses_another() {
     let Some(cluster) = start(2, 0, DURABLE) else { return };
     lock(&cluster[0].url(), "-k {locks}: job");
