@@ -165,11 +165,17 @@ pub fn repeat(
     redlock: Client,
     mut call: impl FnMut(&Redlock) -> Result<(), Error>,
 ) -> Result<Result<(), Error>, Failure> {
+    let begun = Instant::now();
+    if outlasts_outages(&redlock) && !redlock.needs_replicas {
+        // The library repeats a failed release by itself, after which nobody can tell whether the token had the lock. So
+        // the first attempt waits for the nodes. It reports the error if they stay away.
+        _ = redlock.wait_ready(RESTART.as_millis() as i64, None);
+    }
     let mut result = call(&redlock);
     if !result.as_ref().is_err_and(is_unconfirmed) || !outlasts_outages(&redlock) {
         return Ok(result);
     }
-    let until = Instant::now() + if redlock.needs_replicas { FAILOVER } else { RESTART };
+    let until = if redlock.needs_replicas { Instant::now() + FAILOVER } else { begun + RESTART };
     let mut session = Session::new(redlock)?;
     while result.as_ref().is_err_and(is_unconfirmed) {
         if until <= Instant::now() || session.sleep(Instant::now() + RETRY_INTERVAL)?.is_some() {

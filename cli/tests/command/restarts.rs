@@ -187,13 +187,28 @@ fn extend_and_unlock_outlast_a_stall() {
         command.args(["-S", &proxy.url()]).args(arguments);
         let running = Running::start(command);
         assert!(wait_for(SOON, || proxy.accepted() > 0), "it does not connect");
-        // The first attempt gives up after two seconds.
+        // A single attempt would give up after two seconds.
         sleep(Duration::from_secs(3));
         proxy.release();
         let output = running.finish();
         assert_eq!((code(&output), server.get("job").is_none()), (0, is_released), "{output:?}");
         assert!(is_released || server.pttl_ms("job") > 60_000);
     }
+}
+
+#[test]
+fn unlock_reports_a_wrong_token_after_a_stall() {
+    let (server, _) = deployment();
+    let proxy = Proxy::to(server.port());
+    proxy.hold_to_server();
+    let mut command = isolated();
+    command.args(["-S", &proxy.url(), "unlock", "job", "wrong"]);
+    let running = Running::start(command);
+    assert!(wait_for(SOON, || proxy.accepted() > 0), "it does not connect");
+    sleep(Duration::from_millis(2_500));
+    proxy.release();
+    let output = running.finish();
+    assert_eq!((code(&output), server.get("job").is_some()), (76, true), "{output:?}");
 }
 
 #[test]
