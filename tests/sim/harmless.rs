@@ -102,7 +102,10 @@ impl World {
         let wait_ms = pending.terms.wait_ms.filter(|&wait_ms| wait_ms > 0).unwrap_or(u64::MAX).min(WAIT_MIN_MS);
         let is_excused = match (pending.asked, failure.status) {
             (Asked::Ready, _) | (_, Status::Lost) => true,
-            (_, Status::NotAcquired) => failure.nodes.is_empty() || has(|outcome| matches!(outcome, Outcome::Held(_))),
+            // An attempt's key is missing if another client has released it by its token.
+            (_, Status::NotAcquired) => {
+                failure.nodes.is_empty() || has(|outcome| matches!(outcome, Outcome::Held(_) | Outcome::NotMine))
+            }
             // The last attempt of a call that has waited for a busy lock is cut short. Its clock may run fast.
             (Asked::Lock { .. }, _) => (self.now - pending.submitted_ns) * 101 / 100 >= wait_ms * NS_PER_MS,
             (Asked::Extend { claim, .. }, _) => {
