@@ -111,7 +111,8 @@ pub enum Command {
     /// Release a lock by its owner token
     ///
     /// If too few nodes answer, the command keeps trying for 5 s, unless a node timeout is set. With --min-replicas, it
-    /// always keeps trying for 15 s.
+    /// always keeps trying for 15 s. If an attempt has failed and the next finds no key, the first may have released the
+    /// lock. The command then says so and succeeds, even if the token was wrong or the lock had been lost.
     Unlock(Unlock),
     /// Extend a lock by its owner token
     ///

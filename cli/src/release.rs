@@ -160,17 +160,20 @@ pub fn is_unconfirmed(error: &Error) -> bool {
     matches!(error.status, Status::NoQuorum | Status::Unknown)
 }
 
-/// Makes a call by token, and repeats it during an outage, until a signal arrives or the time is up.
-pub fn repeat(
-    redlock: Client,
-    mut call: impl FnMut(&Redlock) -> Result<(), Error>,
-) -> Result<Result<(), Error>, Failure> {
-    let begun = Instant::now();
-    if outlasts_outages(&redlock) && !redlock.needs_replicas {
-        // The library repeats a failed release by itself, after which nobody can tell whether the token had the lock. So
-        // the first attempt waits for the nodes. It reports the error if they stay away.
+/// Gives the nodes time to come back before a release by token. The library repeats a failed release by itself, after which
+/// nobody can tell whether the token had the lock. If the nodes stay away, the release reports that.
+pub fn await_nodes(redlock: &Client) {
+    if outlasts_outages(redlock) && !redlock.needs_replicas {
         _ = redlock.wait_ready(RESTART.as_millis() as i64, None);
     }
+}
+
+/// Makes a call by token, and repeats it during an outage, until a signal arrives or the time since `begun` is up.
+pub fn repeat(
+    redlock: Client,
+    begun: Instant,
+    mut call: impl FnMut(&Redlock) -> Result<(), Error>,
+) -> Result<Result<(), Error>, Failure> {
     let mut result = call(&redlock);
     if !result.as_ref().is_err_and(is_unconfirmed) || !outlasts_outages(&redlock) {
         return Ok(result);
