@@ -8,7 +8,7 @@ use super::{Node, SOON, TempDir, spawn, wait_for};
 pub struct Sentinel {
     port: u16,
     child: Child,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Sentinel {
@@ -26,12 +26,14 @@ impl Sentinel {
         let mut command = super::node::server_command();
         command.arg(&file).arg("--sentinel").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let child = spawn::spawn(command).expect("a Sentinel starts");
-        let sentinel = Sentinel { port, child, _dir: dir };
+        let sentinel = Sentinel { port, child, dir };
         let pid = sentinel.child.id();
-        let is_ours =
-            || std::fs::read_to_string(sentinel._dir.path().join("log")).is_ok_and(|log| log.contains("+monitor"));
-        assert!(wait_for(SOON, is_ours), "Sentinel {pid} does not start");
+        assert!(wait_for(SOON, || sentinel.log().contains("+monitor")), "Sentinel {pid} does not start");
         sentinel
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     pub fn port(&self) -> u16 {
@@ -51,6 +53,10 @@ impl Sentinel {
 
 impl Drop for Sentinel {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            // Only its log can tell why a failover has not happened.
+            eprintln!("The log of the Sentinel:\n{}", self.log());
+        }
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
