@@ -110,7 +110,8 @@ impl Replicated {
         let master = self.master(probe);
         let follows = |server: &&Node| replication(server).contains(&format!("master_port:{}\r", master.port()));
         let replica = self.servers.iter().find(follows).expect("it has just confirmed a write");
-        let takes_over = || settle("the replica takes over", || replication(replica).contains("role:master"));
+        let is_promoted = || replication(replica).contains("role:master");
+        let takes_over = || settle("the replica takes over", is_promoted);
         match fault {
             Fault::MasterKilled => {
                 master.kill();
@@ -125,13 +126,20 @@ impl Replicated {
                 takes_over();
                 master.cont();
             }
-            Fault::PlannedFailover => {
-                settle("the failover begins", || match &self.sentinel {
-                    Some(sentinel) => sentinel.cli(None, &["SENTINEL", "FAILOVER", "main"]) == "OK",
-                    None => replica.cli(&["CLUSTER", "FAILOVER"]) == "OK",
-                });
-                takes_over();
-            }
+            Fault::PlannedFailover => match &self.sentinel {
+                // A Sentinel does not repeat such a failover if it has aborted it, for example after a slow reply.
+                Some(sentinel) => settle("the replica takes over", || {
+                    let is_done = is_promoted();
+                    if !is_done {
+                        sentinel.cli(None, &["SENTINEL", "FAILOVER", "main"]);
+                    }
+                    is_done
+                }),
+                None => {
+                    settle("the failover begins", || replica.cli(&["CLUSTER", "FAILOVER"]) == "OK");
+                    takes_over();
+                }
+            },
             Fault::ReplicaStopped => {
                 replica.stop();
                 sleep(Duration::from_millis(700));
