@@ -1,6 +1,7 @@
 """Distributed locks on one or several Redis or Valkey servers, with libredlock::
 
-    with Client().lock("orders/42"):
+    client = Client()
+    with client.lock("orders/42"):
         ship_order(42)
 
 This waits for the lock, extends it while the block runs, and releases it at the end. Times are given in seconds, as numbers or
