@@ -1,0 +1,252 @@
+//! Reads what a Sentinel says about a master, and what it announces to its subscribers. Not a stable interface.
+//!
+//! <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/> describes the commands and the messages.
+
+use ::redis::Value;
+
+use super::cluster::ServerAddress;
+use super::error;
+use super::frame::protocol;
+use super::pack::pack;
+use super::reply::value;
+use crate::core::request::{Fault, FaultKind};
+
+/// The channels that announce a failover. Its leader publishes `+promoted-slave` at once, but `+switch-master` only when
+/// all replicas follow the new master. The other Sentinels publish only `+switch-master`.
+pub const CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
+
+/// The longest host name (RFC 1035 §2.3.4).
+const HOST_BYTES_MAX: usize = 255;
+
+/// The answer to `SENTINEL MASTER`. The default stands for a Sentinel that does not permit that command.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Description {
+    /// The server that is described. From a promotion until all replicas follow, the leader of the failover describes the
+    /// old master, although it already names the new one and has its epoch.
+    pub address: Option<ServerAddress>,
+    /// `config-epoch`. It grows with each failover, so it orders the answers of one set of Sentinels.
+    pub epoch: u64,
+    /// How many other Sentinels of this master the Sentinel knows.
+    pub other_sentinels: Option<u64>,
+    /// The Sentinel cannot reach the server.
+    pub is_down: bool,
+    /// The Sentinel is leading a failover.
+    pub is_failing_over: bool,
+    /// For how long the server has had its role.
+    pub role_ms: u64,
+}
+
+impl Description {
+    /// Reads the list of names and values. A field that is missing or invalid gets its default.
+    #[must_use]
+    pub fn parse(value: &Value) -> Description {
+        let words = words(value);
+        let field = |name: &str| words.chunks_exact(2).find(|pair| pair[0] == name).map_or("", |pair| pair[1]);
+        let has_flag = |name: &str| field("flags").split(',').any(|flag| flag == name);
+
+        Description {
+            address: address(field("ip"), field("port")),
+            epoch: field("config-epoch").parse().unwrap_or(0),
+            other_sentinels: field("num-other-sentinels").parse().ok(),
+            is_down: has_flag("s_down"),
+            is_failing_over: has_flag("failover_in_progress"),
+            role_ms: field("role-reported-time").parse().unwrap_or(0),
+        }
+    }
+
+    /// Whether `server` is the one that is described.
+    #[must_use]
+    pub fn is_of(&self, server: &ServerAddress) -> bool {
+        self.address.as_ref() == Some(server)
+    }
+}
+
+/// Reads the answer to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
+///
+/// # Errors
+/// The Sentinel does not know the name, or the address is invalid.
+pub fn parse_master(value: &Value) -> Result<ServerAddress, Fault> {
+    let [host, port] = words(value)[..] else {
+        return Err(Fault::new(FaultKind::Permanent, "the Sentinel knows no master with this name"));
+    };
+    address(host, port).ok_or_else(|| protocol("not the address of a master"))
+}
+
+/// Whether this error in reply to AUTH says that the peer needs no password.
+pub(super) fn is_needless_password(error: &[u8]) -> bool {
+    error.starts_with(b"ERR AUTH <password> called without any password")
+        || error.starts_with(b"ERR Client sent AUTH, but no password is set")
+}
+
+/// Appends the commands that subscribe to failovers. They begin with a question for the master called `name`, which
+/// reveals a failover that came before the subscription.
+pub fn subscribe(name: &str, out: &mut Vec<u8>) {
+    pack(&[b"SENTINEL", b"MASTER", name.as_bytes()], out);
+    pack(&[b"SUBSCRIBE", CHANNELS[0].as_bytes(), CHANNELS[1].as_bytes()], out);
+}
+
+/// A frame that a Sentinel sends after [`subscribe`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Message {
+    /// The answer to the question for the master.
+    Description(Description),
+    /// The subscription has begun.
+    Subscribed,
+    /// A failover has promoted a replica.
+    Promotion {
+        /// The master that was replaced.
+        old: ServerAddress,
+        /// The former replica.
+        new: ServerAddress,
+    },
+    /// One of the commands is forbidden or unknown.
+    Forbidden,
+    /// Any other error, such as a refused login or an unknown master.
+    Failure,
+    /// Something of no interest, such as the failover of another master.
+    Other,
+}
+
+impl Message {
+    /// Interprets a complete frame for a client of the master called `name`.
+    #[must_use]
+    pub fn parse(frame: &[u8], name: &str) -> Message {
+        if let Some(error) = error::words(frame) {
+            return Message::of_error(error);
+        }
+
+        let Ok(value) = value(frame) else { return Message::Failure };
+        match words(&value)[..] {
+            ["name", ..] => Message::Description(Description::parse(&value)),
+            ["subscribe", ..] => Message::Subscribed,
+            ["message", channel, text] => promotion(channel, text, name).unwrap_or(Message::Other),
+            _ => Message::Other,
+        }
+    }
+
+    fn of_error(error: &[u8]) -> Message {
+        if is_needless_password(error) {
+            Message::Other
+        } else if error::code(error) == b"NOPERM" || error.starts_with(b"ERR unknown") {
+            Message::Forbidden
+        } else {
+            Message::Failure
+        }
+    }
+}
+
+/// Reads the text of an announcement, if it is about the master called `name`. That name may contain spaces.
+fn promotion(channel: &str, text: &str, name: &str) -> Option<Message> {
+    if channel == CHANNELS[0] {
+        // <name> <old host> <old port> <new host> <new port>
+        let (rest, new) = split_off_address(text)?;
+        let (named, old) = split_off_address(rest)?;
+        return (named == name).then_some(Message::Promotion { old, new });
+    }
+
+    // slave <label> <new host> <new port> @ <name> <old host> <old port>
+    let (replica, master) = text.split_once(" @ ")?;
+    let (_, new) = split_off_address(replica)?;
+    let (named, old) = split_off_address(master)?;
+    (channel == CHANNELS[1] && named == name).then_some(Message::Promotion { old, new })
+}
+
+/// Splits a text that ends with a host and a port.
+fn split_off_address(text: &str) -> Option<(&str, ServerAddress)> {
+    let (rest, port) = text.rsplit_once(' ')?;
+    let (rest, host) = rest.rsplit_once(' ')?;
+    Some((rest, address(host, port)?))
+}
+
+fn address(host: &str, port: &str) -> Option<ServerAddress> {
+    let port = port.parse().ok()?;
+    let is_host = (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(|byte| byte.is_ascii_graphic());
+    (is_host && port != 0).then(|| ServerAddress { host: host.to_owned(), name: None, port })
+}
+
+/// The elements of an array. One that is not a text counts as empty.
+fn words(value: &Value) -> Vec<&str> {
+    let Value::Array(elements) = value else { return Vec::new() };
+    elements.iter().map(word).collect()
+}
+
+fn word(value: &Value) -> &str {
+    match value {
+        Value::BulkString(bytes) => str::from_utf8(bytes).unwrap_or(""),
+        Value::SimpleString(text) | Value::VerbatimString { text, .. } => text,
+        _ => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(words: &[&str]) -> Vec<u8> {
+        let mut frame = Vec::new();
+        pack(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>(), &mut frame);
+        frame
+    }
+
+    fn at(host: &str, port: u16) -> ServerAddress {
+        ServerAddress { host: host.into(), name: None, port }
+    }
+
+    #[test]
+    fn both_channels_announce_a_promotion_of_the_named_master_only() {
+        for (channel, text) in [
+            ("+switch-master", "my main old.test 1 ::1 2"),
+            ("+promoted-slave", "slave [::1]:2 ::1 2 @ my main old.test 1"),
+        ] {
+            let message = frame(&["message", channel, text]);
+            let expected = Message::Promotion { old: at("old.test", 1), new: at("::1", 2) };
+            assert_eq!(Message::parse(&message, "my main"), expected);
+            assert_eq!(Message::parse(&message, "main"), Message::Other);
+            assert_eq!(Message::parse(&frame(&["message", "+sdown", text]), "my main"), Message::Other);
+        }
+    }
+
+    #[test]
+    fn an_announcement_with_an_invalid_address_is_ignored() {
+        for text in ["", "main", "main a 1 b", "main a 1 b 0", "main a 1 b 65536", "main a 1  2", "main a 1 b\n 2"] {
+            assert_eq!(Message::parse(&frame(&["message", "+switch-master", text]), "main"), Message::Other, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_description_has_the_epoch_the_peers_and_the_flags() {
+        let text = "name main ip a port 1 flags s_down,master,failover_in_progress role-reported-time 9 \
+                    config-epoch 7 num-other-sentinels 0";
+        let expected = Description {
+            address: Some(at("a", 1)),
+            epoch: 7,
+            other_sentinels: Some(0),
+            is_down: true,
+            is_failing_over: true,
+            role_ms: 9,
+        };
+        assert_eq!(Message::parse(&frame(&Vec::from_iter(text.split(' '))), "main"), Message::Description(expected));
+        assert_eq!(Description::parse(&Value::Nil), Description::default());
+    }
+
+    #[test]
+    fn only_a_forbidden_or_unknown_command_rules_out_listening() {
+        for (error, expected) in [
+            ("NOPERM this user has no permissions to access one of the channels", Message::Forbidden),
+            ("ERR unknown command 'SUBSCRIBE'", Message::Forbidden),
+            ("WRONGPASS invalid username-password pair", Message::Failure),
+            ("ERR No such master with that name", Message::Failure),
+            ("ERR max number of clients reached", Message::Failure),
+            ("ERR AUTH <password> called without any password configured for the default user.", Message::Other),
+        ] {
+            assert_eq!(Message::parse(format!("-{error}\r\n").as_bytes(), "main"), expected, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_master_may_have_the_longest_host_name() {
+        let parse = |length| parse_master(&value(&frame(&[&"h".repeat(length), "1"])).unwrap());
+        assert_eq!(parse(255), Ok(at(&"h".repeat(255), 1)));
+        assert_eq!(parse(256).unwrap_err().kind, FaultKind::Protocol);
+    }
+}
