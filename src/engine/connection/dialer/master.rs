@@ -30,7 +30,7 @@ impl Dialer {
             sought: self.sought.clone(),
             dialled: self.route.dialled_address(),
             expected_id: self.route.expected_id(),
-            lacks_endpoint_types: self.route.lacks_endpoint_types(),
+            lacks_endpoint_types: self.route.hosts.lacks_endpoint_types(),
         })
     }
 
@@ -39,15 +39,15 @@ impl Dialer {
         let topology = Arc::new(membership.topology);
         // A member may refuse to list the others. That is accepted if it sends the client on, because the next server is
         // checked, and if the cluster has just named it.
-        let is_named_member = greeting.may_be_moving && self.route.source == AddressSource::Redirection;
+        let is_named_member = greeting.may_be_moving && self.route.cluster.source == AddressSource::Redirection;
         if topology.members().is_empty() && (greeting.elsewhere.is_some() || is_named_member) {
             return Ok(());
         }
         self.route
-            .check_cluster(&topology, greeting.elsewhere.as_ref())
+            .accept_topology(&topology, greeting.elsewhere.as_ref())
             .inspect_err(|_| self.answered.server = None)?;
         self.uses_cluster_slots = membership.is_from_slots;
-        membership.endpoint_types.into_iter().for_each(|types| self.route.set_endpoint_types(types));
+        membership.endpoint_types.into_iter().for_each(|types| self.route.hosts.set_endpoint_types(types));
         if self.accepts_several_masters && !self.login.has_tag() {
             if greeting.elsewhere.is_some() && topology.masters().count() > 1 {
                 self.route.remember_first_members(greeting.members.take().unwrap_or_default());
@@ -66,13 +66,13 @@ impl Dialer {
     /// Forgets the master, and waits for [`Dialer::wake`]. The credentials and their schedule stay.
     pub(in crate::engine) fn retire(&mut self, registration: &mut Registration) {
         self.close(registration);
-        (self.sought, self.topology, self.route.last_address) = (SoughtMaster::default(), None, None);
+        (self.sought, self.topology, self.route.cluster.last_address) = (SoughtMaster::default(), None, None);
         (self.redial, self.interrupted_back_off) = (Redial::default(), None);
     }
 
     pub(in crate::engine) fn contact_for(&self, member: &ServerAddress) -> MasterContact {
         let seed = self.route.seed_at(member);
-        let (address, fallback) = (seed.address(), self.route.fallback_of(&seed).map(|other| other.endpoint));
+        let (address, fallback) = (seed.address(), self.route.hosts.fallback_of(&seed).map(|other| other.endpoint));
         MasterContact {
             address,
             contact: Contact {

@@ -104,7 +104,7 @@ impl MasterLink for Link {
 
     fn set_master(&mut self, master: &Member) {
         self.dialer.sought.id.clone_from(&master.id);
-        self.dialer.route.last_address.clone_from(&master.address);
+        self.dialer.route.cluster.last_address.clone_from(&master.address);
     }
 
     fn master_address(&self) -> String {
@@ -118,11 +118,11 @@ impl MasterLink for Link {
     }
 
     fn known_topology(&self) -> &Topology {
-        &self.dialer.route.known_topology
+        &self.dialer.route.cluster.known_topology
     }
 
     fn set_known_topology(&mut self, topology: Arc<Topology>) {
-        self.dialer.route.known_topology = topology;
+        self.dialer.route.cluster.known_topology = topology;
     }
 }
 
@@ -141,7 +141,7 @@ impl Link {
 
     /// Where the cluster last said that the link's master is.
     pub(crate) fn last_address(&self) -> Option<&ServerAddress> {
-        self.dialer.route.last_address.as_ref()
+        self.dialer.route.cluster.last_address.as_ref()
     }
 
     /// Tells the link of another master, which it can ask if its own does not answer.

@@ -1,89 +1,106 @@
-//! Chooses the host at which a member of a cluster is dialled (`redis/cluster/endpoints.rs` has the rule).
+//! Chooses the host at which a server is dialled that another one has named (`redis/cluster/endpoints.rs` has the rule).
 //!
 //! Two endpoint types take turns after failures. The client asks the cluster again between two tries, so that it notices
-//! a failover as early as with a single type.
+//! a failover as early as with a single type. In all methods, `dialled` is the address of the current connection.
 
-use super::Route;
+use std::sync::Arc;
+
 use super::seed::{Fallback, Seed};
 use crate::core::request::{Fault, shortened};
+use crate::net::tls::TlsContext;
 use crate::redis::cluster::{EndpointType, ServerAddress, endpoints};
 
 /// The endpoint types of one route, and how they have failed.
-#[derive(Default)]
-pub(super) struct HostChoice {
+pub(in crate::engine) struct HostChoice {
+    /// The host names in the URL. A named server's TLS certificate is also accepted if it is valid for one of them.
+    url_names: Arc<[String]>,
+    /// The TLS settings for named servers. `None`: those connections do not use TLS.
+    tls: Option<Arc<TlsContext>>,
     /// The type to try first, and the one to try if that fails. They are equal once the URL's own type has led to the
     /// master. `None` until a handshake has chosen them.
-    pub(super) types: Option<[EndpointType; 2]>,
+    types: Option<[EndpointType; 2]>,
     /// The last address that has failed although it has a fallback.
     failed: Option<Seed>,
     /// A failure that is reported only if the other type fails too, and whether it is that of the first type.
     unreported: Option<(Fault, bool)>,
 }
 
-impl Route {
+impl HostChoice {
+    pub(super) fn new(url_names: Arc<[String]>, tls: Option<Arc<TlsContext>>) -> HostChoice {
+        HostChoice { url_names, tls, types: None, failed: None, unreported: None }
+    }
+
+    /// Returns the same choice without its failures, for another master of the cluster.
+    pub(super) fn sibling(&self) -> HostChoice {
+        HostChoice { types: self.types, ..HostChoice::new(Arc::clone(&self.url_names), self.tls.clone()) }
+    }
+
     /// Whether a handshake has yet to choose the endpoint types.
     pub(in crate::engine) fn lacks_endpoint_types(&self) -> bool {
-        self.hosts.types.is_none()
+        self.types.is_none()
     }
 
     pub(in crate::engine) fn set_endpoint_types(&mut self, types: [EndpointType; 2]) {
-        self.hosts.types.get_or_insert(types);
+        self.types.get_or_insert(types);
     }
 
-    fn endpoint_types(&self) -> [EndpointType; 2] {
-        self.hosts.types.unwrap_or_else(|| endpoints::default_types(&self.dialled().host))
+    fn endpoint_types(&self, dialled: &Seed) -> [EndpointType; 2] {
+        self.types.unwrap_or_else(|| endpoints::default_types(&dialled.host))
     }
 
     /// The host at which a server that a Sentinel or a cluster has named is dialled first.
-    pub(in crate::engine) fn host_of<'a>(&'a self, address: &'a ServerAddress) -> &'a str {
-        self.endpoint_types()[0].host(address, &self.dialled().host)
+    pub(super) fn host_of<'a>(&self, address: &'a ServerAddress, dialled: &'a Seed) -> &'a str {
+        self.endpoint_types(dialled)[0].host(address, &dialled.host)
     }
 
     /// Returns the seed for that host.
-    pub(in crate::engine) fn seed_at(&self, address: &ServerAddress) -> Seed {
-        let types = self.endpoint_types();
-        let [host, other] = types.map(|it| it.host(address, &self.dialled().host));
+    pub(super) fn seed_at(&self, address: &ServerAddress, dialled: &Seed) -> Seed {
+        let types = self.endpoint_types(dialled);
+        let [host, other] = types.map(|it| it.host(address, &dialled.host));
         let fallback = (other != host).then(|| Fallback { host: other.to_owned(), types });
-        Seed { fallback, ..Seed::known_as(host, address.port, self.tls.clone(), &self.names) }
+        Seed { fallback, ..Seed::known_as(host, address.port, self.tls.clone(), &self.url_names) }
     }
 
     /// Returns the seed for the other host of the same server, if it has one.
     pub(in crate::engine) fn fallback_of(&self, seed: &Seed) -> Option<Seed> {
         let Fallback { host, types: [own, other] } = seed.fallback.as_ref()?;
         let fallback = Some(Fallback { host: seed.host.clone(), types: [*other, *own] });
-        Some(Seed { fallback, ..Seed::known_as(host, seed.port, self.tls.clone(), &self.names) })
+        Some(Seed { fallback, ..Seed::known_as(host, seed.port, self.tls.clone(), &self.url_names) })
     }
 
     /// Returns the seed whose turn it is for a server to which the client is redirected.
-    pub(super) fn next_seed_at(&self, address: &ServerAddress) -> Seed {
-        let seed = self.seed_at(address);
-        let has_failed = self.hosts.failed.as_ref().is_some_and(|failed| failed.is_at(&seed));
+    pub(super) fn next_seed_at(&self, address: &ServerAddress, dialled: &Seed) -> Seed {
+        let seed = self.seed_at(address, dialled);
+        let has_failed = self.failed.as_ref().is_some_and(|failed| failed.is_at(&seed));
         if has_failed { self.fallback_of(&seed).unwrap_or(seed) } else { seed }
     }
 
-    /// Whether the client was redirected to a server that has another host.
-    pub(super) fn has_fallback(&self) -> bool {
-        self.place.as_ref().is_some_and(|place| place.fallback.is_some())
+    /// Records that the server to which the client was redirected has failed, so that its other host has the next turn.
+    pub(super) fn note_failure(&mut self, dialled: &Seed) {
+        if dialled.fallback.is_some() {
+            self.failed = Some(dialled.clone());
+        }
     }
 
-    /// Records that the server to which the client was redirected has failed. Returns true if its other host is to be
-    /// tried before the failure is reported.
-    pub(super) fn defer_failure(&mut self, fault: &Fault) -> bool {
-        let Some(Fallback { types: [own, _], .. }) = self.dialled().fallback else { return false };
-        self.hosts.failed = self.place.clone();
-        if self.source.is_remembered() || self.hosts.unreported.is_some() {
+    /// Holds back the report of that failure if the server's other host has yet to be tried. Returns whether it did.
+    pub(super) fn defer_failure(&mut self, fault: Fault, dialled: &Seed) -> bool {
+        let Some(Fallback { types: [own, _], .. }) = dialled.fallback else { return false };
+        if self.unreported.is_some() {
             return false;
         }
-        self.hosts.unreported = Some((self.explain(fault.clone()), own == self.endpoint_types()[0]));
+
+        self.unreported = Some((fault, own == self.endpoint_types(dialled)[0]));
         true
     }
 
-    /// Adds the unreported failure at the other host to `fault`. The first type decides whether the result is a
-    /// configuration error, because the second is only a guess.
-    pub(super) fn with_unreported(&mut self, fault: Fault) -> Fault {
-        let Some((earlier, is_first)) = self.hosts.unreported.take().filter(|_| self.has_fallback()) else {
+    /// Adds the unreported failure at the other host to `fault`, if that is the failure of a server with two hosts. The
+    /// first type decides whether the result is a configuration error, because the second is only a guess.
+    pub(super) fn add_unreported(&mut self, fault: Fault, has_two_hosts: bool) -> Fault {
+        let Some((earlier, is_first)) = self.unreported.take() else { return fault };
+        if !has_two_hosts {
             return fault;
-        };
+        }
+
         let [first, second] = if is_first { [earlier, fault] } else { [fault, earlier] };
         Fault { text: shortened(format!("{}; {}", first.text, second.text)), ..first }
     }
@@ -92,9 +109,13 @@ impl Route {
     ///
     /// The URL's own type remains the second choice. One success proves little: a name may stop working, or belong to a
     /// load balancer that has chosen the master by chance.
-    pub(super) fn keep_endpoint_type(&mut self) {
-        let [of_url, _] = endpoints::default_types(&self.names[0]);
-        let proven = self.dialled().fallback.as_ref().map(|fallback| [fallback.types[0], of_url]);
-        self.hosts = HostChoice { types: proven.or(self.hosts.types), ..HostChoice::default() };
+    pub(super) fn keep_endpoint_type(&mut self, dialled: &Seed) {
+        if let Some(fallback) = &dialled.fallback {
+            let [of_url, _] = endpoints::default_types(&self.url_names[0]);
+            self.types = Some([fallback.types[0], of_url]);
+        }
+
+        self.failed = None;
+        self.unreported = None;
     }
 }

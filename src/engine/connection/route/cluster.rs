@@ -1,0 +1,231 @@
+//! Finds a node's server through the members of a cluster. A plain server is the case of one host without members,
+//! because only a handshake tells the two apart.
+//!
+//! Other members are asked only if no host in the URL answers. The exception is one of several masters, which is first
+//! tried at its own address, so that it does not depend on the server in the URL.
+//!
+//! Such a remembered address is only a hint, because it may belong to another cluster by now. The server there counts
+//! only if it lists an id of the client's cluster, and a failure there is never a configuration error.
+
+use std::sync::Arc;
+
+use super::seed::Seed;
+use crate::core::request::{Fault, FaultKind};
+use crate::core::router::{AddressSource, Member, Topology};
+use crate::redis::cluster::{REMEMBERED_MEMBERS_MAX, ServerAddress};
+
+/// How many members that are not in the URL one pass asks for one of several masters. The URL's host may have left the
+/// cluster, together with its replica and the master that is sought.
+const MEMBERS_ASKED_MAX: usize = 4;
+
+/// Where the current connection attempt has begun.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// At one of the seeds.
+    Seed,
+    /// At the address in a MOVED of the last connection.
+    Moved,
+    /// At an address that is only a hint, so the URL is tried before a failure is reported.
+    Hint,
+}
+
+/// What a route knows about its cluster, and which member it asks next.
+pub(in crate::engine) struct ClusterDiscovery {
+    /// The addresses at which a connection can start: the hosts in the URL, and then the other members.
+    seeds: Vec<Seed>,
+    /// How many of them are from the URL.
+    url_hosts: usize,
+    /// The index in `seeds` of the address that is dialled next. A pass through the list begins at 0.
+    current: usize,
+    /// The seed that was dialled last is not in the URL.
+    is_start_remembered: bool,
+    origin: Origin,
+    /// A server has said that it is in a cluster.
+    is_met: bool,
+    /// The route is for one of several masters.
+    routes_by_slot: bool,
+    /// Where the cluster last said that this master is.
+    pub(in crate::engine) last_address: Option<ServerAddress>,
+    /// How the client has come by the address of the current connection.
+    pub(in crate::engine) source: AddressSource,
+    /// The latest topology of the client's cluster. Empty if there is none.
+    pub(in crate::engine) known_topology: Arc<Topology>,
+}
+
+impl ClusterDiscovery {
+    /// `seeds` are the hosts in the URL.
+    pub(super) fn new(seeds: Vec<Seed>) -> ClusterDiscovery {
+        ClusterDiscovery {
+            url_hosts: seeds.len(),
+            seeds,
+            current: 0,
+            is_start_remembered: false,
+            origin: Origin::Seed,
+            is_met: false,
+            routes_by_slot: false,
+            last_address: None,
+            source: AddressSource::Url,
+            known_topology: Arc::default(),
+        }
+    }
+
+    /// Returns the state for another master of the same cluster.
+    pub(super) fn sibling(&self) -> ClusterDiscovery {
+        ClusterDiscovery {
+            url_hosts: self.url_hosts,
+            known_topology: Arc::clone(&self.known_topology),
+            is_met: true,
+            ..ClusterDiscovery::new(self.seeds.clone())
+        }
+    }
+
+    /// Whether a server has said that it is in a cluster.
+    pub(super) fn is_met(&self) -> bool {
+        self.is_met
+    }
+
+    /// Whether the URL lists more than one host.
+    pub(super) fn has_several_hosts(&self) -> bool {
+        self.url_hosts > 1
+    }
+
+    /// Whether any member is known that is not in the URL.
+    pub(super) fn has_other_members(&self) -> bool {
+        self.seeds.len() > self.url_hosts
+    }
+
+    /// Begins a connection attempt at the seed whose turn it is, and returns that seed.
+    pub(super) fn start_at_seed(&mut self) -> Seed {
+        self.origin = Origin::Seed;
+        self.is_start_remembered = self.current >= self.url_hosts;
+        self.source = if self.is_start_remembered { AddressSource::RememberedMember } else { AddressSource::Url };
+        self.seeds[self.current].clone()
+    }
+
+    /// Begins a connection attempt for one of several masters at its last address, and returns that address if it has one.
+    pub(super) fn start_at_last_address(&mut self) -> Option<ServerAddress> {
+        self.routes_by_slot = true;
+        let address = self.last_address.clone()?;
+
+        self.origin = Origin::Hint;
+        self.source = AddressSource::RememberedMaster;
+        Some(address)
+    }
+
+    /// Begins a connection attempt at the address in a MOVED.
+    pub(super) fn start_at_moved(&mut self) {
+        self.origin = Origin::Moved;
+    }
+
+    /// Whether the current attempt has begun at a hint, so that the URL must be tried before a failure is reported.
+    pub(super) fn has_started_at_hint(&self) -> bool {
+        self.origin == Origin::Hint
+    }
+
+    /// The id of the member that the latest topology lists at `address`.
+    pub(super) fn id_at(&self, address: &ServerAddress) -> Option<String> {
+        let is_there = |member: &&Member| member.address.as_ref().is_some_and(|own| own.is_named_by(address));
+        self.known_topology.members().iter().find(is_there).map(|member| member.id.clone())
+    }
+
+    /// Fails unless the server that has answered with `topology` belongs to the client's cluster. The client then knows
+    /// the cluster by that topology. `next` is where the server sends the client, if anywhere.
+    pub(super) fn accept_topology(
+        &mut self,
+        topology: &Arc<Topology>,
+        next: Option<&ServerAddress>,
+    ) -> Result<(), Fault> {
+        if !topology.is_of_cluster(&self.known_topology, self.source) {
+            if self.origin == Origin::Moved {
+                // The cluster may have been rebuilt, which only the URL can confirm.
+                self.origin = Origin::Hint;
+            }
+            return Err(Fault::new(FaultKind::Refused, "does not belong to the client's cluster"));
+        }
+        if topology.members().is_empty() {
+            return Ok(());
+        }
+
+        // The cluster keeps naming a dead master until its failover, although it only remembers that address too.
+        let mut dead = topology.members().iter().filter(|it| it.is_unreachable).filter_map(|it| it.address.as_ref());
+        let is_dead = next.is_some_and(|next| dead.any(|address| address.is_named_by(next)));
+        self.source = if is_dead { AddressSource::RememberedMember } else { AddressSource::Redirection };
+        self.known_topology = Arc::clone(topology);
+        Ok(())
+    }
+
+    /// Records a handshake with the node. `members` are the cluster's other servers; `None` outside a cluster.
+    pub(super) fn arrive(&mut self, members: Option<Vec<Seed>>) {
+        self.origin = Origin::Seed;
+        if let Some(members) = members {
+            self.is_met = true;
+            self.replace_members(members);
+        }
+    }
+
+    /// Replaces the seeds that are not in the URL. If no host in the URL answers later, these members may know which server
+    /// has the node's hash slot.
+    pub(super) fn replace_members(&mut self, members: Vec<Seed>) {
+        self.is_start_remembered = false;
+        self.start_over();
+
+        self.seeds.truncate(self.url_hosts);
+        for member in members {
+            if !self.knows(&member) {
+                self.seeds.push(member);
+            }
+        }
+    }
+
+    /// Makes `member` the first of the other members to ask, unless it is among them.
+    pub(super) fn prepend_member(&mut self, member: Seed) {
+        if !self.knows(&member) {
+            self.seeds.insert(self.url_hosts, member);
+            self.seeds.truncate(self.url_hosts + REMEMBERED_MEMBERS_MAX);
+        }
+    }
+
+    fn knows(&self, member: &Seed) -> bool {
+        self.seeds.iter().any(|seed| seed.is_at(member))
+    }
+
+    /// From now on, dials the member that has failed at `failed` at its `other` host.
+    pub(super) fn switch_host(&mut self, failed: &Seed, other: Seed) {
+        if let Some(member) = self.seeds[self.url_hosts..].iter_mut().find(|member| member.is_at(failed)) {
+            *member = other;
+        }
+    }
+
+    /// Selects the next seed after the failure of one. Returns false if the pass is over.
+    pub(super) fn select_next_seed(&mut self) -> bool {
+        if !self.has_next_seed() {
+            self.end_pass();
+            return false;
+        }
+
+        self.current += 1;
+        true
+    }
+
+    /// Whether the pass goes on after the current seed. It tries every host in the URL, but few other members, so that
+    /// unreachable members do not delay the next try of the URL's hosts.
+    pub(super) fn has_next_seed(&self) -> bool {
+        let members = if self.routes_by_slot { MEMBERS_ASKED_MAX } else { 1 };
+        self.current + 1 < self.seeds.len().min(self.url_hosts + members)
+    }
+
+    /// Ends a pass that has not led to the node.
+    pub(super) fn end_pass(&mut self) {
+        if self.is_start_remembered {
+            // A different member is asked next time. The one that was just tried may be cut off from the cluster, and
+            // may keep reporting a master that is down.
+            self.seeds[self.url_hosts..].rotate_left(1);
+        }
+        self.start_over();
+    }
+
+    /// Lets the next pass begin, at the first host in the URL.
+    pub(in crate::engine) fn start_over(&mut self) {
+        self.current = 0;
+    }
+}

@@ -1,0 +1,58 @@
+//! The servers that one connection attempt passes: the one at which it starts, and those to which it is redirected.
+
+use std::sync::Arc;
+
+use super::seed::Seed;
+use crate::core::request::{Fault, FaultKind};
+use crate::net::stream::Endpoint;
+
+/// The maximum number of redirections while connecting. Without a limit, servers of a cluster that disagree would
+/// redirect the client forever.
+pub(super) const HOPS_MAX: u32 = 4;
+
+/// How far the current connection attempt has got.
+pub(super) struct Path {
+    /// The address that was dialled first, before any redirection.
+    pub(super) start: Seed,
+    /// The address to which the attempt was last redirected, if it was.
+    pub(super) target: Option<Seed>,
+    /// The endpoint of `target`, until it is dialled.
+    pub(super) pending: Option<Arc<Endpoint>>,
+    /// The number of redirections since the start, or since the last handshake with the node.
+    hops: u32,
+}
+
+impl Path {
+    pub(super) fn starting_at(start: Seed) -> Path {
+        Path { start, target: None, pending: None, hops: 0 }
+    }
+
+    /// The address to which the current connection goes.
+    pub(super) fn dialled(&self) -> &Seed {
+        self.target.as_ref().unwrap_or(&self.start)
+    }
+
+    pub(super) fn is_redirected(&self) -> bool {
+        self.target.is_some()
+    }
+
+    /// Directs the next connection to `target`.
+    pub(super) fn redirect(&mut self, target: Seed) {
+        self.hops += 1;
+        self.pending = Some(Arc::clone(&target.endpoint));
+        self.target = Some(target);
+    }
+
+    /// Fails if one more redirection would be too many.
+    pub(super) fn check_hops(&self) -> Result<(), Fault> {
+        if self.hops >= HOPS_MAX {
+            return Err(Fault::new(FaultKind::Refused, "the servers of the cluster redirect the client in a loop"));
+        }
+        Ok(())
+    }
+
+    /// Records that the path has led to the node, so that later redirections are no loop.
+    pub(super) fn arrive(&mut self) {
+        self.hops = 0;
+    }
+}
