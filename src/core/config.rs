@@ -100,21 +100,22 @@ pub const RETRY_JITTER_MS: u64 = 100;
 /// Default of [`Config::drift_ppm`]: 1 %, as on the Redis "Distributed Locks" page.
 pub const DRIFT_PPM: u64 = 10_000;
 
-/// With the default node timeout, how long calls wait for a reply without which there is no quorum.
+/// How long calls wait for the reply of a node that is needed for a quorum, unless the program has set a node timeout.
 pub const PATIENT_REPLY_MS: u64 = 1_000;
-/// With the default timeouts, how long it may take to make a connection without which there is no quorum.
+/// How long connecting may take for a node that is needed for a quorum, unless the program has set the timeouts.
 pub const PATIENT_CONNECT_MS: u64 = 2_000;
 
-/// Which timeouts may be exceeded when a quorum depends on it, because the program has not chosen them.
+/// Which timeouts are prolonged for a node that is needed for a quorum. Only default timeouts are prolonged, and never
+/// those that the program has set.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Patience {
-    /// Both timeouts are exact.
+    /// Neither the node timeout nor the connect timeout is prolonged.
     #[default]
     None,
     /// A reply may take up to [`PATIENT_REPLY_MS`]. The connect timeout is exact.
     Replies,
-    /// In addition, connecting may take up to [`PATIENT_CONNECT_MS`].
+    /// A reply may take up to [`PATIENT_REPLY_MS`], and connecting up to [`PATIENT_CONNECT_MS`].
     Full,
 }
 

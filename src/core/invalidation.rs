@@ -1,8 +1,9 @@
-//! An invalidation push, with the detail for which the released type [`Push`] has no room.
+//! An invalidation message together with the semaphore permit that it concerns. [`Push`] is public API, so it cannot
+//! gain a field for the permit.
 
 use super::request::Push;
 
-/// What a node has said about a change of its keys. Not a stable interface.
+/// A node's message that a tracked key has changed (client tracking). Not a stable interface.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Invalidation {
     /// The lock that is affected, and how.

@@ -37,6 +37,7 @@ mod tests {
         for name in ["web-3:812", "Büro 3", "a@b", &"x".repeat(LABEL_BYTES_MAX)] {
             assert_eq!(label(&format!("@{name}")).as_deref(), Some(name));
         }
+
         for rest in ["", "@", "web-3", "@two\nlines", "@\u{1b}[31m", "@a \"quote\"", "@\u{202e}3-bew"] {
             assert_eq!(label(rest), None, "{rest:?}");
         }

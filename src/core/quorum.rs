@@ -109,8 +109,10 @@ mod tests {
         set.insert(14);
         set.insert(14);
         assert_eq!(set.iter().collect::<Vec<_>>(), [0, 14]);
+
         set.remove(0);
         assert_eq!((set.len(), set.contains(0), set.contains(14)), (1, false, true));
+
         set.insert_all(NodeSet::first(3));
         assert_eq!(set.without(NodeSet::of(1)).iter().collect::<Vec<_>>(), [0, 2, 14]);
         assert_eq!(set.filter(|node| node < 2).iter().collect::<Vec<_>>(), [0, 1]);

@@ -9,15 +9,18 @@ pub type HashSlot = u16;
 /// How many hash slots a cluster has.
 pub const HASH_SLOTS: HashSlot = 16_384;
 
-/// What to do if the names of a multi-lock are in different slots, even if one server has them all.
+/// The error text for a multi-lock whose names are in different hash slots. A cluster refuses such a lock even if one
+/// server has all of these slots.
 pub(crate) const SEVERAL_SLOTS: &str = "in cluster mode, names that are locked together need the same hash tag, such as \
     {stock}:a and {stock}:b; rename existing locks in two steps (see \"Changing the key prefix\" in docs/operating.md)";
 
 /// The CRC-16/XMODEM of each byte.
 static CRC: [u16; 256] = {
-    let (mut table, mut byte) = ([0; 256], 0);
+    let mut table = [0; 256];
+    let mut byte = 0;
     while byte < 256 {
-        let (mut crc, mut bit) = ((byte as u16) << 8, 0);
+        let mut crc = (byte as u16) << 8;
+        let mut bit = 0;
         while bit < 8 {
             crc = if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
             bit += 1;
@@ -47,8 +50,9 @@ pub fn of(key: &[u8]) -> HashSlot {
     crc_after(0, tag(key).unwrap_or(key)) % HASH_SLOTS
 }
 
-/// Whether the additional keys of a lock, such as its queue, are in the lock's slot. They have the lock's tag, or else
-/// its whole key as their tag. That fails for a key with a `}` but no tag, because the `}` would end the tag early.
+/// Whether the additional keys of a lock, such as its queue, can be put into the lock's hash slot. These keys use the
+/// lock's hash tag, or else its whole key as their hash tag. That is impossible for a key with a `}` but no hash tag,
+/// because the `}` would end the tag early.
 #[must_use]
 pub fn has_additional_keys(key: &[u8]) -> bool {
     tag(key).is_some() || !key.contains(&b'}')
@@ -63,11 +67,16 @@ pub(crate) fn same_slot_key(key: &[u8], suffix: &[u8]) -> Vec<u8> {
     if has_additional_keys(key) {
         return [b"{", key, b"}", suffix].concat();
     }
-    // No tag leads to this slot, so the last five bytes are varied until the whole key does.
+
+    // The key cannot be used as a hash tag, so the last five bytes are varied until the new key hashes to the same
+    // slot.
     let mut name = [key, &suffix[..suffix.len() - 5]].concat();
-    let (wanted, crc) = (of(key), crc_after(0, &name));
+    let wanted = of(key);
+    let crc = crc_after(0, &name);
     let mut endings = (0..1 << 20).map(|number: u32| [0, 4, 8, 12, 16].map(|bit| b'K' + (number >> bit & 15) as u8));
-    name.extend(endings.find(|ending| crc_after(crc, ending) % HASH_SLOTS == wanted).into_iter().flatten());
+    if let Some(ending) = endings.find(|ending| crc_after(crc, ending) % HASH_SLOTS == wanted) {
+        name.extend(ending);
+    }
     name
 }
 
@@ -77,6 +86,7 @@ pub fn cross_slot_reason(claim: &Claim, is_fenced: bool) -> Option<String> {
     if claim.has_parts() && claim.names().skip(1).any(|name| of(name) != of(claim.key())) {
         return Some(SEVERAL_SLOTS.to_owned());
     }
+
     let features =
         [(is_fenced, "a fencing token"), (claim.is_shared(), "a read lock"), (claim.limit() > 0, "a semaphore")];
     let (_, feature) = features.into_iter().find(|&(is_used, _)| is_used)?;
@@ -114,9 +124,11 @@ mod tests {
     #[test]
     fn a_lock_whose_keys_would_be_in_several_slots_is_refused_with_its_cause() {
         let why = |names: &[&str], wish: Wish| {
-            let (names, is_fenced) = (names.iter().map(|name| name.as_bytes().into()).collect(), wish.is_fenced);
+            let names = names.iter().map(|name| name.as_bytes().into()).collect();
+            let is_fenced = wish.is_fenced;
             cross_slot_reason(&Wish { names, ..wish }.claim().expect("valid"), is_fenced).unwrap_or_default()
         };
+
         assert!(why(&["a", "b"], Wish::default()).contains("the same hash tag"));
         assert_eq!(why(&["{x}a", "{x}b"], Wish { is_fenced: true, ..Wish::default() }), "");
         assert_eq!(why(&["a}b"], Wish { min_hold_ms: 1, ..Wish::default() }), "");

@@ -49,7 +49,7 @@ pub struct NodeStats {
 }
 
 impl Stats {
-    /// Adds the counters of another master of the cluster, which is the handle's only node.
+    /// Adds the counters of one cluster master to this total. A whole cluster is reported as node 0.
     pub(crate) fn add(&mut self, more: &Stats) {
         let Stats { attempts, acquired, contended, no_quorum, released, extended, lost, acquire_ns_sum, nodes } = more;
         self.attempts += attempts;
@@ -60,6 +60,7 @@ impl Stats {
         self.extended += extended;
         self.lost += lost;
         self.acquire_ns_sum += acquire_ns_sum;
+
         let NodeStats { requests, replies, timeouts, errors, reconnects, latency_ns_sum, pending_releases, is_up: _ } =
             nodes[0];
         let sum = &mut self.nodes[0];

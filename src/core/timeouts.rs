@@ -10,38 +10,41 @@ use super::time::NS_PER_MS;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Timeouts {
-    /// Which timeouts are the defaults.
+    /// Which timeouts the program has left at their defaults, so that they may be prolonged when a quorum depends on a
+    /// node.
     pub patience: Patience,
     /// The node timeout as the options or the URLs give it.
     pub node_ms: u64,
     /// How long a call waits for a reply: the node timeout, plus an allowance if replicas must confirm grants.
     pub reply_ms: u64,
-    /// The same for a needed node.
+    /// How long a call waits for the reply of a node that is needed for a quorum.
     pub needed_reply_ms: u64,
     /// How long a request may stay unanswered before its connection is abandoned.
     pub stall_ms: u64,
     /// The timeout of a `WAIT` while the replicas are known to be missing.
     pub brief_replicas_ms: u64,
-    /// The timeout of a `WAIT` otherwise. It gets half of the time that is added for a needed reply, because a request
-    /// may have to sit through two.
+    /// The usual timeout of a `WAIT`. It is `brief_replicas_ms` plus half of the difference between `needed_reply_ms`
+    /// and `reply_ms`, because a request may be delayed by two `WAIT` commands.
     pub replicas_ms: u64,
     /// How long it may take to connect to one server: the connect timeout as the options or the URLs give it.
     pub dial_ms: u64,
-    /// The same for a needed node.
+    /// How long it may take to connect to one server if its node is needed for a quorum.
     pub needed_dial_ms: u64,
     /// How many servers the client may have to ask, one after another, to reach a node: its Sentinels or the other
     /// members of its cluster, and then the master.
     pub hops: u64,
     /// How long a call waits for a node's connection.
     pub connection_ms: u64,
-    /// The same for a needed node. Only the last hop gets more time, but it gets it on top of the usual time.
+    /// How long a call waits for the connection of a node that is needed for a quorum: `connection_ms`, plus one long
+    /// connect timeout for the last server on the way.
     pub needed_connection_ms: u64,
-    /// A TLS connection outlives an attempt that times out, because the program has not chosen the connect timeout.
+    /// Whether an unfinished TLS handshake stays open after its connection attempt has timed out, so that the next
+    /// attempt can continue it. True only with the default connect timeout.
     pub(crate) keeps_handshakes: bool,
 }
 
 impl Timeouts {
-    /// Returns the timeouts for a host that makes each connection within the connect timeout.
+    /// Computes the timeouts from the options, assuming that each node is reached directly, within one connect timeout.
     #[must_use]
     pub fn new(config: &Config, patience: Patience) -> Timeouts {
         let Config { node_timeout_ms: reply_ms, connect_timeout_ms: dial_ms, stall_timeout_ms: stall_ms, .. } = *config;
@@ -49,6 +52,7 @@ impl Timeouts {
         let patient_dial_ms = if patience == Patience::Full { PATIENT_CONNECT_MS } else { 0 };
         let needed_reply_ms = reply_ms.max(patient_reply_ms.min(stall_ms));
         let has_replicas = config.min_replicas.iter().any(|&replicas| replicas > 0);
+
         Timeouts {
             patience,
             node_ms: reply_ms.saturating_sub(if has_replicas { REPLICA_ALLOWANCE_MS } else { 0 }),
@@ -66,9 +70,10 @@ impl Timeouts {
         }
     }
 
-    /// Allows for the engine's way of connecting. Each of the `hops` may take a whole connect timeout, after a wait of
-    /// `credentials_ms` for the credential provider. A quarter is added, in which the dialer tests after a timeout
-    /// whether the port speaks a different protocol than the URL says, so that the calls can report that as the cause.
+    /// Lengthens the wait for a connection that goes through Sentinels or cluster members. Each of the `hops` servers
+    /// may take a whole connect timeout, after a wait of `credentials_ms` for the credential provider. A quarter is
+    /// added, in which the dialer tests after a timeout whether the port speaks a different protocol than the URL says,
+    /// so that the calls can report that as the cause.
     pub(crate) fn with_route(self, hops: u64, credentials_ms: u64) -> Timeouts {
         let route_ms = self.dial_ms * hops + credentials_ms;
         let connection_ms = route_ms + route_ms.div_ceil(4);
@@ -76,20 +81,22 @@ impl Timeouts {
         Timeouts { hops, connection_ms, needed_connection_ms, ..self }
     }
 
-    /// Whether the program has set the node timeout. No timeout is ever exceeded then.
+    /// Whether the program has set the node timeout. If so, no timeout is prolonged for a node that a quorum depends
+    /// on.
     #[must_use]
     pub fn is_exact(&self) -> bool {
         self.patience == Patience::None
     }
 
-    /// How long a query on a connection of its own may take, such as those of the CLI. No replicas are involved.
+    /// The timeout for a diagnostic query on a separate connection, as the CLI makes them. It includes no time for
+    /// replicas.
     #[must_use]
     pub fn query_ms(&self) -> u64 {
         if self.is_exact() { self.node_ms } else { PATIENT_REPLY_MS }
     }
 
-    /// How long a caller that has been cancelled should wait for its release. `None` if the timeouts are exact, because
-    /// the release then ends in time by itself.
+    /// How long a cancelled caller should wait for its lock's release. `None` if the program has set the node timeout,
+    /// because that timeout already limits the release.
     #[must_use]
     pub fn release_grace_ms(&self) -> Option<u64> {
         (!self.is_exact()).then_some(self.reply_ms)

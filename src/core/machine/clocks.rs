@@ -32,7 +32,12 @@ impl Machine {
     /// fewer values than a quorum, because all clocks of a minority could be wrong.
     pub(super) fn median(&self, known: impl Iterator<Item = u64>) -> Option<u64> {
         let mut places = [0; MAX_NODES];
-        let count = places.iter_mut().zip(known).map(|(place, time_us)| *place = time_us).count();
+        let mut count = 0;
+        for (place, value) in places.iter_mut().zip(known) {
+            *place = value;
+            count += 1;
+        }
+
         let times = &mut places[..count];
         times.sort_unstable();
         (count >= self.quorum).then(|| times[(count - 1) / 2])

@@ -9,11 +9,13 @@ use crate::core::state::ops::{LockOp, Op, Phase};
 use crate::core::state::round::{Answer, Round};
 use crate::core::state::timers::Sleeper;
 
-/// How many node timeouts a distant node may take after the caller's waiting time is over.
+/// The most that a high-latency node may take to reply once the caller's waiting time is over, as a multiple of the
+/// node timeout.
 const DISTANT_TIMEOUTS_MAX: u64 = 5;
 
 impl Machine {
-    /// Sets the timer of a lock operation that waits for answers to its earliest cutoff, if it has one.
+    /// Sets a lock operation's timer to the earliest time at which it stops waiting for one of the nodes (that node's
+    /// cutoff).
     #[cold]
     pub(super) fn plan_cutoff(&mut self, op: OpId) {
         let Some((lock, round)) = self.open_round(op) else { return };
@@ -22,32 +24,41 @@ impl Machine {
         }
     }
 
-    /// Plans the cutoffs of all lock operations, because a node has become slow or has lost its connection.
+    /// Recomputes when each lock operation stops waiting for its nodes. Called when a node becomes slow or loses its
+    /// connection.
     pub(super) fn plan_cutoffs(&mut self) {
-        self.ops_that(|op| matches!(op, Op::Lock(_))).into_iter().for_each(|op| self.plan_cutoff(op));
+        for op in self.ops_that(|op| matches!(op, Op::Lock(_))) {
+            self.plan_cutoff(op);
+        }
     }
 
-    /// Counts the nodes whose cutoff has passed as failed, and continues the operation without them.
+    /// Records a timeout for each node that this lock operation may no longer wait for, and continues the operation
+    /// without those nodes.
     pub(super) fn cut_off(&mut self, cx: &mut Context<'_>, op: OpId) {
         let Some((lock, round)) = self.open_round(op) else { return };
         let has_passed = |due: Option<u64>| due.is_some_and(|due| due <= cx.now.mono_ns);
         let late = round.awaited.filter(|at| has_passed(self.cutoff(lock, round, at)));
         let is_last = late.iter().any(|at| has_passed(self.callers_cutoff(lock, round, at)));
+
         let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
         let (round, attempt) = match &mut lock.phase {
             Phase::Voting(attempt) => (&mut self.leases[*attempt].votes, Some(*attempt)),
             Phase::Asking(explanation) => (&mut explanation.round, None),
             _ => return,
         };
+
         for at in late.iter() {
-            let (node, waited_ns) = (&self.nodes[at], cx.now.mono_ns.saturating_sub(round.asked.mono_ns));
+            let node = &self.nodes[at];
+            let waited_ns = cx.now.mono_ns.saturating_sub(round.asked.mono_ns);
             let fault = if node.has_connection() { Node::timeout(waited_ns) } else { node.connect_timeout(waited_ns) };
             round.answer(at, Answer::Failed(fault.into()), cx.now);
         }
         if is_last && attempt.is_some() {
-            // This counts as the call's attempt, so that it gets no second one as it would after a lost connection.
+            // The caller's time is up. Recording the votes now prevents the extra retry that a first attempt gets after
+            // a lost connection.
             lock.last_votes = round.clone();
         }
+
         self.plan_cutoff(op);
         match attempt {
             Some(attempt) => self.judge_attempt(cx, op, attempt),
@@ -73,29 +84,39 @@ impl Machine {
         self.rivals_cutoff(lock, round, at).into_iter().chain(self.callers_cutoff(lock, round, at)).min()
     }
 
-    /// If a node has refused the attempt and a quorum is connected, the other nodes get only the node timeout to
-    /// connect. The votes may be split between several clients, which may all be waiting for this attempt's keys. A call
-    /// without a wait grants that time only once, and not again when it retries.
+    /// When a contended attempt stops waiting for the disconnected node `at`. If another node has refused the attempt
+    /// and a quorum is connected, `at` gets only the node timeout to connect, because competing clients may be blocked
+    /// by this attempt's keys. The retries of a non-waiting call do not wait for the node at all.
     fn rivals_cutoff(&self, lock: &LockOp, round: &Round, at: NodeId) -> Option<u64> {
         let is_retry = lock.params.wait_ms == Some(0) && lock.lost_races > 0;
         let has_quorum = || self.nodes.iter().filter(|node| node.is_up()).count() >= self.quorum;
-        (!round.not.is_empty() && !self.is_connected(at) && has_quorum())
-            .then(|| round.asked.mono_after_ms(if is_retry { 0 } else { self.timeouts.reply_ms }))
+        if round.not.is_empty() || self.is_connected(at) || !has_quorum() {
+            return None;
+        }
+        Some(round.asked.mono_after_ms(if is_retry { 0 } else { self.timeouts.reply_ms }))
     }
 
-    /// Once the caller's waiting time is over, a node gets only the usual timeouts, and not the patient ones. A distant
-    /// node still gets two of its round trips, or the last attempt could never tell a busy lock from an outage.
+    /// When the operation stops waiting for node `at` because the caller's waiting time is over. The node then gets
+    /// only the normal timeouts, even if a quorum depends on it. A high-latency node still gets two round trips, or the
+    /// last attempt could never tell a busy lock from an outage.
     fn callers_cutoff(&self, lock: &LockOp, round: &Round, at: NodeId) -> Option<u64> {
-        let (node, limit) = (&self.nodes[at], lock.limit_mono_ns().filter(|_| !self.timeouts.is_exact())?);
+        if self.timeouts.is_exact() {
+            return None;
+        }
+        let limit = lock.limit_mono_ns()?;
+
+        let node = &self.nodes[at];
         let timeout_ns = self.timeouts.reply_ns();
         let due = if let Some(oldest) = node.parked.front() {
-            // The old connection may still have to be left, which gets no added time either.
+            // A graceful close of the old connection may come first. It is allowed at most one node timeout.
             let left = node.search.waits_from_ns(oldest.since).min(oldest.since.mono_ns.saturating_add(timeout_ns));
             left.saturating_add(self.timeouts.connection_ns())
-        } else {
-            let since = node.silent_since().filter(|_| node.is_slow())?.max(round.asked.mono_ns);
-            let trips_ns = node.usual_reply_ns().filter(|_| node.is_distant()).unwrap_or(0) / 2;
+        } else if node.is_slow() {
+            let since = node.silent_since()?.max(round.asked.mono_ns);
+            let trips_ns = if node.is_distant() { node.usual_reply_ns().unwrap_or(0) / 2 } else { 0 };
             since.saturating_add(trips_ns.clamp(timeout_ns, timeout_ns.saturating_mul(DISTANT_TIMEOUTS_MAX)))
+        } else {
+            return None;
         };
         Some(due.max(limit))
     }

@@ -99,6 +99,7 @@ impl Machine {
         if fencing.credible.contains(node) || counter <= fencing.proposal {
             return None;
         }
+
         let voters = lease.votes.done.iter();
         let median_counter = self.median(voters.map(|node| fencing.counters[node])).unwrap_or(0);
         let limit_us = self.median_time_us(now)?.saturating_add(self.ahead_max_us());
@@ -113,6 +114,7 @@ impl Machine {
             };
             return Some(Fault::new(FaultKind::Refused, text));
         }
+
         if let Some(fencing) = self.leases.get_mut(lease_id).and_then(|lease| lease.fencing.as_mut()) {
             fencing.credible.insert(node);
         }
@@ -126,6 +128,7 @@ impl Machine {
     pub(super) fn settle_fence(&mut self, cx: &mut Context<'_>, attempt: LeaseId) -> bool {
         let Some(lease) = self.leases.get_mut(attempt) else { return false };
         let Some(fencing) = lease.fencing.as_mut() else { return true };
+
         let voters = lease.votes.done.iter();
         let largest_vote = voters.map(|node| fencing.counters[node]).max();
         fencing.token = fencing.token.max(largest_vote.unwrap_or(fencing.proposal));
@@ -140,16 +143,19 @@ impl Machine {
         if self.leases.get(lease_id).is_none_or(|lease| lease.fencing.is_none()) {
             return false;
         }
+
         let mut were_any = false;
         let limit = self.counter_limit(self.median_time_us(cx.now));
         for node in 0..self.nodes.len() {
             let Some(lease) = self.leases.get_mut(lease_id).filter(|lease| lease.is_below_token(node)) else {
                 continue;
             };
+
             were_any = true;
             lease.bounds.clear(node);
             let is_wanted = lease.stage.wants_keys();
-            let (request, ttl_ms) = (lease.extend_request(lease.ttl_ms, limit, None), lease.ttl_ms);
+            let ttl_ms = lease.ttl_ms;
+            let request = lease.extend_request(ttl_ms, limit, None);
             lease.votes.revise(node, Answer::Awaited);
             lease.want_token(node);
             if is_wanted && let Some(fault) = self.ask(cx.now, node, request, ReplyTo::Vote { lease: lease_id, ttl_ms })

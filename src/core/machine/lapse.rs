@@ -26,11 +26,13 @@ impl Machine {
             return self.ops.contains_key(op) && self.leases[lease_id].stage == Stage::Held;
         }
         let Some((witnesses, ttl_ms)) = self.surprise(now, lease_id) else { return false };
+
         let limit = self.counter_limit(self.median_time_us(now));
         let request = self.leases[lease_id].extend_request(ttl_ms, limit, None);
         let op = self.begin_extension(now, lease_id, ttl_ms, true);
         self.leases[lease_id].inquiry = Some(op);
         self.ask_extension(now, op, witnesses, request);
+
         // Schedule a check of the extension's result now. Answers normally trigger that check, but none will arrive if
         // the request could not be sent to any node.
         self.runnable.push_back(op);
@@ -64,9 +66,12 @@ impl Lease {
     fn ttl_after_surprise(&self, now: Now) -> Option<u64> {
         let left_ms = self.told_left_ms(now);
         let late_ns = now.lease_ns.saturating_sub(self.valid_until_ns());
-        let extending = self.auto.as_ref().filter(|auto| !auto.is_paused);
-        let extended_ms = extending.filter(|_| left_ms > 0 || late_ns >= SURPRISE_NS);
-        let ttl_ms = extended_ms.and_then(|auto| auto.ttl_now_ms(now)).unwrap_or(left_ms);
+        let is_unexpected = left_ms > 0 || late_ns >= SURPRISE_NS;
+        let ttl_ms = match &self.auto {
+            Some(auto) if is_unexpected && !auto.is_paused => auto.ttl_now_ms(now).unwrap_or(left_ms),
+            _ => left_ms,
+        };
+
         // If the caller chose the token, the lease ends at its deadline. Finding the token on the nodes would not prove
         // that the lock was held all along, because another attempt with the same token may have set the keys again.
         (ttl_ms > 0 && !self.is_callers_token).then_some(ttl_ms)

@@ -48,6 +48,7 @@ impl Machine {
         if let Some(shortfall) = &state.process.shortfall {
             return Some(format!("its last write did not count: {shortfall}").into());
         }
+
         match self.flaw(now, node)? {
             Flaw::Guarded => self.doubt(now, node, 0).or_else(|| {
                 let ttl_ms = self.ttls.longest_ms();

@@ -9,7 +9,7 @@ use crate::core::request::Bytes;
 use crate::core::state::ops::{LockOp, Op, Phase};
 use crate::core::time::{NS_PER_MS, Now};
 
-/// What is in the way of a lock operation.
+/// The reason why a lock operation is still waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
     /// Leases of this handle hold the key.
@@ -50,16 +50,22 @@ impl Machine {
         };
         let lock = lock_of(op)?;
         let claim = &lock.params.claim;
+
         // If several operations of this handle wait for the same lock, only the first one sends requests to the nodes.
         // So the obstacle is taken from what that operation has learned.
-        let first = self.resources.first(claim).filter(|_| lock.is_queued).and_then(lock_of);
+        let first = if lock.is_queued { self.resources.first(claim).and_then(lock_of) } else { None };
         let lock = first.filter(|first| first.has_tried() || !lock.has_tried()).unwrap_or(lock);
-        let own = claim.names().find_map(|key| self.own_obstacle(now, claim, key));
-        own.or_else(|| self.trouble_with_nodes(now, lock).map(Obstacle::Nodes)).or_else(|| {
-            let is_first_attempt = matches!(lock.phase, Phase::Voting(_)) && !lock.has_tried();
-            let refused = lock.last_votes.not.iter().find_map(|node| lock.holder.get(node)?.resource.clone());
-            (!is_first_attempt).then_some(Obstacle::Others(refused))
-        })
+
+        if let Some(own) = claim.names().find_map(|key| self.own_obstacle(now, claim, key)) {
+            return Some(own);
+        }
+        if let Some(failure) = self.trouble_with_nodes(now, lock) {
+            return Some(Obstacle::Nodes(failure));
+        }
+
+        let is_first_attempt = matches!(lock.phase, Phase::Voting(_)) && !lock.has_tried();
+        let refused = lock.last_votes.not.iter().find_map(|node| lock.holder.get(node)?.resource.clone());
+        (!is_first_attempt).then_some(Obstacle::Others(refused))
     }
 
     fn own_obstacle(&self, now: Now, claim: &Claim, key: &Bytes) -> Option<Obstacle> {
@@ -69,7 +75,11 @@ impl Machine {
         // This handle's own leases block a semaphore only if they hold all of its permits, or if one of them holds the
         // name as another kind of lock.
         let is_full = held.len() >= usize::from(claim.limit()) || held.iter().any(|lease| lease.claim.limit() == 0);
-        let until_ns = held.iter().map(|lease| lease.valid_until_ns()).max().filter(|_| is_full)?;
+        if !is_full {
+            return None;
+        }
+
+        let until_ns = held.iter().map(|lease| lease.valid_until_ns()).max()?;
         let tokens = held.iter().map(|lease| lease.token.clone()).collect();
         Some(Obstacle::Own { key: key.clone(), tokens, left_ms: until_ns.saturating_sub(now.lease_ns) / NS_PER_MS })
     }
@@ -84,6 +94,7 @@ impl Machine {
         if is_current && has_failed {
             return Some(self.why_not_acquired(lock));
         }
+
         let own_ttl_ms = self.own_ttl_ms(&lock.params);
         let inherited = || self.inherited_guard_reason(now, &lock.params.claim, own_ttl_ms);
         let outcome = |node| match self.is_connected(node) {

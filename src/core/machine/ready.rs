@@ -22,8 +22,9 @@ impl Machine {
         self.nodes[node].forget_failure();
     }
 
-    /// Records that the failed connection attempt that the host reports next may have been over since `mono_ns`, because
-    /// nobody may have been reading the socket. Calls that began much later are not failed by it.
+    /// Dates the node's next reported connection failure back to `mono_ns`, because the error may have waited in the
+    /// socket while no thread was polling. Calls that began much later then get a new connection attempt instead of
+    /// that old error.
     pub fn backdate_failure(&mut self, node: usize, mono_ns: u64) {
         self.nodes[node].backdate_failure(mono_ns);
     }
@@ -38,6 +39,7 @@ impl Machine {
         let up = self.nodes.iter().filter(|node| node.link() == LinkState::Up).count();
         let faults = self.nodes.iter().filter_map(|node| node.last_fault.as_ref());
         let is_hopeless = self.rules_out_quorum(faults.filter(|fault| fault.kind == FaultKind::Permanent).count());
+
         if up >= self.quorum {
             self.complete(op, Ok(Completion::Done));
         } else if is_hopeless || is_due {

@@ -12,11 +12,11 @@ use crate::core::state::node_timers::NodeTimer;
 use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::time::{NS_PER_MS, Now};
 
-/// The pause before the reads are repeated on a server that is loading its data.
+/// The pause before refused reads with client tracking are repeated on a server that is loading its data.
 const LOADING_PAUSE_NS: u64 = 10 * NS_PER_MS;
 
-/// The pause before they are repeated on a server that is running a slow script. It has lost no key, so there is no
-/// hurry.
+/// The pause before refused reads with client tracking are repeated on a server that is running a slow script. Such a
+/// server has lost no key, so there is no hurry.
 const BUSY_PAUSE_NS: u64 = 1_000 * NS_PER_MS;
 
 impl Machine {
@@ -32,7 +32,8 @@ impl Machine {
         }
     }
 
-    /// Handles an error reply. While a script runs, Valkey 9.1 accepts the request for tracking and refuses only the read.
+    /// Schedules a retry if a busy server has refused a read with client tracking. While a script runs, Valkey 9.1
+    /// accepts `CLIENT CACHING YES` and refuses only the read.
     #[cold]
     pub(super) fn note_refused_read(&mut self, now: Now, from: NodeId, refused: &Pending, fault: &Fault) {
         let Node { connection, timers, .. } = &mut self.nodes[from];
@@ -64,8 +65,9 @@ impl Machine {
         if node.is_suspect() || oldest.is_some_and(|oldest| oldest.queued.mono_ns <= node.connection.read_all_mono_ns) {
             return node.timers[NodeTimer::ReadRetry].within(cx.now, LOADING_PAUSE_NS);
         }
+
         node.connection.read_all_mono_ns = cx.now.mono_ns;
-        // A key that may be lost is checked only after it has been restored, so its renewal must not pause any longer.
+        // End the pause between tries to restore lost keys, because such a key is read only after it has been restored.
         node.timers.stop(NodeTimer::RenewalRetry);
         self.check_leases_at(at);
         self.watch_again(cx, at);

@@ -13,7 +13,7 @@
 //! An answer that would end a lease, or make its release report a loss, needs the same confirmation. A replaced master may
 //! lack the lease's key, or still have that of an earlier holder.
 //!
-//! Only the success of an unlock is reported at once, because it makes no lock count.
+//! Only a successful unlock is reported without waiting for the replicas, because it cannot give a lock two holders.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ use crate::core::time::Now;
 /// sends more, the grants that await this `WAIT` are treated as unconfirmed.
 const PUSHES_HELD_MAX: usize = 65_536;
 
-/// For how long `WAIT` gets no added time after one has failed in spite of it, unless the replicas confirm again.
+/// For how long `WAIT` uses only its short timeout after a `WAIT` with the long timeout has failed. A successful `WAIT`
+/// ends this period early.
 const BRIEF_WAITS_MS: u64 = 10_000;
 
 impl Machine {
@@ -45,7 +46,8 @@ impl Machine {
     pub(super) fn ask_replicas(&mut self, now: Now, nodes: NodeSet) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
             if self.nodes[node].connection.confirmations.ask() {
-                let (replicas, timeout_ms) = (self.config.min_replicas[node], self.replica_timeout_ms(now, node));
+                let replicas = self.config.min_replicas[node];
+                let timeout_ms = self.replica_timeout_ms(now, node);
                 self.nodes[node].connection.confirmations.timeout_ms = timeout_ms;
                 let request = Request::Confirm { replicas, timeout_ms };
                 sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), request, ReplyTo::Nobody);
@@ -63,6 +65,7 @@ impl Machine {
         let at = confirmations.answers();
         let reply_to = in_flight.get(at).map(|pending| &pending.reply_to);
         let is_extension = matches!(reply_to, Some(ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. }));
+
         match heard {
             Heard::Reply(reply) if awaited == Some(RequestKind::Confirm) => self.on_confirmation(cx, from, reply),
             heard if is_held => {
@@ -73,7 +76,8 @@ impl Machine {
                     let fault = Fault::new(FaultKind::Refused, "too many pushes before the replicas confirmed");
                     self.process_held(cx, from, Some(&fault));
                 } else if !confirmations.is_asked() {
-                    // The check of a key and a release are sent without a `WAIT`, and the release without a write.
+                    // Key checks and releases are sent without a `WAIT`, so send one now. A release that found no key
+                    // has written nothing, so its `WAIT` also needs a dummy write.
                     if let Some(release) = reply_to.and_then(ReplyTo::release).cloned()
                         && self.nodes[from].link() == LinkState::Up
                     {
@@ -87,21 +91,25 @@ impl Machine {
             }
             heard => self.process(cx, from, heard),
         }
+
         self.repeat_releases(cx.now, from);
     }
 
     /// The release at position `at` among the node's requests has succeeded, and its reply is held back. If an unlock
-    /// waits for it, completes the release now instead of after the confirmation of other callers' locks. Tokens that
-    /// callers chose are left out, because their requests take turns.
+    /// waits for it, completes the release now instead of after the confirmation of other callers' locks. Releases with
+    /// caller-chosen tokens are excluded, because their replies must be processed in order.
     fn report_release(&mut self, cx: &mut Context<'_>, from: NodeId, at: usize) {
         let Pending { reply_to, queued, .. } = &mut self.nodes[from].connection.in_flight[at];
         let ReplyTo::Release { op: Some(op), ref release } = *reply_to else { return };
         if release.is_callers_token {
             return;
         }
-        let (release, queued) = (Arc::clone(release), *queued);
-        // Neither a close nor the end of the connection may take the release for unanswered.
+
+        let release = Arc::clone(release);
+        let queued = *queued;
+        // Detach the request, so that neither a close of the handle nor a disconnect treats the release as unanswered.
         *reply_to = ReplyTo::Nobody;
+
         let Node { answered_releases, limits, timers, .. } = &mut self.nodes[from];
         answered_releases.add(cx.now, &release, queued, limits.releases, &mut timers[NodeTimer::ReleaseWait]);
         self.on_release(cx, from, op, &release.claim, &Reply::Done);
@@ -116,10 +124,13 @@ impl Machine {
         } else if node.connection.confirmations.timeout_ms > self.timeouts.brief_replicas_ms {
             node.pause_patient_waits(cx.now.mono_after_ms(BRIEF_WAITS_MS));
         }
+
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
         self.nodes[from].connection.confirmations.hold(Heard::Reply(reply));
         self.process_held(cx, from, shortfall.as_ref());
-        // If the connection has just been closed, its state is new, so that no further `WAIT` is sent.
+
+        // Send the next `WAIT` if requests need one. If the connection has just been closed, its state has been reset,
+        // and none is sent.
         if self.nodes[from].connection.confirmations.answered() {
             self.ask_replicas(cx.now, NodeSet::of(from));
             // The answers to the requests in flight cannot be processed until the `WAIT` that was just queued is
@@ -131,13 +142,14 @@ impl Machine {
     /// Checks the answer to a `WAIT`. Returns a fault if the command has failed or too few replicas have confirmed the
     /// writes, and `None` if enough have.
     fn shortfall(&self, from: NodeId, reply: Reply) -> Option<Fault> {
-        let (needed, timeout_ms) =
-            (self.config.min_replicas[from], self.nodes[from].connection.confirmations.timeout_ms);
+        let needed = self.config.min_replicas[from];
+        let timeout_ms = self.nodes[from].connection.confirmations.timeout_ms;
         let count = match reply {
             Reply::Refused(fault) | Reply::Unclear(fault) => return Some(fault),
             Reply::Count(count) => count,
             _ => 0,
         };
+
         (count < needed).then(|| {
             let text = format!("{count} of {needed} replicas confirmed within {timeout_ms} ms (see node_timeout)");
             Fault::new(FaultKind::Refused, text).because(Cause::NoReplicas)
@@ -148,8 +160,11 @@ impl Machine {
     /// confirmation do not count, and fail with that fault.
     fn process_held(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
         while let Some(heard) = self.nodes[from].connection.confirmations.take() {
-            let unconfirmed = shortfall.filter(|_| self.needs_confirmation(from, &heard));
-            self.process(cx, from, unconfirmed.map_or(heard, |fault| Heard::Reply(Reply::Unclear(fault.clone()))));
+            let heard = match shortfall {
+                Some(fault) if self.needs_confirmation(from, &heard) => Heard::Reply(Reply::Unclear(fault.clone())),
+                _ => heard,
+            };
+            self.process(cx, from, heard);
         }
     }
 
@@ -168,8 +183,8 @@ impl Machine {
         }
     }
 
-    /// If `reply` to the node's oldest request refuses a lock or keeps a call waiting, and the master has not been checked
-    /// recently, returns the lock's key.
+    /// Returns a lock's key if it is time to check that the master still has its replicas. That is so if `reply`
+    /// refuses the lock or keeps its call waiting, and there was no such check recently.
     fn lock_to_probe(&self, now: Now, at: NodeId, reply: &Reply) -> Option<Bytes> {
         let node = &self.nodes[at];
         let claim = match node.connection.in_flight.front()?.reply_to {
@@ -182,6 +197,7 @@ impl Machine {
             },
             _ => return None,
         };
+
         let checked_mono_ns = node.search.probed_mono_ns.max(node.process.met_mono_ns);
         (now.mono_ns >= checked_mono_ns.saturating_add(PROBE_INTERVAL_NS)).then(|| claim.key().clone())
     }
@@ -193,8 +209,10 @@ impl Machine {
         if !node.is_up() || node.is_full() {
             return;
         }
+
         node.search.probed_mono_ns = cx.now.mono_ns;
-        // The dummy key needs the same permission as a writer flag.
+        // Write a dummy key for `WAIT` only if the ACL permits it. That key needs the same permission as the flag with
+        // which a waiting writer blocks readers.
         if node.can_block_readers(cx.now) {
             self.probe_replicas(cx.now, at, key, cx.entropy.token());
         } else {
@@ -216,8 +234,9 @@ impl Machine {
             ReplyTo::Renewal { .. } | ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. } => {
                 reply.brief() == Reply::Not
             }
-            // The deadline shows that the lease was valid until its release. If the deadline has passed, nothing speaks
-            // against the denial, and it must not turn into a release that is merely unconfirmed.
+            // If the lease was within its deadline, a missing key is suspicious, and the replicas must confirm that
+            // this is still the master. After the deadline, a missing key is expected, and is reported as a loss at
+            // once.
             ReplyTo::Release { op: Some(op), .. } => {
                 matches!((reply, self.ops.get(op)), (Reply::Not, Some(Op::Unlock(UnlockOp { has_expired: false, .. }))))
             }

@@ -58,12 +58,14 @@ impl Machine {
         let stored = node.releases.pending().len() + node.answered_releases.unfinished();
         let mut work =
             Unfinished { has_releases_to_send: node.is_reconnecting() && stored > 0, ..Unfinished::default() };
+
         for (at, sent) in node.connection.in_flight.iter().enumerate() {
             work.has_grant_in_flight |= sent.kind.gives_life() && at >= node.connection.judged;
             work.may_need_more |=
                 matches!(sent.reply_to, ReplyTo::Extension { .. } | ReplyTo::Renewal { .. } | ReplyTo::Abandoned(_));
             work.has_release_in_flight |= sent.reply_to.release().is_some();
         }
+
         for parked in &node.parked {
             let kind = parked.request.kind();
             work.has_releases_to_send |= kind == RequestKind::Release;

@@ -1,6 +1,7 @@
-//! Notices that masters redirect a slot in a circle, and decides for how long the slot then pauses between tries.
+//! Detects redirection loops, in which masters send a hash slot's requests to each other, and decides for how long the
+//! slot's requests then pause between tries.
 //!
-//! A short circle is normal: the old master may give a slot up a moment before the new one knows that it has it. So calls
+//! A short loop is normal: the old master may give a slot up a moment before the new one knows that it has it. So calls
 //! wait for as long as they would wait for a connection, and fail only after that.
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use crate::core::timeouts::Timeouts;
 /// This many redirections in a row are followed at once. A slot may have moved twice since the client last used it.
 const HOPS_AT_ONCE: u32 = 2;
 
-/// The first pause, which doubles with each further redirection, and the longest.
+/// The first pause before a redirected slot is tried again. It doubles with each redirection, up to `PAUSE_MAX_MS`.
 const PAUSE_MIN_MS: u64 = 5;
 const PAUSE_MAX_MS: u64 = 250;
 
@@ -27,9 +28,9 @@ struct Backoff {
     since_mono_ns: Option<u64>,
     /// When this record is forgotten, unless there is another redirection.
     expiry_mono_ns: u64,
-    /// While the slot is paused: until when, and what is tried next.
+    /// While the slot is paused: when the pause ends, and on which master the slot is tried next.
     pause: Option<(u64, Target)>,
-    /// The attempts that were in flight when the pause began: their master, their ids there, and their tokens.
+    /// The lock attempts that were in flight when the pause began: their master, and the id and token of each.
     attempts: (LinkId, Vec<(LeaseId, Bytes)>),
 }
 
@@ -37,7 +38,8 @@ struct Backoff {
 #[derive(Debug, Clone)]
 pub(super) struct Target {
     pub(super) master: LinkId,
-    /// Set if that master has named a server without a link, so that only a new handshake with it can find the slot.
+    /// Set if `master` has redirected the slot to a server for which the client has no link. Only a new handshake with
+    /// `master` can then find the slot's owner.
     pub(super) unknown_server: Option<Fault>,
 }
 
@@ -45,11 +47,11 @@ pub(super) struct Target {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
     Follow,
-    /// The slot pauses, with its calls.
+    /// The slot's requests wait for a backoff pause before they are sent again.
     Pause,
-    /// The slot pauses. Attempts that are past their time limit fail.
+    /// Like `Pause`, but lock attempts whose caller's time limit has passed fail now.
     FailOverdue,
-    /// The slot pauses, and the calls that need an answer now fail.
+    /// Like `Pause`, but the redirections have gone on for so long that all of the slot's waiting requests fail now.
     Fail,
 }
 
@@ -61,47 +63,54 @@ impl Backoffs {
         self.0.is_empty()
     }
 
-    /// Records that the slot was redirected.
+    /// Records a redirection of the hash slot, and decides whether to follow it at once, to pause or to fail.
     pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, target: &Target) -> Decision {
         self.answered(now, None);
         let backoff = self.0.entry(slot).or_default();
         backoff.hops = backoff.hops.saturating_add(1);
-        // The next redirection may come after a pause, a new connection and a reply.
+        // The record must last until the next redirection, which may take a pause, a new connection and a reply.
         let hop_ms = PAUSE_MAX_MS.saturating_add(timeouts.needed_connection_ms).saturating_add(timeouts.stall_ms);
         backoff.expiry_mono_ns = now.mono_after_ms(hop_ms);
+
         let Some(pauses) = backoff.hops.checked_sub(HOPS_AT_ONCE + 1) else { return Decision::Follow };
         let pause_ns = (PAUSE_MIN_MS << pauses.min(16)).min(PAUSE_MAX_MS) * NS_PER_MS;
         backoff.pause = Some((now.mono_ns.saturating_add(pause_ns), target.clone()));
-        match now.mono_ns.saturating_sub(*backoff.since_mono_ns.get_or_insert(now.mono_ns)) {
+
+        let since_mono_ns = *backoff.since_mono_ns.get_or_insert(now.mono_ns);
+        match now.mono_ns.saturating_sub(since_mono_ns) {
             waited_ns if waited_ns >= timeouts.needed_connection_ns() => Decision::Fail,
             waited_ns if waited_ns >= timeouts.connection_ns() => Decision::FailOverdue,
             _ => Decision::Pause,
         }
     }
 
-    /// Forgets the expired records, and that of `slot`, for which a master has answered something other than MOVED.
+    /// Resets the backoff of `slot`, for which a master has answered something other than MOVED, and drops expired
+    /// backoffs. Slots that are paused keep theirs.
     pub(super) fn answered(&mut self, now: Now, slot: Option<HashSlot>) {
         self.0.retain(|its, backoff| {
             backoff.pause.is_some() || Some(*its) != slot && now.mono_ns < backoff.expiry_mono_ns
         });
     }
 
-    /// Records that no request follows the slot's pause. No answer will show whether the circle is over, so a later call
-    /// gets its full time.
+    /// Restarts the time after which a redirection loop fails the slot's calls. Called when a pause ends with no
+    /// request to send, so that no reply can show whether the loop is over.
     pub(super) fn note_no_request(&mut self, slot: HashSlot) {
         if let Some(backoff) = self.0.get_mut(&slot) {
             backoff.since_mono_ns = None;
         }
     }
 
-    /// Records the attempts that the slot's pause abandons.
+    /// Remembers the lock attempts that were in flight on `master` when the slot was paused.
     pub(super) fn note_abandoned(&mut self, slot: HashSlot, master: LinkId, attempts: Vec<(LeaseId, Bytes)>) {
         self.0.entry(slot).or_default().attempts = (master, attempts);
     }
 
-    /// The token of such an attempt.
+    /// The token of a lock attempt that was abandoned when its hash slot was paused.
     pub(super) fn abandoned_token(&self, slot: HashSlot, master: LinkId, attempt: LeaseId) -> Option<&Bytes> {
-        let (_, attempts) = self.0.get(&slot).map(|backoff| &backoff.attempts).filter(|(its, _)| *its == master)?;
+        let (attempts_master, attempts) = &self.0.get(&slot)?.attempts;
+        if *attempts_master != master {
+            return None;
+        }
         attempts.iter().find(|(id, _)| *id == attempt).map(|(_, token)| token)
     }
 
@@ -120,18 +129,24 @@ impl Backoffs {
         self.0.values().filter_map(|backoff| Some(backoff.pause.as_ref()?.0)).min()
     }
 
-    /// Ends the pauses now after which a slot would be tried on this master.
+    /// Ends the backoff pause of every slot that is waiting to be retried on this master.
     pub(super) fn cut_pauses_short(&mut self, master: LinkId) {
         let pauses = self.0.values_mut().filter_map(|backoff| backoff.pause.as_mut());
-        pauses.filter(|(_, target)| target.master == master).for_each(|(until_mono_ns, _)| *until_mono_ns = 0);
+        for (until_mono_ns, target) in pauses {
+            if target.master == master {
+                *until_mono_ns = 0;
+            }
+        }
     }
 
-    /// Ends one pause that is over. Returns its slot, and what to try.
+    /// Removes one backoff pause that has expired. Returns its slot, and the master on which to retry that slot.
     pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, Target)> {
-        self.0.iter_mut().find_map(|(slot, backoff)| {
-            let (_, target) = backoff.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns)?;
-            Some((*slot, target))
-        })
+        for (slot, backoff) in &mut self.0 {
+            if let Some((_, target)) = backoff.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns) {
+                return Some((*slot, target));
+            }
+        }
+        None
     }
 
     /// A slot that is paused, and will be tried on this master.

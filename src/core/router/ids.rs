@@ -9,13 +9,13 @@ use slotmap::{Key, KeyData, SecondaryMap, SlotMap};
 use super::calls::{LinkId, Recast, recast};
 use crate::core::slot::HashSlot;
 
-/// Where an operation or a lease is.
+/// The master and the hash slot to which an operation or a lease currently belongs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Location<Local> {
     pub(super) master: LinkId,
-    /// Its id in the machine of that master.
+    /// The id of the operation or lease within the machine of `master`.
     pub(super) local: Local,
-    /// `None` for an operation that is about no lock.
+    /// The hash slot of the lock's key. `None` for an operation without a lock, such as waiting for a connection.
     pub(super) slot: Option<HashSlot>,
 }
 
@@ -33,7 +33,8 @@ pub(super) struct Ids<Local: Recast> {
 }
 
 impl<Local: Recast> Ids<Local> {
-    /// `existing` are the ids of the first machine, none of which has ever had an index above `largest_index`.
+    /// Creates the table with the `existing` ids of the first master's machine, which keep their values. That machine
+    /// has never used an id with an index above `largest_index`.
     pub(super) fn new(largest_index: usize, existing: impl Iterator<Item = (Local, Option<HashSlot>)>) -> Ids<Local> {
         let mut ids = Ids {
             allocated: SlotMap::with_key(),
@@ -42,24 +43,29 @@ impl<Local: Recast> Ids<Local> {
             router_ids: HashMap::default(),
             by_slot: BTreeSet::new(),
         };
-        existing.for_each(|(local, slot)| ids.enter(recast(local), Location { master: 0, local, slot }));
+        for (local, slot) in existing {
+            ids.enter(recast(local), Location { master: 0, local, slot });
+        }
         ids
     }
 
     fn enter(&mut self, id: Local::Other, location: Location<Local>) {
         self.locations.insert(id, location);
         self.router_ids.insert((location.master, location.local), id);
-        self.by_slot.extend(location.slot.map(|slot| (slot, id)));
+        if let Some(slot) = location.slot {
+            self.by_slot.insert((slot, id));
+        }
     }
 
-    /// Returns a new id for something that a machine has created.
+    /// Returns a new router id for an operation or a lease that a machine has created.
     pub(super) fn allocate(&mut self, location: Location<Local>) -> Local::Other {
-        let id = KeyData::from_ffi(self.allocated.insert(()).data().as_ffi() + self.offset).into();
+        let key = self.allocated.insert(());
+        let id = KeyData::from_ffi(key.data().as_ffi() + self.offset).into();
         self.enter(id, location);
         id
     }
 
-    /// An unknown id leads to an id that no machine knows either.
+    /// Looks up a router id. For an unknown id, the result has a null local id, which every machine treats as unknown.
     pub(super) fn location(&self, id: Local::Other) -> Location<Local> {
         self.locations.get(id).copied().unwrap_or_default()
     }
@@ -76,7 +82,8 @@ impl<Local: Recast> Ids<Local> {
         locations.filter(|location| location.master == master).map(|location| location.local).collect()
     }
 
-    /// Records the old and the new ids of what has moved from one machine to another.
+    /// Records that operations or leases have moved to the machine of `to`. `renamed` has the old and the new local id
+    /// of each.
     pub(super) fn rename(&mut self, from: LinkId, to: LinkId, renamed: Vec<(Local, Local)>) {
         for (old, new) in renamed {
             if let Some(id) = self.router_ids.remove(&(from, old)) {
@@ -89,7 +96,8 @@ impl<Local: Recast> Ids<Local> {
     pub(super) fn remove(&mut self, id: Local::Other) -> Option<HashSlot> {
         let Location { master, local, slot } = self.locations.remove(id)?;
         self.router_ids.remove(&(master, local));
-        // The index is the lower half of the number.
+
+        // The lower 32 bits of a slotmap key are its index. Ids up to `offset` were not allocated here.
         if id.data().as_ffi() & u64::from(u32::MAX) > self.offset {
             self.allocated.remove(KeyData::from_ffi(id.data().as_ffi() - self.offset).into());
         }

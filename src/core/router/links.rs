@@ -1,4 +1,4 @@
-//! Sets of links.
+//! A bit set of link numbers. A link is the connection to one node, or to one master of a cluster.
 
 use super::calls::LinkId;
 
@@ -29,10 +29,15 @@ impl LinkSet {
     /// The links in ascending order.
     #[inline]
     pub fn iter(self) -> impl Iterator<Item = LinkId> {
-        let ([mut bits, mut more], mut first) = (self.0, 0);
+        let [mut bits, mut high_bits] = self.0;
+        let mut first = 0;
         std::iter::from_fn(move || {
             if bits == 0 {
-                (bits, first) = (Some(std::mem::take(&mut more)).filter(|&more| more != 0)?, 64);
+                if high_bits == 0 {
+                    return None;
+                }
+                bits = std::mem::take(&mut high_bits);
+                first = 64;
             }
             let link = first + bits.trailing_zeros() as usize;
             bits &= bits - 1;
@@ -48,7 +53,9 @@ mod tests {
     #[test]
     fn a_set_has_room_for_every_master() {
         let mut links = LinkSet::default();
-        [127, 0, 64, 63, 5].into_iter().for_each(|link| links.insert(link));
+        for link in [127, 0, 64, 63, 5] {
+            links.insert(link);
+        }
         links.remove(5);
         assert_eq!(Vec::from_iter(links.iter()), [0, 63, 64, MASTERS_MAX - 1]);
     }

@@ -1,5 +1,5 @@
-//! Basic operations on masters and slots, for `assignment.rs`, the engine and tests. Before [`Router::begin_routing`], the
-//! only machine has all slots, and nothing changes.
+//! Basic operations on masters and slots, for `assignment.rs`, the engine and tests. Before [`Router::begin_routing`],
+//! the only machine has all slots, and these operations have no effect.
 
 use super::calls::LinkId;
 use super::cluster::{Cluster, PAUSED};
@@ -17,7 +17,8 @@ impl Router {
         }
     }
 
-    /// Whether the handle has a machine for each master. That is not so with a single master or a hash tag.
+    /// Whether the handle has a machine for each cluster master. False if the cluster has a single master, or if the
+    /// key prefix has a hash tag.
     #[must_use]
     pub fn routes_by_slot(&self) -> bool {
         self.cluster().is_some()
@@ -41,18 +42,19 @@ impl Router {
     /// The master to which the slot's requests go. `None` while the slot is paused between two tries.
     #[must_use]
     pub fn owner(&self, slot: HashSlot) -> Option<LinkId> {
-        Some(self.cluster().map_or(0, |cluster| cluster.owner(slot))).filter(|&owner| owner != PAUSED)
+        let owner = self.cluster().map_or(0, |cluster| cluster.owner(slot));
+        (owner != PAUSED).then_some(owner)
     }
 
-    /// One of the master's slots. `None` if it has none, so that it may retire.
+    /// One of the master's hash slots. `None` if it has none, in which case its link may be closed.
     #[must_use]
     pub fn any_slot(&self, master: LinkId) -> Option<HashSlot> {
         self.cluster()?.any_slot(master)
     }
 
-    /// Gives `slots`, which belong to `from` and are in ascending order, to the master `to`. Either `from` has no connection,
-    /// or its latest reply says that it has lost them. Unless `from` certainly `has_all_keys`, the restart
-    /// guard applies to these slots.
+    /// Moves `slots`, which must be in ascending order, from the master `from` to the master `to`. `from` must be
+    /// disconnected, or its latest reply must say that it no longer has these slots. If `has_all_keys` is false, `from`
+    /// may have lost keys, and the restart guard applies to the slots.
     pub fn move_by_topology(
         &mut self,
         cx: &mut Context<'_>,
@@ -74,8 +76,8 @@ impl Router {
         }
     }
 
-    /// Forgets the server of a master without slots, whose link the engine has closed. The number can then be used for
-    /// another master.
+    /// Forgets the server of a master without slots, whose link the engine has closed. The link's number can then be
+    /// used for another master.
     pub fn retire(&mut self, cx: &mut Context<'_>, master: LinkId) {
         if let Some(cluster) = self.cluster_mut() {
             cluster.retire(cx, master);

@@ -1,9 +1,9 @@
 //! Moves hash slots from one master's machine to another's.
 //!
-//! A wrong belief about a slot's master costs only time, because a server executes requests only for its own slots. But a
-//! slot may be taken from a machine only when its master will execute none of the slot's requests in flight. So a slot
-//! leaves a connected master only when that master's own reply says so. Replies come in order, so the master will execute
-//! none of the slot's later requests.
+//! Sending a request to the wrong master costs only time, because a server executes requests only for its own slots.
+//! But a slot's state may leave a machine only when its master will execute none of the slot's requests in flight. So a
+//! slot leaves a connected master only after that master itself has replied that it no longer has the slot. Replies
+//! come in order, so the master will also refuse the slot's later requests.
 
 use super::backoff::{Decision, Target};
 use super::calls::LinkId;
@@ -15,21 +15,24 @@ use crate::core::operation::Input;
 use crate::core::request::{Cause, Fault, FaultKind, Reply};
 use crate::core::slot::{HASH_SLOTS, HashSlot};
 
-/// A handshake that moves at most this many slots counts as a redirection of each.
+/// If the topology from a handshake moves at most this many slots, each move counts toward that slot's redirection
+/// backoff.
 const REDIRECTED_SLOTS_MAX: usize = 64;
 
 impl Cluster {
     /// Adds a master without slots, and returns its number. `None` if there are [`MASTERS_MAX`] already.
     pub(super) fn add_master(&mut self) -> Option<LinkId> {
-        (self.masters.len() < MASTERS_MAX).then(|| {
-            self.masters.push(Master::new(self.paused.machine.add_sibling()));
-            self.masters.len() - 1
-        })
+        if self.masters.len() >= MASTERS_MAX {
+            return None;
+        }
+
+        self.masters.push(Master::new(self.paused.machine.add_sibling()));
+        Some(self.masters.len() - 1)
     }
 
-    /// Handles a redirection in place of the reply to the oldest request of the master `from`. If it names no known master
-    /// `to`, the machine of `from` closes its connection gracefully, and the slot's requests wait for the next one.
-    /// `is_partial`: the request had several commands, and an earlier one was executed.
+    /// Handles a redirection with which the master `from` has answered its oldest request. `to` is the master that the
+    /// redirection names. If that is unknown, `from` reconnects to learn the topology, and the slot's requests wait for
+    /// the new connection. `is_partial` means that the request had several commands, and an earlier one was executed.
     pub(super) fn redirected(
         &mut self,
         cx: &mut Context<'_>,
@@ -42,26 +45,32 @@ impl Cluster {
         let fault = Fault::new(FaultKind::Refused, text).because(Cause::Moved);
         let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
         self.machine(from).note_moved();
+
         if self.owner(slot) != from {
-            if let Some(attempt) = self.masters[from].machine.awaited_attempt().filter(|_| !is_partial)
+            if !is_partial
+                && let Some(attempt) = self.masters[from].machine.awaited_attempt()
                 && let Some(token) = self.backoffs.abandoned_token(slot, from, attempt)
             {
-                // The attempt has set no key, so its release is dropped. Otherwise each retry would add one more.
+                // The redirected attempt has set no key, so its release is dropped. Otherwise releases would pile up,
+                // one for each retry.
                 self.paused.machine.forget_release(token);
             }
-            // The slot has already moved. This forwards the releases that were queued here since then.
+            // The slot's state has already moved. Forward the releases that the old master's machine has queued since
+            // then.
             self.forward(cx, from, self.owner(slot), &[slot], Some(&reply));
         } else if self.masters[from].machine.awaited_slot() == Some(slot) {
-            // Only an awaited MOVED counts. Any other may predate the slot's return to this master.
+            // MOVED is followed only if something still waits for this reply. Otherwise the reply may be outdated,
+            // because the slot may have returned to this master since.
             let unknown_server = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
             let target = Target { master: to.unwrap_or(from), unknown_server };
             self.follow(cx, from, target, slot, Some(&reply), &fault.text);
         }
+
         self.pass(cx, from, Input::Reply { node: 0, reply });
     }
 
-    /// Moves slots as a topology says. A small move during a handshake counts as a redirection, because two masters could
-    /// otherwise pass a slot back and forth for ever without a MOVED.
+    /// Moves slots to the master that a topology names. If a handshake moves only a few slots, the redirection backoff
+    /// applies to them, because two masters could otherwise pass a slot back and forth for ever without a MOVED.
     pub(super) fn move_by_topology(
         &mut self,
         cx: &mut Context<'_>,
@@ -73,6 +82,7 @@ impl Cluster {
         if !has_all_keys || slots.len() > REDIRECTED_SLOTS_MAX || !self.masters[from].machine.is_connecting() {
             return self.move_slots(cx, from, to, slots, has_all_keys, None);
         }
+
         let said = format!("that {} has it", self.masters[to].address);
         for &slot in slots {
             self.follow(cx, from, Target { master: to, unknown_server: None }, slot, None, &said);
@@ -93,24 +103,29 @@ impl Cluster {
         if decision == Decision::Follow {
             return self.try_target(cx, from, target, slot, reply);
         }
-        // The errors of paused calls name this master, also those that the restart guard causes.
+
+        // Every error of a paused call names the master that has redirected it, even an error from the restart guard.
         self.paused.address = self.masters[from].address.clone();
         let address = &self.paused.address;
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
         let fault = Fault::new(FaultKind::Refused, text);
+
         self.backoffs.note_abandoned(slot, from, self.masters[from].machine.attempts_in_flight(slot));
         self.paused.machine.hold_requests(fault.clone());
         self.move_slots(cx, from, PAUSED, &[slot], true, reply);
+
         if decision == Decision::Fail && self.backoffs.is_only_paused_slot(slot) {
-            // New calls fail at once too, and a close stops waiting.
+            // Marking the paused slots' machine as down also makes new calls fail at once, and ends the wait of a
+            // close.
             self.pass(cx, PAUSED, Input::Down { node: 0, fault });
         } else if decision != Decision::Pause {
             self.paused.machine.fail_requests(cx, slot, decision == Decision::FailOverdue);
         }
     }
 
-    /// Moves the slot to `target`, which reconnects if it has named an unknown server. That must follow the slot's pause,
-    /// because a handshake moves only the slots that its link has at that moment.
+    /// Moves the slot to the target master, and reconnects to that master if it has redirected to an unknown server.
+    /// The reconnect must come after the slot's backoff pause, because a handshake moves only the slots that its link
+    /// has at that moment.
     fn try_target(
         &mut self,
         cx: &mut Context<'_>,
@@ -125,7 +140,7 @@ impl Cluster {
         self.move_slots(cx, from, target.master, &[slot], true, reply);
     }
 
-    /// Tries the slots again whose pause is over.
+    /// Retries each slot whose backoff pause is over.
     pub(super) fn end_pauses(&mut self, cx: &mut Context<'_>) {
         while let Some((slot, target)) = self.backoffs.end_pause(cx.now) {
             self.try_target(cx, PAUSED, target, slot, None);
@@ -135,7 +150,8 @@ impl Cluster {
         }
     }
 
-    /// Makes `to` the master of `slots`, which are in ascending order, and gives it all that `from` has in them.
+    /// Makes `to` the master of `slots`, which are in ascending order, and transfers their leases, releases and calls
+    /// from `from`.
     fn move_slots(
         &mut self,
         cx: &mut Context<'_>,
@@ -145,47 +161,57 @@ impl Cluster {
         has_all_keys: bool,
         redirection: Option<&Reply>,
     ) {
-        slots.iter().for_each(|&slot| self.owners[usize::from(slot)] = to as u8);
+        for &slot in slots {
+            self.owners[usize::from(slot)] = to as u8;
+        }
         if let Some(master) = self.masters.get_mut(to) {
             master.is_refresh_stale = true;
         }
+
         let slot_move = SlotMove { has_all_keys, redirection, ..self.slot_move(from, slots) };
         self.hand_over(cx, from, to, slot_move);
     }
 
-    /// Gives the master `to` the releases that `from` has in slots which already belong to `to`.
+    /// Transfers leftover releases from `from` to `to`, for slots that have already moved to `to`.
     fn forward(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slots: &[HashSlot], reply: Option<&Reply>) {
         let slot_move = SlotMove { is_forwarding: true, redirection: reply, ..self.slot_move(from, slots) };
         self.hand_over(cx, from, to, slot_move);
     }
 
-    /// Describes an ordinary move of these slots.
+    /// Lists the operations and leases that `from` has in these slots, for a move in which no keys were lost.
     fn slot_move<'a>(&mut self, from: LinkId, slots: &'a [HashSlot]) -> SlotMove<'a> {
         self.collect_outputs();
-        let (ops, leases) = (self.calls.in_slots(from, slots), self.leases.in_slots(from, slots));
+        let ops = self.calls.in_slots(from, slots);
+        let leases = self.leases.in_slots(from, slots);
         SlotMove { slots, ops, leases, has_all_keys: true, is_forwarding: false, redirection: None }
     }
 
     fn hand_over(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slot_move: SlotMove<'_>) {
-        let paused = slot_move.slots.first().copied().filter(|_| from == PAUSED);
+        let first_slot = slot_move.slots.first().copied();
         let state = self.machine(from).take(cx, slot_move);
-        if let Some(slot) = paused.filter(|_| !state.has_work()) {
+        if from == PAUSED
+            && !state.has_work()
+            && let Some(slot) = first_slot
+        {
             self.backoffs.note_no_request(slot);
         }
+
         let renamed = self.machine(to).adopt(cx, state);
         self.calls.rename(from, to, renamed.ops);
         self.leases.rename(from, to, renamed.leases);
     }
 
-    /// Forgets the server of a master without slots, whose link the engine has closed. The number can then be used for
-    /// another master.
+    /// Forgets the server of a master without slots, whose link the engine has closed. The link's number can then be
+    /// used for another master.
     pub(super) fn retire(&mut self, cx: &mut Context<'_>, retired: LinkId) {
         if self.masters[retired].machine.is_connected(0) {
             let fault = Fault::new(FaultKind::Unreachable, "has no slots any more");
             self.pass(cx, retired, Input::Down { node: 0, fault });
         }
+
         if !self.masters[retired].machine.is_idle() {
-            // Releases may have arisen after their slots had left.
+            // The machine may have queued releases after their slots had moved. Forward them to the slots' current
+            // masters.
             for to in (0..self.masters.len()).chain([PAUSED]).filter(|&to| to != retired) {
                 let slots: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| self.owner(slot) == to).collect();
                 if !slots.is_empty() {
@@ -193,6 +219,7 @@ impl Cluster {
                 }
             }
         }
+
         self.collect_outputs();
         self.former_reconnects += self.masters[retired].machine.stats().nodes[0].reconnects;
         self.machine(retired).forget_server();

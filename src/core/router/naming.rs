@@ -3,7 +3,7 @@
 use crate::core::report::{Failure, Outcome};
 use crate::core::request::shortened;
 
-/// Puts the address before a text that does not have it yet.
+/// Prefixes an error text with the master's address, unless the text already contains that address.
 pub(super) fn name_in_text(text: &mut Box<str>, address: &str) {
     let is_named = text
         .match_indices(address)

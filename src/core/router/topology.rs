@@ -35,16 +35,17 @@ pub struct Member {
     pub id: String,
     /// For a replica, the id of its master. For a master, its own id.
     pub master_id: String,
-    /// The address under which the cluster knows it, even if it has failed.
+    /// The member's address as the cluster knows it, even if the member has failed.
     pub address: Option<ServerAddress>,
-    /// It is the server that has answered.
+    /// This member is the server that has reported the topology.
     pub is_myself: bool,
-    /// It is flagged PFAIL or FAIL, so the answering server cannot reach it.
+    /// The member is flagged PFAIL or FAIL: the server that has reported the topology cannot reach it.
     pub is_unreachable: bool,
-    /// It is flagged FAIL, so most masters agree on that.
+    /// The member is flagged FAIL: most masters agree that it is unreachable.
     pub has_failed: bool,
     pub slots: Vec<RangeInclusive<HashSlot>>,
-    /// The slots that it is migrating or importing, each with the id of the other master. A server lists only its own.
+    /// The slots that the member is migrating or importing, each with the id of the other master. A server reports
+    /// these only for itself.
     pub open_slots: Vec<(HashSlot, String)>,
 }
 
@@ -52,7 +53,8 @@ pub struct Member {
 #[derive(Debug, Clone, Default)]
 pub struct SoughtMaster {
     pub id: String,
-    /// `None` until the client knows of several masters.
+    /// One of the master's hash slots, which identifies its successor after a failover. `None` until the client knows
+    /// of several masters.
     pub slot: Option<HashSlot>,
 }
 
@@ -64,16 +66,17 @@ impl SoughtMaster {
     }
 }
 
-/// How the client has come by the address of a server. That decides what the server must show before it is believed.
+/// Where the client got a server's address. This determines how the server must prove that it belongs to the client's
+/// cluster.
 ///
 /// Addresses are reused, for example by the pods of another cluster. The ids of members are not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressSource {
-    /// The URL has led to the server. It defines the client's cluster, which may have been rebuilt.
+    /// The address is in the URL. Its server is always accepted, even if the cluster has been rebuilt with new ids.
     Url,
-    /// A member of the client's cluster has just named it.
+    /// A member of the client's cluster has just redirected the client to this address.
     Redirection,
-    /// A member used to have this address, and no host in the URL has led to the master.
+    /// A cluster member used to have this address. It is tried after all hosts in the URL have failed.
     RememberedMember,
     /// The link's master used to have this address. It is tried before the URL.
     RememberedMaster,
@@ -96,7 +99,8 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// A range that overlaps a lower one is ignored. Only a faulty server lists such a range.
+    /// Builds the topology from its members. A slot range that overlaps a lower one is ignored, because only a faulty
+    /// server lists such a range.
     #[must_use]
     pub fn new(members: Vec<Member>) -> Topology {
         let of_members = members.iter().enumerate();
@@ -122,19 +126,20 @@ impl Topology {
         self.masters().find(|master| master.id == id)
     }
 
-    /// The server that has answered.
+    /// The member that has reported this topology.
     #[must_use]
     pub fn myself(&self) -> Option<&Member> {
         self.members.iter().find(|member| member.is_myself)
     }
 
-    /// The shard of the server that has answered: one master and its replicas, which may take over from each other.
+    /// The shard of the member that has reported this topology: one master and its replicas, which may take over from
+    /// each other.
     pub fn own_shard(&self) -> impl Iterator<Item = &Member> {
         let master_id = self.myself().map(|myself| &myself.master_id);
         self.members.iter().filter(move |member| Some(&member.master_id) == master_id)
     }
 
-    /// The addresses of the replicas in that shard.
+    /// The addresses of the replicas in the shard of the member that has reported this topology.
     pub fn own_replicas(&self) -> impl Iterator<Item = &ServerAddress> {
         self.own_shard().filter(|member| member.id != member.master_id).filter_map(|replica| replica.address.as_ref())
     }
@@ -150,8 +155,8 @@ impl Topology {
         self.slot_map.iter().find(|(range, _)| range.contains(&slot)).map(|&(_, master)| &self.members[master])
     }
 
-    /// The master that is sought. If neither its id nor its slot is listed, any master will do, and that of the
-    /// answering server is preferred.
+    /// Finds a link's master by its id, or else by its slot. If neither is listed, returns any reachable master,
+    /// preferably the master of the member that has reported this topology.
     #[must_use]
     pub fn find(&self, sought: &SoughtMaster) -> Option<&Member> {
         let successor = || self.owner(sought.slot?);
@@ -160,7 +165,7 @@ impl Topology {
         self.master(&sought.id).or_else(successor).or_else(own).or_else(any)
     }
 
-    /// Whether the answering server belongs to the cluster that the client has last seen as `known`.
+    /// Whether this topology describes the same cluster as the earlier topology `known`, judging by the members' ids.
     #[must_use]
     pub fn is_of_cluster(&self, known: &Topology, source: AddressSource) -> bool {
         let known_ids: BTreeSet<&str> = known.members.iter().map(|member| &*member.id).collect();
@@ -197,7 +202,7 @@ impl Topology {
         }
     }
 
-    /// Where the sought master is. `None`: it is the answering server.
+    /// Returns the address of a link's master, or `None` if that master is the member that has reported this topology.
     pub fn locate(&self, sought: &SoughtMaster) -> Result<Option<ServerAddress>, Fault> {
         self.check_usable()?;
         match self.find(sought) {

@@ -24,7 +24,7 @@ pub struct Auto {
     pub is_of_loop: bool,
     /// The event loop that acquired the lease has ended, so the lease is not extended until another loop runs.
     pub is_paused: bool,
-    /// When another loop last took over, on the wait clock. 0 if none has.
+    /// When a new event loop last resumed the paused extension, on the wait clock. 0 if that has never happened.
     pub resumed_mono_ns: u64,
 }
 

@@ -29,10 +29,13 @@ impl<T> ByNode<T> {
     where
         T: Default,
     {
-        let place = self.0.binary_search_by_key(&node, |(known, _)| *known).unwrap_or_else(|place| {
-            self.0.insert(place, (node, T::default()));
-            place
-        });
+        let place = match self.0.binary_search_by_key(&node, |(known, _)| *known) {
+            Ok(place) => place,
+            Err(place) => {
+                self.0.insert(place, (node, T::default()));
+                place
+            }
+        };
         &mut self.0[place].1
     }
 
@@ -58,6 +61,7 @@ mod tests {
         for (node, value) in [(3, Some('a')), (1, Some('b')), (2, Some('c')), (3, Some('d')), (2, None), (0, None)] {
             values.set(node, value);
         }
+
         assert_eq!(values.0, [(1, 'b'), (3, 'd')]);
         *values.of(3) = 'e';
         assert_eq!(*values.of(2), char::default());

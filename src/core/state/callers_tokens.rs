@@ -16,7 +16,8 @@ pub struct CallersTokens {
     users: HashMap<(Bytes, Bytes), Vec<LeaseId>, RandomState>,
     /// How many attempts have had a token that the caller chose.
     pub attempts: u64,
-    /// Slots have arrived from the machine of another master, whose attempts are not counted here.
+    /// Whether hash slots have moved here from another cluster master. `attempts` does not include the attempts that
+    /// were made on that master.
     pub has_adopted: bool,
 }
 
@@ -24,16 +25,19 @@ impl CallersTokens {
     /// Adds a new attempt to the index, under `token` and each lock key of `claim`. The cleanup after an earlier use of
     /// the token can then find the attempt, or the lease that it becomes, and avoid deleting its keys.
     pub fn insert(&mut self, claim: &Claim, token: &Bytes, lease: LeaseId) {
-        claim.names().for_each(|key| self.users.entry((key.clone(), token.clone())).or_default().push(lease));
+        for key in claim.names() {
+            self.users.entry((key.clone(), token.clone())).or_default().push(lease);
+        }
     }
 
     /// Removes a lease or attempt from the index, when the machine discards it.
     pub fn remove(&mut self, claim: &Claim, token: &Bytes, lease: LeaseId) {
-        for both in claim.names().map(|key| (key.clone(), token.clone())) {
-            let mut others = self.users.remove(&both).unwrap_or_default();
+        for key in claim.names() {
+            let key_and_token = (key.clone(), token.clone());
+            let mut others = self.users.remove(&key_and_token).unwrap_or_default();
             others.retain(|&other| other != lease);
             if !others.is_empty() {
-                self.users.insert(both, others);
+                self.users.insert(key_and_token, others);
             }
         }
     }

@@ -5,21 +5,23 @@ use std::collections::BTreeMap;
 
 use crate::core::slot::{self, HashSlot};
 
-/// The guard of one slot. All times are on the wait clock.
+/// The restart guard that one hash slot has inherited from its former masters. All times are on the wait clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct InheritedGuard {
     /// Set if a former master may have forgotten leases.
     pub restart: Option<Restart>,
-    /// Until this time, the master before a promoted one may still grant the slot's locks.
+    /// Until this time, a master that was replaced in a failover may still grant the hash slot's locks.
     pub old_master_until_mono_ns: u64,
 }
 
 /// A restart or a failover to which the restart guard applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Restart {
-    /// The time from which the guard's wait counts. It is negative if the server is older than the wait clock.
+    /// The start of the restart guard's waiting period. It is negative if the server started before the wait clock's
+    /// zero.
     pub since_mono_ns: i64,
-    /// The wait for ordinary TTLs is over, so only longer ones and minimum hold times still have to wait.
+    /// The restart guard has ended for locks with ordinary TTLs (up to a minute). It still applies to locks with a
+    /// longer TTL or a minimum hold time.
     pub is_short_wait_over: bool,
 }
 
@@ -38,7 +40,7 @@ impl InheritedGuard {
     }
 }
 
-/// The slots that have such a guard. Usually there are none.
+/// The inherited restart guards, by hash slot. Usually there are none.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct InheritedGuards(BTreeMap<HashSlot, InheritedGuard>);
 
@@ -48,13 +50,13 @@ impl InheritedGuards {
         self.0.is_empty()
     }
 
-    /// The guard of the slot of this key.
+    /// The inherited restart guard of this key's hash slot, if it has one.
     #[must_use]
     pub fn of(&self, key: &[u8]) -> Option<&InheritedGuard> {
         if self.0.is_empty() { None } else { self.0.get(&slot::of(key)) }
     }
 
-    /// Removes the guards of `slots`, and returns them with `more` added.
+    /// Removes and returns the restart guards of `slots`, each combined with the additional guard `more`.
     pub fn split_off(&mut self, slots: &[HashSlot], more: InheritedGuard) -> InheritedGuards {
         let mut taken = InheritedGuards::default();
         for &slot in slots {
@@ -66,7 +68,7 @@ impl InheritedGuards {
         taken
     }
 
-    /// Adds the guards of slots that have arrived.
+    /// Adds the restart guards of hash slots that have moved here from another master.
     pub fn append(&mut self, arrived: InheritedGuards) {
         for (slot, guard) in arrived.0 {
             let known = self.0.entry(slot).or_default();

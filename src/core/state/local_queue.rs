@@ -7,7 +7,8 @@ use foldhash::quality::RandomState;
 
 use crate::core::operation::OpId;
 
-/// The operations of this handle that wait behind another one. It allocates nothing until the first of them arrives.
+/// The lock operations of this handle that wait behind another operation for the same lock. The queue allocates no
+/// memory until it is first used.
 #[derive(Debug, Clone, Default)]
 pub struct LocalQueue(Option<Box<Entries>>);
 
@@ -66,9 +67,14 @@ mod tests {
         let [a, b, c, d] = [(); 4].map(|()| ops.insert(()));
         let mut queue = LocalQueue::default();
         queue.remove(a);
-        [d, c, b, a].into_iter().for_each(|op| queue.push_back(op));
-        [c, b, b].into_iter().for_each(|op| queue.remove(op));
+        for op in [d, c, b, a] {
+            queue.push_back(op);
+        }
+        for op in [c, b, b] {
+            queue.remove(op);
+        }
         queue.push_back(c);
+
         assert_eq!(Vec::from_iter(std::iter::from_fn(|| queue.pop_front())), [d, a, c]);
         assert!(queue.0.is_some_and(|entries| entries.numbers.is_empty()));
     }

@@ -1,4 +1,4 @@
-//! Why a node cannot take or has not answered a request, in the words that callers see.
+//! Builds the errors that callers see when a node cannot take a request, or has not answered one.
 
 use super::node::{LinkState, Node};
 use crate::core::request::{Fault, FaultKind, Request};
@@ -25,11 +25,15 @@ impl Node {
     /// for the next connection.
     #[must_use]
     pub fn refusal_of(&self, now: Now, request: &Request) -> Option<Fault> {
-        self.unaccounted_release(now, request).or_else(|| match self.link() {
+        if let Some(fault) = self.unaccounted_release(now, request) {
+            return Some(fault);
+        }
+
+        match self.link() {
             LinkState::Up => self.refusal(now),
             LinkState::Connecting | LinkState::Leaving => self.is_full().then(Node::too_many),
             LinkState::Down | LinkState::BackingOff => Some(self.why_down()),
-        })
+        }
     }
 
     /// The fault for a request that was not answered within `waited_ns`.

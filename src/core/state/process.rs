@@ -71,11 +71,13 @@ impl Process {
         let as_master_s = if !has_taken_over { u64::MAX } else { info.master_for_s };
         let claimed_s = info.uptime_s.min(as_master_s).saturating_sub(UPTIME_ERROR_S);
         let claimed_ns = claimed_s.saturating_mul(1_000 * NS_PER_MS);
+
         let possible_ns = match past {
             Past::Found | Past::Awaited { .. } => u64::MAX,
             Past::Replaced { alive_mono_ns } => now.mono_ns.saturating_sub(alive_mono_ns),
         };
         let is_possible = claimed_ns <= possible_ns;
+
         Process {
             met_mono_ns: now.mono_ns,
             // This process cannot have started while the previous one was still running. If its reported uptime says

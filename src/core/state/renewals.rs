@@ -14,7 +14,7 @@ pub enum Question {
     Renew(LeaseId),
     /// Read the lease's key with client tracking, so that the node sends an invalidation message when the key changes.
     Check(LeaseId),
-    /// Read the key to learn whether it has survived a flush.
+    /// Read the lease's key to learn whether it has survived a `FLUSHDB` or `FLUSHALL`.
     Verify(LeaseId),
 }
 
@@ -52,27 +52,34 @@ impl Renewals {
         if self.batch >= batch_max {
             return None;
         }
+
         if self.to_renew.is_empty() {
             std::mem::swap(&mut self.to_renew, &mut self.failed);
         }
-        let renewal = if is_paused { None } else { self.to_renew.pop_first() };
-        renewal
-            .map(Question::Renew)
-            .or_else(|| self.to_verify.pop_first().map(Question::Verify))
-            .or_else(|| self.to_check.pop_first().map(Question::Check))
+
+        if !is_paused && let Some(lease) = self.to_renew.pop_first() {
+            return Some(Question::Renew(lease));
+        }
+        if let Some(lease) = self.to_verify.pop_first() {
+            return Some(Question::Verify(lease));
+        }
+        self.to_check.pop_first().map(Question::Check)
     }
 
     /// Removes this lease from the leases that wait for a renewal, so that the caller can renew it at once. Returns
     /// false if it was not waiting for one.
     pub fn take(&mut self, lease: LeaseId) -> bool {
-        self.to_renew.remove(&lease) | self.failed.remove(&lease)
+        let was_queued = self.to_renew.remove(&lease);
+        let had_failed = self.failed.remove(&lease);
+        was_queued || had_failed
     }
 
     /// Adds a renewal or check that was just sent to the current batch. `in_flight` is the number of unanswered
     /// requests on the connection, including this one. The node answers in order, so the whole batch has been answered
     /// after that many more answers.
     pub fn sent(&mut self, in_flight: usize) {
-        (self.batch, self.unanswered) = (self.batch + 1, in_flight);
+        self.batch += 1;
+        self.unanswered = in_flight;
     }
 
     /// Counts an answer of the node, which may complete the current batch.

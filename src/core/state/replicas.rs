@@ -33,7 +33,8 @@ enum Wait {
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Confirmations {
     wait: Wait,
-    /// Whether the connection has written a key, or has sent a dummy write.
+    /// Whether anything has been written on this connection, even a dummy key. Without a write, `WAIT` confirms
+    /// nothing.
     pub has_written: bool,
     /// The timeout of the latest `WAIT`.
     pub timeout_ms: u64,
@@ -42,7 +43,8 @@ pub struct Confirmations {
     held: VecDeque<Heard>,
     /// How many of the messages in `held` are answers to requests, as opposed to pushes.
     answers: usize,
-    /// Whether one of them answers an extension. An unlock must not complete before an earlier extension of its lease.
+    /// Whether a message in `held` answers an extension. An unlock must not complete before an earlier extension of its
+    /// lease.
     pub has_extension: bool,
 }
 
@@ -67,15 +69,21 @@ impl Confirmations {
 
     /// Adds a node's message to those that are not processed until the replicas have confirmed a granted lock.
     pub fn hold(&mut self, heard: Heard) {
-        self.answers += usize::from(!matches!(heard, Heard::Push(_)));
+        if !matches!(heard, Heard::Push(_)) {
+            self.answers += 1;
+        }
         self.held.push_back(heard);
     }
 
     /// Removes the oldest message that was held back.
     pub fn take(&mut self) -> Option<Heard> {
         let heard = self.held.pop_front()?;
-        self.answers -= usize::from(!matches!(heard, Heard::Push(_)));
-        self.has_extension &= self.answers > 0;
+        if !matches!(heard, Heard::Push(_)) {
+            self.answers -= 1;
+        }
+        if self.answers == 0 {
+            self.has_extension = false;
+        }
         Some(heard)
     }
 

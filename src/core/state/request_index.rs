@@ -12,10 +12,10 @@ use super::pending::{Pending, ReplyTo};
 use crate::core::operation::{LeaseId, OpId};
 use crate::core::request::Bytes;
 
-/// What a request can be looked up by.
+/// A key by which requests in flight can be looked up in the index.
 #[derive(Debug, Clone, Copy, Hash)]
 pub enum Topic<'a> {
-    /// A vote on this attempt.
+    /// A request for a node's vote in this lock attempt.
     Vote(LeaseId),
     /// A query of this operation.
     Question(OpId),
@@ -34,9 +34,9 @@ impl Topic<'_> {
 /// An index of one connection's requests in flight. It only suggests candidates, so an outdated entry is harmless.
 #[derive(Debug, Clone, Default)]
 pub struct RequestIndex {
-    /// The digest of a topic, and the number of a request about it.
+    /// Pairs of the hash of a lookup key ([`Topic`]) and the sequence number of a request that has this key.
     entries: BTreeSet<(u64, u64)>,
-    /// The requests with the numbers `start..end` have been entered.
+    /// The requests with the sequence numbers `start..end` have been indexed.
     start: u64,
     end: u64,
     /// The number of the oldest request in flight, as of the last update.
@@ -44,29 +44,36 @@ pub struct RequestIndex {
 }
 
 impl RequestIndex {
-    /// Catches up with `in_flight`, whose first request has the number `oldest`. Up to `scanned_max` of the newest requests
-    /// are left out, because scanning a few is cheaper than indexing them.
+    /// Indexes the new requests in `in_flight`, whose first request has the sequence number `oldest`. Up to
+    /// `scanned_max` of the newest requests are left out, because scanning a few is cheaper than indexing them.
     pub fn update(&mut self, in_flight: &VecDeque<Pending>, oldest: u64, scanned_max: usize) {
         let count = in_flight.len() as u64;
         if oldest - self.start > count {
-            // Most of the requests since `start` have been answered, which pays for entering the others again.
+            // Most indexed requests have been answered, so the index is rebuilt. That takes amortised constant time.
             self.entries.clear();
-            (self.start, self.end) = (oldest, oldest);
+            self.start = oldest;
+            self.end = oldest;
         }
-        (self.oldest, self.end) = (oldest, self.end.max(oldest));
+
+        self.oldest = oldest;
+        self.end = self.end.max(oldest);
         let missing = self.position(self.end)..in_flight.len();
         if missing.len() > scanned_max {
             self.end = oldest + count;
-            missing.for_each(|at| self.enter(at, &in_flight[at].reply_to));
+            for at in missing {
+                self.enter(at, &in_flight[at].reply_to);
+            }
         }
     }
 
-    /// Enters the request at position `at` as of the last update. Call it again if the request gets another topic.
+    /// Indexes the request that had position `at` among those in flight at the last [`RequestIndex::update`]. Call this
+    /// again if the request's `reply_to` changes.
     pub fn enter(&mut self, at: usize, reply_to: &ReplyTo) {
         let number = self.oldest + at as u64;
         if number >= self.end {
             return;
         }
+
         let mut enter = |topic: Topic<'_>| {
             self.entries.insert((topic.digest(), number));
         };
@@ -74,7 +81,9 @@ impl RequestIndex {
             ReplyTo::Vote { lease, .. } => enter(Topic::Vote(*lease)),
             ReplyTo::Question(op) => enter(Topic::Question(*op)),
             ReplyTo::Release { release, .. } | ReplyTo::Abandoned(release) => {
-                release.claim.names().for_each(|key| enter(Topic::Release { key, token: &release.token }));
+                for key in release.claim.names() {
+                    enter(Topic::Release { key, token: &release.token });
+                }
                 if !release.is_callers_token {
                     enter(Topic::GeneratedRelease(&release.token));
                 }
@@ -83,8 +92,8 @@ impl RequestIndex {
         }
     }
 
-    /// The positions of those among the `count` requests in flight that may be about one of the topics. For each topic,
-    /// the newest request comes first.
+    /// The positions of the requests in flight that may match one of the lookup keys in `topics`, newest first for each
+    /// key. `count` is the number of requests in flight.
     pub fn candidates<'a>(&self, count: usize, topics: impl Iterator<Item = Topic<'a>>) -> impl Iterator<Item = usize> {
         let with_digest = |digest| self.entries.range((digest, self.oldest)..(digest, self.end)).rev();
         let indexed = topics.map(Topic::digest).flat_map(with_digest).map(|&(_, number)| self.position(number));
@@ -113,8 +122,12 @@ mod tests {
     fn a_search_examines_few_requests_and_answered_ones_are_forgotten() {
         const SCANNED_MAX: usize = 4;
         const IN_FLIGHT: usize = 50;
-        let (mut ops, queued) = (SlotMap::<OpId, ()>::with_key(), Now { mono_ns: 0, lease_ns: 0 });
-        let (mut index, mut in_flight, mut oldest) = (RequestIndex::default(), VecDeque::new(), 7);
+        let mut ops = SlotMap::<OpId, ()>::with_key();
+        let queued = Now { mono_ns: 0, lease_ns: 0 };
+        let mut index = RequestIndex::default();
+        let mut in_flight = VecDeque::new();
+        let mut oldest = 7;
+
         for step in 0..10 * IN_FLIGHT {
             let reply_to = ReplyTo::Question(ops.insert(()));
             in_flight.push_back(Pending { reply_to, kind: RequestKind::Remaining, queued, sent_mono_ns: 0 });
@@ -122,6 +135,7 @@ mod tests {
                 oldest += in_flight.drain(..=step % 9).count() as u64;
             }
             index.update(&in_flight, oldest, SCANNED_MAX);
+
             let at = step * 13 % in_flight.len();
             let ReplyTo::Question(op) = in_flight[at].reply_to else { unreachable!() };
             let found = Vec::from_iter(index.candidates(in_flight.len(), [Topic::Question(op)].into_iter()));

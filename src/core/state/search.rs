@@ -20,7 +20,8 @@ pub struct MasterSearch {
     /// The time at which the client finished closing its old connection gracefully, which means after waiting for the
     /// requests in flight. While it is still waiting for them, this is the deadline of that wait.
     left_mono_ns: u64,
-    /// When a call for a taken lock last checked that the master has its replicas.
+    /// When a lock call that found its lock taken last checked that the master still has replicas. A master without
+    /// them may have been replaced in a failover.
     pub probed_mono_ns: u64,
 }
 
@@ -55,7 +56,7 @@ impl MasterSearch {
     /// Until when requests keep waiting for a connection although attempts fail. `None` if that time is over.
     #[must_use]
     pub fn insists_until(&self, now: Now) -> Option<u64> {
-        Some(self.insists_until_mono_ns).filter(|&until| now.mono_ns < until)
+        (now.mono_ns < self.insists_until_mono_ns).then_some(self.insists_until_mono_ns)
     }
 
     /// The time from which the connect timeout counts for a request that began to wait for a connection at `since`.

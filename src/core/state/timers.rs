@@ -72,6 +72,7 @@ impl Timers {
                 self.heap.push(Reverse((due, sleeper)));
             }
         }
+
         if before.is_some() {
             self.tidy();
         }
@@ -87,11 +88,13 @@ impl Timers {
     /// Removes the next timer that has expired at `mono_ns`, and returns its owner.
     pub fn pop_due(&mut self, mono_ns: u64) -> Option<Sleeper> {
         let (due, sleeper) = self.first()?;
-        (due <= mono_ns).then(|| {
-            self.note(sleeper, None);
-            self.tidy();
-            sleeper
-        })
+        if due > mono_ns {
+            return None;
+        }
+
+        self.note(sleeper, None);
+        self.tidy();
+        Some(sleeper)
     }
 
     /// The number of timers.
@@ -122,11 +125,14 @@ impl Timers {
         while self.heap.peek().is_some_and(|Reverse(wake_up)| !self.counts(wake_up)) {
             self.heap.pop();
         }
+
         if self.line.len() + self.heap.len() > 2 * self.len() + STALE_MIN {
-            let (mut line, mut heap) = (std::mem::take(&mut self.line), std::mem::take(&mut self.heap));
+            let mut line = std::mem::take(&mut self.line);
+            let mut heap = std::mem::take(&mut self.heap);
             line.retain(|wake_up| self.counts(wake_up));
             heap.retain(|Reverse(wake_up)| self.counts(wake_up));
-            (self.line, self.heap) = (line, heap);
+            self.line = line;
+            self.heap = heap;
         }
     }
 
@@ -146,7 +152,9 @@ impl Timers {
 /// Hashes only the valid wake-ups, regardless of how they are stored and of the order among equal times.
 impl Hash for Timers {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.due.iter().for_each(|of_kind| Vec::from_iter(of_kind).hash(state));
+        for of_kind in &self.due {
+            Vec::from_iter(of_kind).hash(state);
+        }
     }
 }
 
@@ -161,22 +169,28 @@ mod tests {
         let mut ops = SlotMap::<OpId, ()>::with_key();
         let sleepers: Vec<Sleeper> =
             (0..250).map(|_| ops.insert(())).flat_map(|op| [Sleeper::Op(op), Sleeper::Ticket(op)]).collect();
-        let (mut timers, mut expected) = (Timers::default(), vec![None; sleepers.len()]);
+        let mut timers = Timers::default();
+        let mut expected = vec![None; sleepers.len()];
         let mut random = 1_u64;
+
         for _ in 0..if cfg!(miri) { 200 } else { 20_000 } {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            let (which, due) = ((random >> 33) as usize % sleepers.len(), (random >> 50) % 100);
+            let which = (random >> 33) as usize % sleepers.len();
+            let due = (random >> 50) % 100;
             expected[which] = (due > 20).then_some(due);
             timers.set(sleepers[which], expected[which]);
             assert_eq!(timers.next(), expected.iter().flatten().min().copied());
         }
+
         assert_eq!(timers.len(), expected.iter().flatten().count());
         assert!(timers.line.len() + timers.heap.len() <= 2 * timers.len() + STALE_MIN);
         assert_eq!(timers.pop_due(20), None);
+
         let mut woken: Vec<WakeUp> = Vec::new();
         while let Some(next) = timers.next() {
             woken.push((next, timers.pop_due(next).unwrap()));
         }
+
         let mut all: Vec<WakeUp> = expected.iter().zip(&sleepers).filter_map(|(due, &s)| Some(((*due)?, s))).collect();
         assert!(woken.is_sorted_by_key(|(due, _)| *due));
         woken.sort_unstable();

@@ -70,17 +70,19 @@ impl Ttls {
             self.of_all_ms = self.of_all_ms.max(ttl_ms);
             return;
         }
+
         for name in claim.names() {
             self.uses += 1;
             let long = self.of_names.entry(hash(name)).or_default();
             *long = LongTtl { ttl_ms: long.ttl_ms.max(ttl_ms), last_use: self.uses };
         }
+
         if self.of_names.len() > NAMES_MAX {
             self.forget_some();
         }
     }
 
-    /// Adds the long TTLs that the machine of another master has recorded.
+    /// Merges in the per-name TTLs that were recorded for another cluster master, when hash slots move here from it.
     pub fn append(&mut self, arrived: Ttls) {
         for (name, arrived) in arrived.of_names {
             let long = self.of_names.entry(name).or_insert(LongTtl { ttl_ms: 0, last_use: self.uses });
@@ -141,7 +143,8 @@ mod tests {
 
     #[test]
     fn of_too_many_names_the_longest_and_the_latest_are_remembered() {
-        let (mut ttls, last) = (Ttls::new(&Config::new(3), ORDINARY_MAX_MS), 3 * NAMES_MAX);
+        let mut ttls = Ttls::new(&Config::new(3), ORDINARY_MAX_MS);
+        let last = 3 * NAMES_MAX;
         ttls.note(&claim(0), DAY_MS, DAY_MS);
         for number in 1..=last {
             ttls.note(&claim(number), 300_000, 300_000);
