@@ -75,7 +75,9 @@ impl Scripted {
     fn connected(config: Config) -> Scripted {
         let mut script = Scripted::new(config);
         script.begin_routing();
-        (0..MASTERS).for_each(|master| script.up(master, process(&master.to_string())));
+        for master in 0..MASTERS {
+            script.up(master, process(&master.to_string()));
+        }
         script
     }
 
@@ -94,8 +96,12 @@ impl Scripted {
 
     fn begin_routing(&mut self) {
         self.with(|router, cx| router.begin_routing(cx));
-        (1..MASTERS).for_each(|master| assert_eq!(self.router.add_master(), Some(master)));
-        (0..MASTERS).for_each(|it| cluster(&mut self.router).masters[it].address = format!("10.0.0.{it}:6379").into());
+        for master in 1..MASTERS {
+            assert_eq!(self.router.add_master(), Some(master));
+        }
+        for master in 0..MASTERS {
+            cluster(&mut self.router).masters[master].address = format!("10.0.0.{master}:6379").into();
+        }
     }
 
     fn handle(&mut self, input: Input) {
@@ -132,9 +138,13 @@ impl Scripted {
         request
     }
 
-    /// The master answers all its requests in that way.
+    /// The master grants or confirms all its requests. Returns those requests.
     fn oblige(&mut self, node: LinkId) -> Vec<Request> {
-        std::iter::from_fn(|| (!self.asked[node].is_empty()).then(|| self.answer(node))).collect()
+        let mut answered = Vec::new();
+        while !self.asked[node].is_empty() {
+            answered.push(self.answer(node));
+        }
+        answered
     }
 
     /// The first two masters redirect all requests to each other, for as long as they get any.
@@ -159,7 +169,7 @@ impl Scripted {
         self.result(call).expect("it has ended").expect_err("it has failed")
     }
 
-    /// Makes a call that this master obliges.
+    /// Submits a call, lets this master grant all its requests, and returns the call's result.
     fn call(&mut self, master: LinkId, call: Call) -> Result<Answer, Failure> {
         let call = self.submit(call);
         self.oblige(master);
@@ -203,8 +213,11 @@ fn ids_from_before_the_cluster_was_recognised_stay_valid() {
     script.with(|router, cx| router.cancel(cx, old_call, Status::Cancelled));
     assert_eq!(script.failure(old_call).status, Status::Cancelled);
     assert!(script.completed.is_empty(), "no other call has ended");
+
     script.unlock(1, old_lease);
-    new_leases.into_iter().for_each(|lease| script.unlock(0, lease));
+    for lease in new_leases {
+        script.unlock(0, lease);
+    }
     assert_eq!(script.router.census(), Census::default());
 }
 
@@ -220,12 +233,14 @@ fn a_lock_that_no_cluster_can_grant_is_refused_once_and_sends_nothing() {
         (wish(&["a}"], Wish { limit: Some(2), ..Wish::default() }), "a semaphore needs"),
         (LockParams { fence: true, ..attempt("a}") }, "a fencing token needs"),
     ];
+
     for ((params, cause), is_early) in impossible.iter().flat_map(|case| [(case, true), (case, false)]) {
         let mut script = Scripted::new(Config::new(1));
         let early = is_early.then(|| script.submit(Call::Lock(params.clone())));
         script.begin_routing();
         script.up(0, process("0"));
         let call = early.unwrap_or_else(|| script.submit(Call::Lock(params.clone())));
+
         let failure = script.failure(call);
         assert_eq!(failure.status, Status::Config);
         assert!(failure.about(None).to_string().contains(cause), "{failure:?}");
@@ -255,10 +270,12 @@ fn the_lag_after_a_promotion_follows_its_slot_and_no_other() {
     let mut script = Scripted::connected(Config::new(1));
     script.move_slot("b", 1, true);
     let [moved, other] = [(0, "a"), (1, "b")].map(|(master, name)| script.lock(master, attempt(name)).0);
+
     script.down(0);
     script.up(0, ServerInfo { promotion: "1".to_owned(), needs_replicas: true, ..process("replica") });
     script.oblige(0);
     let (granted_since, _) = script.lock(0, attempt("{a}c"));
+
     script.move_slot("a", 1, true);
     script.oblige(1);
     let mut extend = |lease| script.call(1, Call::Extend { lease, ttl_ms: 5_000 });
@@ -297,7 +314,8 @@ fn an_adopted_release_is_not_repeated_once_a_caller_has_chosen_its_token() {
 #[test]
 fn a_hopeless_circle_fails_no_call_of_a_slot_that_has_only_just_begun_to_circle() {
     let mut script = Scripted::connected(Config::new(1));
-    let (old, mut new) = (script.submit(Call::Lock(attempt("a"))), None);
+    let old = script.submit(Call::Lock(attempt("a")));
+    let mut new = None;
     for ms in 0..1_000 {
         if ms == 450 {
             new = Some(script.submit(Call::Lock(attempt("b"))));
@@ -309,8 +327,10 @@ fn a_hopeless_circle_fails_no_call_of_a_slot_that_has_only_just_begun_to_circle(
         script.pass_ms(1);
     }
     assert!(script.failure(old).about(None).to_string().contains("in a circle"));
+
     script.pass_ms(250);
-    (0..2).for_each(|master| drop(script.oblige(master)));
+    script.oblige(0);
+    script.oblige(1);
     assert!(matches!(script.result(new.expect("it has begun")), Some(Ok(Answer::Locked { .. }))));
 }
 
@@ -319,10 +339,13 @@ fn a_release_whose_answer_only_waits_for_the_replicas_does_not_travel() {
     let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
     let (lease, _) = script.lock(0, LockParams { token: Some(b"chosen"[..].into()), ..attempt("a") });
     // The second grant shares a later `WAIT` with the release, whose answer is held back behind it.
-    ["b", "c"].into_iter().for_each(|name| _ = script.submit(Call::Lock(attempt(name))));
+    for name in ["b", "c"] {
+        script.submit(Call::Lock(attempt(name)));
+    }
     let unlock = script.submit(Call::Unlock { lease });
     while !matches!(script.answer(0), Request::Release { .. }) {}
     assert!(script.result(unlock).is_none());
+
     script.move_slot("a", 1, true);
     assert!(!has_release(&script.oblige(1)), "it would find no key, and report a loss");
     script.oblige(0);
@@ -341,6 +364,7 @@ fn a_close_gives_a_whole_node_timeout_to_a_master_that_gets_a_release_late() {
         script.pass_ms(ms);
         script.with(|router, cx| router.is_worth_waiting(cx.now, &mut closing))
     };
+
     script.submit(Call::Unlock { lease });
     assert!(waits_after(&mut script, 0) && waits_after(&mut script, timeout_ms - 1));
     script.move_slot("a", 1, true);

@@ -25,7 +25,9 @@ fn cut_off(nodes: &[usize]) -> (Scripted, OpId, Vec<u8>) {
     let mut script = Scripted::connected(Config { wake: false, ..Config::new(3) });
     let op = script.lock(TTL_MS);
     let first = token(&script.asked[0][0]).to_vec();
-    nodes.iter().for_each(|&node| script.down(node));
+    for &node in nodes {
+        script.down(node);
+    }
     (script, op, first)
 }
 
@@ -34,6 +36,7 @@ fn an_attempt_that_was_cut_off_is_made_again_with_another_token() {
     let (mut script, op, first) = cut_off(&[0, 1]);
     script.pass_ms(0);
     assert!(script.completed.is_empty(), "new connections are being made");
+
     for node in [0, 1] {
         script.up(node, &format!("process {node}"), 86_400, 0);
         let release = script.reply(node, Reply::Not);
@@ -70,7 +73,9 @@ fn a_request_is_late_by_the_time_at_which_it_was_sent() {
     let mut script = Scripted::connected(Config { wake: false, node_timeout_ms: 100, ..Config::new(3) });
     let op = script.lock(TTL_MS);
     script.pass_ms(80);
-    (0..3).for_each(|node| script.machine.flushed(script.now, node));
+    for node in 0..3 {
+        script.machine.flushed(script.now, node);
+    }
     script.pass_ms(80);
     assert!(script.completed.is_empty(), "the nodes have had 80 ms");
     script.pass_ms(20);
@@ -84,8 +89,9 @@ fn a_connected_node_that_does_not_vote_is_reported_as_late() {
     let mut script = Scripted::connected(Config { wake: false, node_timeout_ms: 50, ..Config::new(3) });
     script.lock(TTL_MS);
     script.machine.flushed(script.now, 2);
-    (0..2).for_each(|node| drop(script.reply(node, Reply::Not)));
+    script.reply_each(0..2, &Reply::Not);
     script.pass_ms(30);
+
     let op = script.lock(TTL_MS);
     script.pass_ms(1);
     script.machine.flushed(script.now, 2);
@@ -94,6 +100,7 @@ fn a_connected_node_that_does_not_vote_is_reported_as_late() {
     script.reply(1, Reply::Not);
     script.pass_ms(30);
     script.pass_ms(1);
+
     let failure = script.failure(op);
     assert_eq!(
         failure.to_string(),
@@ -119,11 +126,13 @@ fn a_lock_that_is_granted_when_its_time_is_over_is_not_acquired() {
         let drift_ppm = config.drift_ppm;
         let mut script = Scripted::connected(config);
         let op = script.lock(TTL_MS);
+
         let valid_until = lower_bound(script.now.lease_ns, TTL_MS, drift_ppm);
         script.now.mono_ns += valid_until - early_ns - script.now.lease_ns;
         script.now.lease_ns = valid_until - early_ns;
         script.reply(0, Reply::Done);
         script.reply(1, Reply::Done);
+
         match script.result(op).unwrap() {
             Ok(_) => assert!(is_acquired),
             Err(failure) => {
@@ -140,6 +149,7 @@ fn a_lock_is_tried_again_as_often_as_wanted() {
     let mut script = Scripted::connected(Config { wake: false, ..Config::new(3) });
     let params = LockParams { wait_ms: None, retries: Some(2), ..one_attempt(TTL_MS) };
     let op = script.submit(Operation::Lock(params));
+
     let mut attempts = 0;
     while script.completed.is_empty() {
         for node in 0..3 {
@@ -149,6 +159,7 @@ fn a_lock_is_tried_again_as_often_as_wanted() {
         }
         script.pass_until_due(TTL_MS);
     }
+
     assert_eq!((script.failure(op).status, attempts), (Status::NotAcquired, 3));
     assert_eq!(script.machine.stats().contended, 3);
 }
@@ -158,6 +169,7 @@ fn slow_attempts_and_late_timers_do_not_reduce_the_number_of_retries() {
     let config = Config { wake: false, node_timeout_ms: 1_000, ..Config::new(1) };
     let mut script = Scripted::connected(config).with_high_jitter();
     let op = script.submit(Operation::Lock(LockParams { wait_ms: None, retries: Some(3), ..one_attempt(TTL_MS) }));
+
     while script.completed.is_empty() {
         if script.asked[0].front().is_some_and(is_set) {
             script.pass_ms(900);
@@ -167,6 +179,7 @@ fn slow_attempts_and_late_timers_do_not_reduce_the_number_of_retries() {
         }
         script.pass_ms(1_000);
     }
+
     assert_eq!((script.failure(op).status, script.machine.stats().attempts), (Status::NotAcquired, 4));
 }
 
@@ -174,8 +187,9 @@ fn slow_attempts_and_late_timers_do_not_reduce_the_number_of_retries() {
 fn callers_of_one_handle_compete_one_at_a_time() {
     let mut script = Scripted::connected(Config::new(3));
     let held = script.lock(TTL_MS);
-    (0..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..3, &Reply::Done);
     script.lease(held);
+
     let [_first, second] =
         [None, Some(50)].map(|wait_ms| script.submit(Operation::Lock(LockParams { wait_ms, ..one_attempt(TTL_MS) })));
     script.pass_ms(50);
@@ -188,7 +202,9 @@ fn callers_of_one_handle_compete_one_at_a_time() {
 #[test]
 fn a_caller_that_waits_behind_others_is_told_that_the_nodes_failed() {
     let mut script = Scripted::new(Config { wake: false, ..Config::new(3) });
-    (0..3).for_each(|node| script.down(node));
+    for node in 0..3 {
+        script.down(node);
+    }
     let wait = |wait_ms| Operation::Lock(LockParams { wait_ms, ..one_attempt(TTL_MS) });
     script.submit(wait(None));
     let second = script.submit(wait(Some(900)));
@@ -202,7 +218,8 @@ fn a_lock_whose_ttl_can_never_suffice_is_not_waited_for() {
         let mut script = Scripted::connected(Config { wake: false, ..Config::new(3) });
         let op = script.submit(Operation::Lock(LockParams { wait_ms: None, ..one_attempt(ttl_ms) }));
         script.pass_ms(5);
-        (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));
+        script.reply_each(0..2, &Reply::Done);
+
         match script.result(op) {
             Some(Err(failure)) => {
                 assert!(is_hopeless && failure.status == Status::NotAcquired, "{failure}");
@@ -221,7 +238,8 @@ fn a_grant_that_came_too_late_is_reported_with_the_time_that_it_took() {
     let short = script.submit(Operation::Lock(LockParams { wait_ms: Some(1_000), ..one_attempt(50) }));
     script.submit(Operation::Lock(LockParams { wait_ms: None, ..one_attempt(10_000) }));
     script.pass_ms(60);
-    (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..2, &Reply::Done);
+
     script.attend_for_ms(1_100, |script| {
         for node in 0..3 {
             while !script.asked[node].is_empty() {
@@ -229,6 +247,7 @@ fn a_grant_that_came_too_late_is_reported_with_the_time_that_it_took() {
             }
         }
     });
+
     let text = script.failure(short).to_string();
     assert!(text.contains("after 60 ms"), "{text}");
 }
@@ -238,7 +257,8 @@ fn a_grant_that_is_too_late_for_its_minimum_says_so() {
     let mut script = Scripted::connected(Config::new(1));
     let params = LockParams { claim: super::claims::job(1_000), retries: Some(0), ..one_attempt(30_000) };
     let op = script.submit(Operation::Lock(params));
-    (script.now.mono_ns, script.now.lease_ns) = (script.now.mono_ns + 900_000_000, script.now.lease_ns + 900_000_000);
+    script.now.mono_ns += 900_000_000;
+    script.now.lease_ns += 900_000_000;
     script.reply(0, Reply::Done);
     let detail = "granted after 900 ms, too late for its minimum hold time: raise the node timeout";
     assert_eq!(script.failure(op).detail.as_deref(), Some(detail));

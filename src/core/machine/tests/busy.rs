@@ -1,4 +1,4 @@
-//! "Busy" means that somebody has the lock: split votes are tried again, and nodes that stall are no holder.
+//! Tests that a lock is reported as busy only if it has a holder, and not after split votes or while nodes stall.
 
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::{Config, NODE_TIMEOUT_MS, Patience};
@@ -12,7 +12,7 @@ fn lock(script: &mut Scripted, wait_ms: Option<u64>, retries: Option<u64>) -> Op
     script.submit(Operation::Lock(LockParams { wait_ms, retries, ..one_attempt(TTL_MS) }))
 }
 
-/// The node answers all requests as if `holder` had the lock there. An empty one means that the lock is free.
+/// The node answers all requests as if `holder` had the lock there. An empty `holder` means that the lock is free.
 fn serve(script: &mut Scripted, node: NodeId, holder: &str) {
     while let Some(request) = script.asked[node].front() {
         let reply = match request {
@@ -25,12 +25,15 @@ fn serve(script: &mut Scripted, node: NodeId, holder: &str) {
     }
 }
 
-/// The first nodes answer at once until the operation ends. Returns how long that took.
+/// Answers for each node as if its entry in `holders` had the lock there, until the operation ends. Returns the elapsed
+/// milliseconds.
 fn serve_until_end(script: &mut Scripted, holders: &[&str]) -> u64 {
     let mut took_ms = 0;
     loop {
         while script.asked[..holders.len()].iter().any(|asked| !asked.is_empty()) {
-            holders.iter().enumerate().for_each(|(node, holder)| serve(script, node, holder));
+            for (node, holder) in holders.iter().enumerate() {
+                serve(script, node, holder);
+            }
         }
         if !script.completed.is_empty() {
             return took_ms;
@@ -50,6 +53,7 @@ fn split_votes_are_tried_again_three_times_unless_the_caller_allows_fewer() {
         assert_eq!(script.machine.stats().attempts, attempts, "{retries:?}");
         assert_eq!(took_ms, [0, 4, 4 + 8, 4 + 8 + 16][attempts as usize - 1]);
     }
+
     let mut script = Scripted::connected(Config { retry_count: Some(0), ..Config::new(3) });
     lock(&mut script, Some(0), None);
     serve_until_end(&mut script, &["", "b", "c"]);
@@ -85,7 +89,8 @@ fn an_own_lease_causes_no_retry_although_one_of_its_nodes_is_down() {
     let own = script.lock(TTL_MS);
     serve_until_end(&mut script, &["b", "", ""]);
     script.lease(own);
-    (0..2).for_each(|_| script.down(2));
+    script.down(2);
+    script.down(2);
     lock(&mut script, Some(0), None);
     serve_until_end(&mut script, &["", "own"]);
     assert_eq!(script.machine.stats().attempts, 2);
@@ -99,11 +104,15 @@ fn a_node_that_is_down_or_silent_prevents_no_retry_and_is_awaited_only_once() {
         (|script| script.handle(Input::Dialing { node: 2 }), NODE_TIMEOUT_MS),
         (|script| script.up(2, "process 2", 86_400, 0), NODE_TIMEOUT_MS),
     ];
+
     for (trouble, awaited_ms) in troubles {
         let mut script = Scripted::new(Config::new(3));
         script.machine.set_patience(Patience::Full);
-        (0..2).for_each(|node| script.up(node, &format!("process {node}"), 86_400, 0));
+        for node in 0..2 {
+            script.up(node, &format!("process {node}"), 86_400, 0);
+        }
         trouble(&mut script);
+
         let op = lock(&mut script, Some(0), None);
         let took_ms = serve_until_end(&mut script, &["", "b"]);
         assert_eq!(script.failure(op).status, Status::NotAcquired);
@@ -131,7 +140,8 @@ fn calls_behind_an_unanswered_attempt_get_no_quorum_within_their_wait_and_a_node
 #[test]
 fn a_call_behind_a_slow_attempt_that_wins_is_told_that_the_lock_is_busy() {
     let mut script = single_node();
-    let (first, second) = (lock(&mut script, None, None), lock(&mut script, Some(20), None));
+    let first = lock(&mut script, None, None);
+    let second = lock(&mut script, Some(20), None);
     script.attend_for_ms(30, |_| {});
     script.reply(0, Reply::Done);
     script.reply(0, Reply::Not);
@@ -139,7 +149,7 @@ fn a_call_behind_a_slow_attempt_that_wins_is_told_that_the_lock_is_busy() {
     assert_eq!(script.failure(second).status, Status::NotAcquired);
 }
 
-/// There may be thousands of them, so they must not all make an attempt.
+/// There may be thousands of queued calls, so they must not all make an attempt.
 #[test]
 fn calls_behind_a_known_holder_end_without_an_attempt() {
     for (is_own, is_released) in [(true, false), (true, true), (false, false)] {
@@ -149,13 +159,15 @@ fn calls_behind_a_known_holder_end_without_an_attempt() {
             script.reply(0, Reply::Done);
             script.lease(op)
         });
+
         lock(&mut script, None, None);
         let behind = lock(&mut script, Some(50), None);
         serve(&mut script, 0, "b");
         script.pass_ms(49);
-        if let Some(lease) = own.filter(|_| is_released) {
+        if is_released && let Some(lease) = own {
             script.submit(Operation::Unlock { lease });
         }
+
         let attempts = script.machine.stats().attempts;
         script.pass_ms(1);
         assert_eq!(script.failure(behind).status, Status::NotAcquired);

@@ -50,6 +50,7 @@ fn a_failed_attempt_is_cleaned_up_only_after_a_node_has_granted_it() {
     cancel(&mut script, op);
     assert_eq!(releasing(&script), [0, 1]);
     assert!(script.machine.has_unfinished_work(), "somebody has to read the other votes");
+
     script.pass_ms(500);
     for (node, late) in [(2, Reply::Done), (3, partly), (4, Reply::Not), (5, busy())] {
         script.reply(node, late);
@@ -82,6 +83,7 @@ fn a_cancelled_attempt_to_share_names_spares_only_a_lock_with_the_same_entries()
         let names = names.iter().map(|name| Bytes::from(name.as_bytes())).collect();
         Wish { names, is_shared: true, ..Wish::default() }.claim().unwrap()
     };
+
     for (other, spares) in [(&["b", "c"][..], false), (&["b"], false), (&["a", "b", "c"], true), (&["a", "b"], true)] {
         let mut script = Scripted::connected(Config::new(1));
         let op = script.submit(lock_with_token(&shared(&["a", "b"])));
@@ -99,9 +101,11 @@ fn a_token_gets_another_slot_only_after_the_release_of_its_first() {
     let first = script.submit(lock_with_token(&slots));
     script.reply(0, Reply::Done);
     let lease = script.lease(first);
+
     let second = script.submit(lock_with_token(&slots));
     script.reply(0, Reply::Free(0b1110));
     assert_eq!(script.failure(second).status, Status::NotAcquired);
+
     script.submit(Operation::Unlock { lease });
     script.reply(0, Reply::Done);
     let third = script.submit(lock_with_token(&slots));
@@ -156,6 +160,7 @@ fn an_attempt_fails_with_the_release_that_it_waits_for_which_is_then_repeated() 
                 script.up(0, "process 0", 86_400, 0);
             }
         }
+
         assert_eq!(script.failure(op).status, Status::NoQuorum, "{fate}");
         script.pass_ms(1_000);
         assert!(script.asked[0].len() == 1 && is_release(&script.asked[0][0]), "{fate}");
@@ -180,13 +185,15 @@ fn the_next_attempt_waits_for_the_vote_on_the_last_one_and_for_its_release() {
 fn an_attempt_deletes_no_keys_that_were_left_with_its_token() {
     let mut script = Scripted::connected(Config::new(3));
     let op = script.submit(lock_with_token(&claim(&["a"])));
-    (0..3).for_each(|node| drop(script.reply(node, if node == 0 { Reply::Not } else { Reply::Done })));
+    script.reply(0, Reply::Not);
+    script.reply_each(1..3, &Reply::Done);
     let lease = script.lease(op);
+
     let op = script.submit(lock_with_token(&claim(&["a"])));
     script.forget(lease);
     script.reply(0, Reply::Done);
     cancel(&mut script, op);
-    (1..3).for_each(|node| drop(script.reply(node, Reply::Not)));
+    script.reply_each(1..3, &Reply::Not);
     assert_eq!(releasing(&script), [0]);
 }
 
@@ -198,6 +205,7 @@ fn an_attempt_deletes_no_keys_of_a_lost_lease_with_its_token() {
     script.reply(0, Reply::Done);
     let lease = script.lease(op);
     script.handle(Input::Expired { lease });
+
     let op = script.submit(lock_with_token(&claim(&["a"])));
     cancel(&mut script, op);
     script.reply(0, Reply::Not);
@@ -214,6 +222,7 @@ fn an_ended_lease_deletes_no_keys_of_a_newer_lease_or_attempt_with_its_token() {
         script.reply(0, Reply::Done);
         let ended = script.lease(op);
         script.pass_ms(2 * TTL_MS);
+
         script.submit(lock_with_token(&claim(&["a"])));
         if is_granted {
             script.reply(0, Reply::Done);
@@ -235,12 +244,14 @@ fn an_attempt_waits_for_an_earlier_use_of_its_token_among_many_other_requests() 
             let lease = script.lease(first);
             script.submit(Operation::Unlock { lease });
         }
+
         for other in 0..OTHERS {
             script.submit(lock_with_token(&claim(&[&other.to_string()])));
         }
         cancel(&mut script, first);
         script.submit(lock_with_token(&claim(&["b", "c"])));
         assert_eq!(script.asked[0].len(), 1 + OTHERS, "only the last attempt is held back");
+
         script.reply(0, Reply::Not);
         assert_eq!(script.asked[0].back().and_then(Request::claim), Some(&claim(&["b", "c"])));
     }

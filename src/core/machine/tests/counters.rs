@@ -1,4 +1,4 @@
-//! What is counted, and that nothing is remembered when all is over.
+//! Tests the statistics, and that no state is left once all operations have ended.
 
 use super::scripted::Scripted;
 use crate::core::config::Config;
@@ -33,9 +33,11 @@ fn each_end_of_an_operation_is_counted_and_nothing_is_remembered() {
     answer(&mut script, &Reply::Done);
     let lease = script.lease(op);
     assert_eq!(script.machine.census().resources, 1);
+
     let op = script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
     answer(&mut script, &Reply::Done);
     assert!(script.result(op).unwrap().is_ok());
+
     let op = script.submit(Operation::Unlock { lease });
     answer(&mut script, &Reply::Done);
     assert!(script.result(op).unwrap().is_ok());

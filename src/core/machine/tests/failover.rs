@@ -78,6 +78,7 @@ fn a_release_that_a_replica_refuses_looks_for_the_master_for_one_connect_timeout
         let op = script.lock(TTL_MS);
         script.reply(0, Reply::Done);
         let lease = script.lease(op);
+
         let unlock = script.submit(Operation::Unlock { lease });
         script.reply(0, read_only());
         script.pass_ms(499);
@@ -87,6 +88,7 @@ fn a_release_that_a_replica_refuses_looks_for_the_master_for_one_connect_timeout
             script.pass_ms(1);
             assert_eq!(script.failure(unlock).status, Status::NoQuorum);
         }
+
         script.up(0, "promoted", 86_400, 0);
         assert!(matches!(script.reply(0, Reply::Done), Request::Release { .. }), "it is sent in either case");
         assert_eq!(script.result(unlock).is_some_and(|result| result.is_ok()), is_found);
@@ -144,12 +146,14 @@ fn requests_in_flight_are_answered_before_a_lonely_master_is_left() {
     script.reply(0, Reply::Done);
     script.reply(0, UNCONFIRMED);
     assert_eq!(script.failure(failing).status, Status::NoQuorum);
+
     script.submit(Operation::Lock(named("later")));
     assert_eq!(script.kinds(), [RequestKind::Release; 2], "that of the call, and that of the attempt");
     script.reply(0, Reply::Done);
     assert!(matches!(script.result(unlock), Some(Ok(_))) && script.machine.is_connected(0));
     script.reply(0, Reply::Done);
     assert!(!script.machine.is_connected(0));
+
     script.up(0, "process 0", 86_400, 0);
     assert!(matches!(script.asked[0].front(), Some(Request::Grant { how: How::Lock, .. })), "the later call");
 }
@@ -171,7 +175,7 @@ fn a_connection_that_is_being_left_is_dropped_when_a_request_times_out() {
 fn the_timeout_of_a_confirmation_counts_from_its_wait() {
     let mut script = replicated();
     let [_, second] = ["a", "b"].map(|name| script.submit(Operation::Lock(named(name))));
-    // The host is busy, and reads the answers late.
+    // The client's process is busy, and reads the replies a second late.
     script.now.mono_ns += 1_000_000_000;
     script.now.lease_ns += 1_000_000_000;
     for reply in [Reply::Done, CONFIRMED, Reply::Done] {
@@ -205,6 +209,7 @@ fn an_uncovered_release_needs_a_write_on_a_new_connection_and_is_repeated_on_a_n
     script.reply(0, UNCONFIRMED);
     script.up(0, "process 0", 86_400, 0);
     assert!(script.asked[0].is_empty(), "the same master has it");
+
     script.pass_ms(1_000);
     let Request::Grant { claim, ttl_ms: 1, .. } = script.reply(0, Reply::Done) else { panic!("no write") };
     assert_eq!(&**claim.key(), b"r:redlock-queue:replicas-checked");
@@ -227,9 +232,12 @@ fn nobody_works_for_an_uncovered_release_after_its_key_has_expired() {
 #[test]
 fn a_new_master_gets_a_limited_number_of_covered_releases_in_batches() {
     let mut script = replicated();
-    (0..5_000).for_each(|_| script.lock_and_release());
+    for _ in 0..5_000 {
+        script.lock_and_release();
+    }
     script.down(0);
     script.up(0, "promoted", 86_400, 0);
+
     let mut repeated = 0;
     while !script.asked[0].is_empty() {
         assert!(script.asked[0].len() <= 256);
@@ -262,6 +270,7 @@ fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
         let mut closing = Closing::new(script.now);
         assert!(!script.closes(&mut closing));
         assert_eq!(script.reply(0, answer).kind(), RequestKind::Confirm);
+
         if let Some(run_id) = next_master {
             assert!(!script.closes(&mut closing));
             script.up(0, run_id, 86_400, 0);
@@ -270,6 +279,7 @@ fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
             assert!(!script.closes(&mut closing));
             assert_eq!(script.reply(0, Reply::Done).kind(), RequestKind::Release);
         }
+
         assert!(script.closes(&mut closing) && script.asked[0].is_empty());
         assert_eq!(script.machine.locks_left(script.now), 0);
     }
@@ -287,9 +297,11 @@ fn a_release_is_not_repeated_once_its_generated_token_is_used_again() {
             script.pass_ms(20);
             script.reply(0, reply);
         }
+
         let again = script.submit(Operation::Lock(LockParams { token: Some(token), ..one_attempt(TTL_MS) }));
         script.answer_all(&Reply::Done, &CONFIRMED);
         script.lease(again);
+
         script.down(0);
         script.up(0, "promoted", 86_400, 0);
         assert!(!script.kinds().contains(&RequestKind::Release), "after {answers} answers");
@@ -315,6 +327,7 @@ fn only_a_master_with_replicas_ends_a_lease_by_refusing_to_restore_or_extend_it(
         for is_other_server in [true, false] {
             let mut script = replicated();
             let lease = script.confirmed_lock(one_attempt(TTL_MS));
+
             if is_other_server {
                 script.down(0);
                 script.up(0, "stale", 86_400, 0);
@@ -325,6 +338,7 @@ fn only_a_master_with_replicas_ends_a_lease_by_refusing_to_restore_or_extend_it(
             } else {
                 script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
             }
+
             script.answer_all(&Reply::Not, &confirmation);
             assert_eq!(script.holds_a_lease(), confirmation == UNCONFIRMED);
         }
@@ -352,6 +366,7 @@ fn a_waiter_leaves_a_master_whose_writes_no_replica_confirms() {
         let mut script = Scripted::new(Config { wake, queue: false, ..Config::new(1) }.with_min_replicas(&[1]));
         script.up_with_tracking();
         script.submit(Operation::Lock(LockParams { wait_ms: None, ..one_attempt(TTL_MS) }));
+
         let mut writes = 0;
         script.attend_for_ms(7_000, |script| {
             while let Some(request) = script.asked[0].front() {
@@ -379,12 +394,14 @@ fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas()
     script.down(0);
     script.up(0, "", 0, 0);
     assert_eq!(script.reply(0, Reply::Not).kind(), RequestKind::Release);
+
     for _ in 0..3 {
         script.pass_ms(1_000);
         script.answer_all(&read_only(), &read_only());
         script.up(0, "", 0, 0);
         assert!(script.asked[0].is_empty());
     }
+
     script.pass_ms(1_000);
     script.reply(0, Reply::Done);
     script.reply(0, CONFIRMED);
@@ -394,16 +411,21 @@ fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas()
 #[test]
 fn a_release_stays_unfinished_while_its_key_and_a_node_that_is_down_prevent_a_quorum() {
     let mut script = Scripted::connected(Config::new(3));
-    let fail = |script: &mut Scripted, node| (0..2).for_each(|_| script.down(node));
+    let fail = |script: &mut Scripted, node| {
+        script.down(node);
+        script.down(node);
+    };
     fail(&mut script, 2);
     let op = script.lock(TTL_MS);
-    (0..2).for_each(|node| _ = script.reply(node, Reply::Done));
+    script.reply_each(0..2, &Reply::Done);
     let lease = script.lease(op);
+
     fail(&mut script, 1);
     script.submit(Operation::Unlock { lease });
     script.reply(0, Reply::Done);
     let left = |script: &Scripted| (script.machine.has_unfinished_work(), script.machine.locks_left(script.now));
     assert_eq!(left(&script), (true, 1));
+
     script.up(1, "process 1", 86_400, 0);
     script.reply(1, Reply::Done);
     assert_eq!(left(&script), (false, 0));
@@ -427,6 +449,7 @@ fn a_restarted_replica_is_trusted_after_its_promotion_only_if_it_has_followed_th
         script.machine.note_lineage(&ServerInfo::default(), Lineage { id: old_id.into(), followed: String::new() });
         script.lock(TTL_MS);
         script.answer_all(&Reply::Not, &CONFIRMED);
+
         script.pass_ms(1_500);
         script.down(0);
         let info = ServerInfo { run_id: "restarted".into(), promotion: "c".into(), ..ServerInfo::default() };
@@ -448,12 +471,14 @@ fn an_unlock_overtakes_the_confirmation_of_another_lock_but_not_that_of_an_exten
         } else {
             Operation::Lock(named("second"))
         });
+
         let unlock = script.submit(Operation::Unlock { lease });
         for reply in [Reply::Done, CONFIRMED, Reply::Done, Reply::Done] {
             script.reply(0, reply);
         }
         assert_eq!(script.result(unlock).map(|result| result.is_ok()), (!extends).then_some(true));
         assert_eq!(script.machine.locks_left(script.now), usize::from(extends), "what a close would warn of");
+
         script.down(0);
         script.up(0, "promoted", 86_400, 0);
         let is_repeated =
@@ -484,6 +509,7 @@ fn refused_attempts_check_every_two_seconds_that_the_master_has_replicas() {
         assert_eq!(!script.kinds().is_empty(), is_probed);
         script.answer_all(&Reply::Done, &CONFIRMED);
     }
+
     script.pass_ms(2_000);
     script.lock(TTL_MS);
     script.reply(0, Reply::Not);
@@ -500,6 +526,7 @@ fn a_release_reports_a_loss_only_if_replicas_follow_the_master_that_denies_it() 
         script.down(0);
         let unlock = script.submit(Operation::Unlock { lease });
         script.up(0, "another master", 86_400, 0);
+
         assert!(matches!(script.reply(0, Reply::Not), Request::Release { .. }));
         assert!(script.result(unlock).is_none());
         assert!(matches!(script.reply(0, Reply::Done), Request::Grant { ttl_ms: 1, .. }), "a write for WAIT to cover");

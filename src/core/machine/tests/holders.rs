@@ -1,4 +1,4 @@
-//! What is asked about the holder of a lock, and what is made of the answers.
+//! Tests the queries for a lock's holder, and how their replies are reported.
 
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::{Config, NODE_TIMEOUT_MS};
@@ -90,6 +90,7 @@ fn a_waiter_gives_up_over_a_key_of_another_type_and_not_over_a_server_that_is_lo
         script.asked.iter().flatten().any(|request| matches!(request, Request::Grant { how: How::Lock, .. })),
         "it tries again"
     );
+
     let (mut script, op) = waiting();
     answer(&mut script, &refused(Cause::WrongType, FaultKind::Permanent));
     assert_eq!(script.failure(op).status, Status::Config);
@@ -120,6 +121,7 @@ fn an_attempt_is_not_repeated_while_the_holder_is_asked_for() {
     script.pass_ms(NODE_TIMEOUT_MS / 2);
     script.down(2);
     assert!(matches!(script.asked[0].front(), Some(Request::Holder { .. })), "{:?}", script.asked[0]);
+
     script.pass_ms(NODE_TIMEOUT_MS / 2);
     assert_eq!(script.machine.stats().attempts, 1);
     answer(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));

@@ -1,4 +1,4 @@
-//! Connections, and attempts to connect, that nobody has attended for a long time.
+//! Tests connections and connection attempts that no thread has polled for a long time.
 
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::{Config, PATIENT_REPLY_MS, Patience};
@@ -62,11 +62,13 @@ fn an_old_refusal_fails_no_call_whether_it_is_read_before_the_call_or_in_it() {
         script.handle(Input::Dialing { node: 0 });
         let dialled_mono_ns = script.now.mono_ns;
         script.pass_ms(6_000);
+
         let early = (!is_read_before).then(|| script.lock(10_000));
         script.machine.backdate_failure(0, dialled_mono_ns);
         script.down(0);
         let op = early.unwrap_or_else(|| script.lock(10_000));
         assert_eq!(script.dialled, [0]);
+
         script.up(0, "process 0", 86_400, 0);
         script.reply(0, Reply::Done);
         script.lease(op);
@@ -96,6 +98,7 @@ fn an_attempt_with_a_chosen_token_keeps_its_connection_and_leaves_no_key() {
         let op = script.submit(with_token(Some(wait_ms)));
         script.attend_for_ms(PATIENT_REPLY_MS + 500, |_| {});
         assert!(script.machine.is_connected(0));
+
         script.reply(0, Reply::Done);
         assert!(matches!(script.reply(0, Reply::Done), Request::Release { .. }));
         script.attend_for_ms(500, |script| {
@@ -113,17 +116,19 @@ fn an_attempt_that_wins_on_the_other_nodes_sets_no_key_where_its_release_may_fol
     let mut script = Scripted::connected(Config::new(3));
     script.machine.set_patience(Patience::Full);
     script.pass_ms(600_000);
+
     let op = script.lock(TTL_MS);
     script.reply(1, Reply::Done);
     script.pass_ms(50);
     script.machine.flushed(script.now, 2);
     script.attend_for_ms(PATIENT_REPLY_MS - 40, |_| {});
     assert!(!script.machine.is_connected(0));
+
     script.reply(2, Reply::Done);
     let lease = script.lease(op);
     script.up(0, "process 0", 86_400, 0);
     let extension = script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
-    (1..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(1..3, &Reply::Done);
     assert!(matches!(script.result(extension), Some(Ok(_))));
     assert!(script.asked[0].is_empty(), "{:?}", script.asked[0]);
 }

@@ -6,7 +6,7 @@ use crate::core::claim::Granted;
 use crate::core::config::Config;
 use crate::core::operation::{Completion, Input, LeaseId, LeaseState, LockParams, Operation};
 use crate::core::report::Status;
-use crate::core::request::{Fault, FaultKind, How, Names, NodeId, Reply, Request};
+use crate::core::request::{Fault, FaultKind, How, Names, Reply, Request};
 use crate::core::time::NS_PER_MS;
 
 #[test]
@@ -20,6 +20,7 @@ fn the_keys_of_a_lock_with_a_minimum_outlast_it_from_the_start_and_a_late_grant_
         let Some(Request::Grant { ttl_ms, claim, how: How::Lock, .. }) = script.asked[0].front() else { panic!() };
         let min_life_ms = claim.min_hold_ms();
         assert!((50_200..50_800).contains(&min_life_ms) && *ttl_ms >= min_life_ms, "{min_life_ms}");
+
         // The process is stopped before it reads the answer.
         script.now.mono_ns += took_ms * NS_PER_MS;
         script.now.lease_ns += took_ms * NS_PER_MS;
@@ -28,6 +29,7 @@ fn the_keys_of_a_lock_with_a_minimum_outlast_it_from_the_start_and_a_late_grant_
             Some(Ok(Completion::Locked { .. })) => assert!(is_acquired),
             other => assert!(!is_acquired, "{other:?}"),
         }
+
         let is_void = |request: &Request| matches!(request, Request::Release { claim, .. } if claim.min_hold_ms() == 0);
         assert_eq!(script.asked[0].iter().any(is_void), !is_acquired, "nobody has held it");
     }
@@ -55,6 +57,7 @@ fn each_repetition_of_a_release_says_what_is_left_of_the_minimum_now() {
     let lease = script.lease(op);
     script.pass_ms(3_000);
     script.submit(Operation::Unlock { lease });
+
     let mut left_ms = Vec::new();
     for _ in 0..3 {
         let Some(Request::Release { claim, .. }) = script.asked[0].front() else { panic!("{:?}", script.asked[0]) };
@@ -75,6 +78,7 @@ fn a_release_by_token_leaves_the_minimum_to_the_node_unless_the_lease_is_known()
         let op = script.submit(Operation::Lock(params));
         script.reply(0, Reply::Done);
         script.lease(op);
+
         script.pass_ms(3_000);
         script.submit(Operation::UnlockToken { key: b"job"[..].into(), token: token.into() });
         if left_s.is_none() {
@@ -90,21 +94,24 @@ fn a_release_by_token_leaves_the_minimum_to_the_node_unless_the_lease_is_known()
 #[test]
 fn the_restart_guard_covers_the_minimum_for_those_who_ask_for_one() {
     let mut script = Scripted::connected(Config { max_ttl_ms: Some(TTL_MS), ..Config::new(3) });
-    (0..2).for_each(|node: NodeId| {
+    for node in 0..2 {
         script.down(node);
         script.up(node, &format!("another {node}"), 0, 0);
-    });
+    }
     script.pass_ms(2 * TTL_MS);
     let op = lock(&mut script, job(60_000), Some(0));
     all(&mut script, &Reply::Done);
     assert_eq!(script.failure(op).status, Status::NoQuorum);
-    script.asked.iter_mut().for_each(|asked| asked.clear());
+    for asked in &mut script.asked {
+        asked.clear();
+    }
+
     let mut script = Scripted::connected(Config { max_ttl_ms: Some(TTL_MS), ..Config::new(3) });
     script.down(0);
     script.up(0, "another", 0, 0);
     script.pass_ms(2 * TTL_MS);
     let op = lock(&mut script, claim(&["a", "b"]), Some(0));
-    (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..2, &Reply::Done);
     script.lease(op);
 }
 
@@ -112,12 +119,17 @@ fn the_restart_guard_covers_the_minimum_for_those_who_ask_for_one() {
 #[test]
 fn a_lock_with_a_minimum_is_not_lost_when_an_older_node_votes_late() {
     let mut script = Scripted::new(Config { max_ttl_ms: Some(TTL_MS), ..Config::new(3) });
-    (0..3).for_each(|node| script.down(node));
+    for node in 0..3 {
+        script.down(node);
+    }
     script.pass_ms(6_000);
-    (0..2).for_each(|node| script.up(node, &format!("process {node}"), 1, 0));
+    for node in 0..2 {
+        script.up(node, &format!("process {node}"), 1, 0);
+    }
     script.handle(Input::Dialing { node: 2 });
+
     let op = lock(&mut script, job(1_000), Some(0));
-    (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..2, &Reply::Done);
     script.lease(op);
     script.up(2, "process 2", 8, 0);
     assert!(matches!(script.reply(2, Reply::Done), Request::Grant { how: How::Lock, .. }));
@@ -127,7 +139,7 @@ fn a_lock_with_a_minimum_is_not_lost_when_an_older_node_votes_late() {
 /// Acquires a lock with this minimum hold time on nodes 0 and 1, while node 2 refuses.
 fn job_on_two_nodes(script: &mut Scripted, min_hold_ms: u64) -> LeaseId {
     let op = lock(script, job(min_hold_ms), Some(0));
-    (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..2, &Reply::Done);
     script.reply(2, Reply::Refused(Fault::new(FaultKind::Refused, "LOADING")));
     script.lease(op)
 }
@@ -139,7 +151,8 @@ fn without_a_max_ttl_the_longest_minimum_lengthens_the_guard() {
         let mut script = Scripted::connected(Config::new(3));
         let lease = job_on_two_nodes(&mut script, 60_000);
         script.submit(Operation::Unlock { lease });
-        (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));
+        script.reply_each(0..2, &Reply::Done);
+
         script.down(0);
         script.up(0, "another process", 0, 0);
         script.pass_ms(passed_ms);
@@ -157,7 +170,7 @@ fn a_key_that_is_set_again_lasts_for_the_rest_of_the_minimum() {
     let lease = job_on_two_nodes(&mut script, 60_000);
     script.pass_ms(1_000);
     script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
-    (0..2).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..2, &Reply::Done);
     let request = script.asked[2].front();
     let Some(Request::Grant { claim, how: How::Renew, .. }) = request else { panic!("{request:?}") };
     assert!((59_000..60_000).contains(&claim.min_hold_ms()), "{request:?}");

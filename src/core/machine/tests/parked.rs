@@ -8,14 +8,17 @@ use crate::core::request::{Bytes, FaultKind, Reply, Request};
 
 /// Submits one request.
 fn ask(script: &mut Scripted) -> OpId {
-    let (key, token) = (Bytes::from(&b"r"[..]), Bytes::from(&b"another's"[..]));
+    let key = Bytes::from(&b"r"[..]);
+    let token = Bytes::from(&b"another's"[..]);
     script.submit(Operation::ExtendToken { key, token, ttl_ms: 10_000 })
 }
 
 /// One node with the maximum number of requests waiting for its connection.
 fn crowded(mut script: Scripted) -> Scripted {
     let before = script.completed.len();
-    (0..limits().in_flight).for_each(|_| _ = ask(&mut script));
+    for _ in 0..limits().in_flight {
+        ask(&mut script);
+    }
     assert_eq!(script.completed.len(), before, "all of them wait");
     script
 }
@@ -51,11 +54,13 @@ fn a_release_that_may_not_wait_with_the_others_is_owed_and_goes_first() {
     let op = script.lock(10_000);
     script.reply(0, Reply::Done);
     let lease = script.lease(op);
+
     script.down(0);
     let mut script = crowded(script);
     let op = script.submit(Operation::Unlock { lease });
     assert_eq!(script.failure(op).status, Status::NoQuorum);
     assert_eq!(script.machine.stats().nodes[0].pending_releases, 1);
+
     script.up(0, "process 0", 86_400, 0);
     assert!(matches!(script.asked[0].front(), Some(Request::Release { .. })));
     assert_eq!(script.asked[0].len(), 1 + limits().in_flight, "and then the others");
@@ -66,8 +71,11 @@ fn releases_that_found_the_connection_full_follow_as_replies_make_room() {
     let mut script = Scripted::connected(config(3));
     let unlock = || Operation::UnlockToken { key: Bytes::from(&b"r"[..]), token: Bytes::from(&b"t"[..]) };
     let more = 20;
-    (0..limits().in_flight + more).for_each(|_| _ = script.submit(unlock()));
+    for _ in 0..limits().in_flight + more {
+        script.submit(unlock());
+    }
     assert_eq!(script.machine.stats().nodes[0].pending_releases, more as u64);
+
     for _ in 0..limits().in_flight + more {
         script.reply(0, Reply::Done);
     }
@@ -80,7 +88,8 @@ fn no_more_releases_are_owed_than_the_limit_says() {
     let mut script = Scripted::connected(config(3));
     script.down(0);
     for number in 0..(limits().releases + limits().in_flight) as u64 + 20 {
-        let (key, token) = (Bytes::from(&number.to_be_bytes()[..]), Bytes::from(&b"t"[..]));
+        let key = Bytes::from(&number.to_be_bytes()[..]);
+        let token = Bytes::from(&b"t"[..]);
         script.submit(Operation::UnlockToken { key, token });
     }
     assert_eq!(script.machine.stats().nodes[0].pending_releases, limits().releases as u64);

@@ -9,13 +9,14 @@ const TTL_MS: u64 = 30_000;
 
 /// Begins a lock of the event loop.
 fn begin(script: &mut Scripted, resource: &[u8], wait_ms: u64) -> OpId {
-    let (claim, wait_ms) = (resource.into(), Some(wait_ms));
+    let claim = resource.into();
+    let wait_ms = Some(wait_ms);
     let params = LockParams { claim, wait_ms, notice: Notice::AtOnce, auto_extend: true, ..one_attempt(TTL_MS) };
     script.submit(Operation::Lock(params))
 }
 
 fn grant(script: &mut Scripted) {
-    (0..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..3, &Reply::Done);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What the machine tells its host.
+//! Tests the machine's queries, such as whether a node is connected or a timer is due.
 
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
@@ -30,6 +30,7 @@ fn timers_must_run_while_any_lease_extends_itself() {
             }
             script.lease(op)
         });
+
         for lease in order {
             assert!(script.machine.has_leases_that_extend());
             script.submit(Operation::Unlock { lease: leases[lease] });
@@ -53,7 +54,7 @@ fn there_is_work_at_the_deadline_and_not_before() {
 fn a_wait_for_a_loss_that_ends_leaves_the_others_waiting() {
     let mut script = Scripted::connected(Config::new(3));
     let op = script.lock(1_000);
-    (0..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..3, &Reply::Done);
     let lease = script.lease(op);
     let [short, long] = [Some(10), None].map(|wait_ms| script.submit(Operation::WaitLost { lease, wait_ms }));
     script.pass_ms(10);

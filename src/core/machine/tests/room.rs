@@ -1,4 +1,4 @@
-//! Locks with room for several holders: slots and readers.
+//! Tests locks that can have several holders: semaphores and read locks.
 
 use super::claims::{answer, claim, lock, one, with_queues};
 use super::scripted::Scripted;
@@ -19,11 +19,13 @@ fn whoever_finds_a_slot_taken_asks_all_nodes_for_one_that_is_free_on_most_of_the
     script.reply(0, Reply::Done);
     script.reply(1, Reply::Free(0b0110));
     script.reply(2, Reply::Free(0b1100));
+
     assert!(matches!(script.asked[0].front(), Some(Request::Release { claim, .. }) if claim.slot() == 0));
     for node in 0..3 {
         let asked = script.asked[node].back().unwrap();
         assert!(matches!(asked, Request::Grant { claim, how: How::Lock, .. } if claim.slot() == 2), "{asked:?}");
     }
+
     while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
         script.reply(node, Reply::Done);
     }
@@ -64,6 +66,7 @@ fn a_waiter_tries_all_slots_again_after_each_pause() {
     let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
     let mut script = Scripted::connected(config);
     let op = lock(&mut script, one(|wish| wish.limit = Some(4)), None);
+
     let answer = |script: &mut Scripted, free: [u64; 3]| {
         let mut tried = Vec::new();
         while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
@@ -79,11 +82,13 @@ fn a_waiter_tries_all_slots_again_after_each_pause() {
         }
         tried
     };
+
     for _ in 0..20 {
         let mut tried = Vec::new();
         script.attend_for_ms(400, |script| tried.extend(answer(script, [0b0001, 0b0010, 0b0100])));
         assert!((0..3).all(|slot| tried.contains(&slot)), "{tried:?}");
     }
+
     script.attend_for_ms(400, |script| drop(answer(script, [0b1000; 3])));
     script.lease(op);
 }
@@ -94,7 +99,7 @@ fn those_who_share_a_name_do_not_wait_for_each_other_in_their_handle() {
         let mut script = Scripted::connected(Config::new(1));
         let ops: Vec<OpId> = (0..3).map(|_| lock(&mut script, claim.clone(), None)).collect();
         assert_eq!(script.asked[0].len(), 3);
-        (0..3).for_each(|_| drop(script.reply(0, Reply::Done)));
+        script.reply_each([0, 0, 0], &Reply::Done);
         for op in ops {
             script.lease(op);
         }
@@ -108,12 +113,16 @@ fn a_waiter_who_wants_a_shared_name_alone_keeps_new_holders_away_until_its_wait_
         let op = lock(&mut script, claim(&["a"]), Some(1_000));
         answer(&mut script, |_| 0, &Reply::Not);
         script.pass_ms(20);
+
         let closes = |request: &Request| matches!(request, Request::Remaining { closes: true, .. });
         let at = script.asked[0].iter().position(closes).expect("the lock is held for longer than a moment");
         if is_answered {
-            (0..at).for_each(|_| drop(script.reply(0, Reply::Done)));
+            for _ in 0..at {
+                script.reply(0, Reply::Done);
+            }
             script.reply(0, Reply::Closed(9_000));
         }
+
         script.handle(Input::Cancel { op, status: Status::Cancelled });
         let last = script.asked[0].iter().rposition(closes).unwrap_or(0);
         let opens = script.asked[0].iter().position(|request| matches!(request, Request::Open { .. }));
@@ -148,7 +157,7 @@ fn a_waiter_who_would_share_a_name_has_kept_nobody_away() {
     assert!(!has(&script, |request| matches!(request, Request::Open { .. })));
 }
 
-/// A writer would find the name taken at every attempt, because those who share it take turns.
+/// Without the writer flag, a writer would find the lock taken at every attempt, because the readers overlap.
 #[test]
 fn without_announcements_a_waiter_keeps_new_holders_away_too() {
     let closing = |script: &Scripted| {
@@ -161,17 +170,19 @@ fn without_announcements_a_waiter_keeps_new_holders_away_too() {
             script.reply(node, if is_question { Reply::Closed(9_000) } else { Reply::Not });
         }
     };
+
     for (alone, expected) in [(true, 3), (false, 0)] {
         let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
         let mut script = Scripted::connected(config);
         let op = lock(&mut script, one(|wish| wish.is_shared = !alone), None);
         let mut closed = Vec::new();
         for _ in 0..23 {
-            (0..3).for_each(|node| drop(script.reply(node, Reply::Not)));
+            script.reply_each(0..3, &Reply::Not);
             closed.push(closing(&script));
             answer_all(&mut script);
             script.pass_ms(100);
         }
+
         assert_eq!((closed[0], closed[1], closed[21]), (0, expected, expected), "from the second attempt on");
         assert_eq!(closed.iter().sum::<usize>(), 2 * expected, "once in two seconds");
         script.handle(Input::Cancel { op, status: Status::Cancelled });
@@ -179,13 +190,15 @@ fn without_announcements_a_waiter_keeps_new_holders_away_too() {
     }
 }
 
-/// The writer flag is set only while somebody shares the name. A node that has not refused the waiter has nobody to keep away.
+/// The writer flag is set only while readers hold the lock. A node that has not refused the writer has no readers to
+/// block.
 #[test]
 fn without_announcements_a_waiter_that_found_the_name_free_closes_it_after_its_next_attempt() {
     for (absent_on, closes_again) in [(0, true), (2, false)] {
         let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
         let mut script = Scripted::connected(config);
         lock(&mut script, claim(&["a"]), None);
+
         let mut closed = Vec::new();
         for _ in 0..3 {
             script.reply(2, Reply::Refused(Fault::new(FaultKind::Refused, "BUSY")));
@@ -201,6 +214,7 @@ fn without_announcements_a_waiter_that_found_the_name_free_closes_it_after_its_n
             closed.push(requests.iter().any(|request| matches!(request, Request::Remaining { closes: true, .. })));
             script.pass_ms(100);
         }
+
         assert_eq!(closed, [false, true, closes_again], "{absent_on}");
     }
 }

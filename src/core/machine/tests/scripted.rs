@@ -181,7 +181,14 @@ impl Scripted {
         request
     }
 
-    /// Nodes that are asked what else a token has answer that it has nothing.
+    /// Each of the nodes gives this reply to its oldest request, in the given order.
+    pub fn reply_each(&mut self, nodes: impl IntoIterator<Item = NodeId>, reply: &Reply) {
+        for node in nodes {
+            self.reply(node, reply.clone());
+        }
+    }
+
+    /// Answers each query for the lock names that a token holds with "none".
     pub fn has_nothing_else(&mut self) {
         for node in 0..self.asked.len() {
             if matches!(self.asked[node].back(), Some(Request::Names { .. })) {
@@ -218,7 +225,9 @@ impl Scripted {
         while let Some(output) = self.machine.poll_output() {
             match output {
                 Output::Send { nodes, request } => {
-                    nodes.iter().for_each(|node| self.asked[node].push_back(request.clone()));
+                    for node in nodes.iter() {
+                        self.asked[node].push_back(request.clone());
+                    }
                 }
                 Output::Reset { node } => self.abandoned = self.asked[node].drain(..).collect(),
                 Output::Dial { node } => self.dialled.push(node),
