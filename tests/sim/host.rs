@@ -195,6 +195,9 @@ impl World {
                     self.note_freed_lock(client, kind, &reply, about);
                     let before = about.and_then(|(_, token)| self.before_release(client, kind, &reply, token));
                     self.note_temporary_refusal(conn, kind, &reply);
+                    if let (RequestKind::Release, Reply::Done, Some((_, token))) = (kind, &reply, about) {
+                        self.note_deletion_heard(client, node, token);
+                    }
                     if is_loading(&reply) {
                         let now = self.clients[client].now(self.now);
                         self.clients[client].machine.note_loading(now, node);
