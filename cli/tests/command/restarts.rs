@@ -226,3 +226,35 @@ fn extend_and_unlock_give_up_after_five_seconds_or_at_once_with_a_node_timeout()
     let output = isolated().args(options).args(&commands[0]).output().unwrap();
     assert!(code(&output) == 69 && begun.elapsed().as_secs() < 10, "{output:?}");
 }
+
+#[test]
+fn extend_gives_up_after_a_third_of_its_ttl() {
+    let server = Node::start(&[]);
+    server.stop();
+    let mut command = isolated();
+    command.args(["-S", &server.url(), "--min-replicas", "1", "extend", "-t", "12s", "job", "token"]);
+
+    let begun = Instant::now();
+    let output = Running::start(command).finish();
+    assert!(code(&output) == 69 && (3..12).contains(&begun.elapsed().as_secs()), "{output:?}");
+}
+
+#[test]
+fn unlock_tells_a_held_lock_from_a_lost_one_after_a_failed_attempt() {
+    let server = Node::start(&[]);
+    server.cli(&["SET", "job", "right"]);
+    for (token, status) in [("wrong", 76), ("right", 0)] {
+        let proxy = Proxy::to(server.port());
+        proxy.hold_to_server();
+        let mut command = isolated();
+        command.args(["-S", &proxy.url(), "--min-replicas", "1", "unlock", "job", token]);
+        let running = Running::start(command);
+        assert!(wait_for(SOON, || proxy.accepted() > 0), "it does not connect");
+
+        // The first attempt gives up after two seconds.
+        sleep(Duration::from_secs(4));
+        proxy.release();
+        let output = running.finish();
+        assert_eq!((code(&output), stderr(&output).contains("unconfirmed")), (status, false), "{output:?}");
+    }
+}
