@@ -4,12 +4,17 @@ use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
 
 use nix::sys::prctl;
-use nix::sys::signal::{SigSet, Signal, raise};
+use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::Pid;
 use redlock::net::sys::{Interest, PollFd, poll, stop_ignoring_children};
+
+use crate::sender::Sender;
 
 /// Whether [`die_with_parent`] has an effect.
 pub const CAN_DIE_WITH_PARENT: bool = true;
+/// Whether [`Signals::take`] returns senders.
+pub const KNOWS_SENDERS: bool = true;
 
 /// Signals that this thread reads, instead of their default actions.
 pub struct Signals(SignalFd);
@@ -22,9 +27,14 @@ impl Signals {
         Ok(Signals(SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?))
     }
 
-    /// Returns a signal that has arrived.
-    pub fn take(&self) -> io::Result<Option<Signal>> {
-        Ok(self.0.read_signal()?.and_then(|info| Signal::try_from(info.ssi_signo.cast_signed()).ok()))
+    /// Returns a signal that has arrived, and its sender.
+    pub fn take(&self) -> io::Result<Option<(Signal, Option<Sender>)>> {
+        let Some(info) = self.0.read_signal()? else { return Ok(None) };
+        let sender = match info.ssi_code {
+            nix::libc::SI_KERNEL => Sender::Kernel,
+            _ => Sender::Process(Pid::from_raw(info.ssi_pid.cast_signed())),
+        };
+        Ok(Some((Signal::try_from(info.ssi_signo.cast_signed())?, Some(sender))))
     }
 
     /// Waits until a signal arrives or `other` is readable.
@@ -33,9 +43,10 @@ impl Signals {
     }
 }
 
-/// Stops or ends this process by a signal that it otherwise reads, unless it was started to ignore it.
-pub fn take_default_action(signal: Signal) {
-    let _ = raise(signal);
+/// Stops or ends this process by a signal that it otherwise reads, unless it was started to ignore it. `send` must
+/// send the signal to this process or to its group.
+pub fn take_default_action(signal: Signal, send: fn(Signal) -> nix::Result<()>) {
+    let _ = send(signal);
     let _ = SigSet::from(signal).thread_unblock();
     let _ = SigSet::from(signal).thread_block();
 }

@@ -3,11 +3,15 @@
 use std::io;
 use std::os::fd::RawFd;
 
-use nix::sys::signal::{SigSet, Signal, raise};
+use nix::sys::signal::{SigSet, Signal};
 use redlock::net::sys::{Interest, PollFd, caught, is_ignored, poll};
+
+use crate::sender::Sender;
 
 /// Whether [`die_with_parent`] has an effect.
 pub const CAN_DIE_WITH_PARENT: bool = false;
+/// Whether [`Signals::take`] returns senders.
+pub const KNOWS_SENDERS: bool = false;
 
 /// Signals that this thread reads, instead of their default actions. They are blocked outside of these methods, so that they
 /// interrupt no other call.
@@ -24,9 +28,10 @@ impl Signals {
         Ok(Signals(set))
     }
 
-    /// Returns a signal that has arrived.
-    pub fn take(&self) -> io::Result<Option<Signal>> {
-        Ok(unblocked(self.0, caught::take)?.and_then(|signal| Signal::try_from(signal).ok()))
+    /// Returns a signal that has arrived. Its sender is unknown.
+    pub fn take(&self) -> io::Result<Option<(Signal, Option<Sender>)>> {
+        let Some(number) = unblocked(self.0, caught::take)? else { return Ok(None) };
+        Ok(Some((Signal::try_from(number)?, None)))
     }
 
     /// Waits until a signal arrives or `other` is readable.
@@ -43,10 +48,11 @@ fn unblocked<T>(set: SigSet, work: impl FnOnce() -> T) -> io::Result<T> {
     Ok(result)
 }
 
-/// Stops or ends this process by a signal that it otherwise reads, unless it was started to ignore it.
-pub fn take_default_action(signal: Signal) {
+/// Stops or ends this process by a signal that it otherwise reads, unless it was started to ignore it. `send` must
+/// send the signal to this process or to its group.
+pub fn take_default_action(signal: Signal, send: fn(Signal) -> nix::Result<()>) {
     if !is_ignored(signal as i32) && caught::release(signal as i32).is_ok() {
-        let _ = unblocked(signal.into(), || raise(signal));
+        let _ = unblocked(signal.into(), || send(signal));
         let _ = caught::catch(signal as i32);
     }
 }

@@ -12,6 +12,7 @@ mod manual;
 mod restarts;
 mod run;
 mod running;
+mod scripts;
 mod search;
 mod settings;
 mod signals;

@@ -1,0 +1,89 @@
+//! Notices a Ctrl-C that only the job has received.
+//!
+//! A terminal signals only its foreground process group. While that is the job's, neither `redlock` nor the script that has
+//! called it gets SIGINT, and a job that handles the signal leaves no trace of it. So a second process of this program,
+//! the listener, joins the job's group until the job's first process ends.
+
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::{ChildStdin, Command, ExitCode, Stdio};
+
+use nix::sys::signal::{SigSet, SigmaskHow, Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::{Pid, getpgrp, getppid};
+use redlock::net::sys::{Interest, PollFd, poll};
+
+use crate::exit::{self, Failure, Outcome};
+use crate::sender::Sender;
+use crate::system::{self, Signals};
+
+/// A running `redlock __listen`.
+pub struct Listener {
+    pid: Pid,
+    /// Closing this pipe ends the listener.
+    pipe: Option<ChildStdin>,
+}
+
+impl Listener {
+    /// Starts `program`, which is this one, as a listener in the job's process group.
+    pub fn start(mut program: Command, group: Pid) -> io::Result<Listener> {
+        program.arg("__listen").process_group(group.as_raw());
+        program.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+
+        // The listener inherits the mask, so the job's signals cannot stop or end it.
+        let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+        let spawned = program.spawn();
+        mask.thread_set_mask()?;
+
+        let mut process = spawned?;
+        Ok(Listener { pid: Pid::from_raw(process.id().cast_signed()), pipe: process.stdin.take() })
+    }
+
+    pub fn pid(&self) -> Pid {
+        self.pid
+    }
+
+    /// Ends and reaps the listener. Returns whether it has seen Ctrl-C.
+    pub fn finish(self) -> bool {
+        drop(self.pipe);
+        loop {
+            // SIGSTOP for the job's group also stops the listener.
+            let _ = kill(self.pid, Signal::SIGCONT);
+            match waitpid(self.pid, Some(WaitPidFlag::WUNTRACED)) {
+                Ok(WaitStatus::Stopped(..)) => {}
+                end => return end == Ok(WaitStatus::Exited(self.pid, exit::INTERRUPTED.into())),
+            }
+        }
+    }
+}
+
+/// `redlock __listen`: waits for the end of its standard input. Its exit status says whether it has seen Ctrl-C.
+pub fn listen() -> Outcome {
+    system::name_process();
+    let was_interrupted = await_end_of_input().map_err(|error| Failure::system("cannot read signals", error))?;
+    Ok(if was_interrupted { ExitCode::from(exit::INTERRUPTED) } else { ExitCode::SUCCESS })
+}
+
+/// Returns whether a SIGINT has arrived that is also meant for the calling script.
+fn await_end_of_input() -> io::Result<bool> {
+    let signals = Signals::new(Signal::SIGINT.into())?;
+    let input = io::stdin().as_raw_fd();
+    // `redlock` forwards signals that were sent to it alone, and the group's leader may be `timeout -s INT`. Any other
+    // process counts like the terminal, because a nested `redlock run` passes Ctrl-C on in this way.
+    let ignored_senders = [getppid(), getpgrp()].map(Sender::Process);
+
+    let mut was_interrupted = false;
+    loop {
+        signals.wait(input, None)?;
+        let mut fds = [PollFd::new(input, Interest::READ)];
+        poll(&mut fds, Some(0))?;
+
+        while let Some((_, sender)) = signals.take()? {
+            was_interrupted |= sender.is_some_and(|sender| !ignored_senders.contains(&sender));
+        }
+        if fds[0].is_readable() {
+            return Ok(was_interrupted);
+        }
+    }
+}

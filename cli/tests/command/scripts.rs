@@ -1,0 +1,167 @@
+//! Ctrl-C and Ctrl-Z while a script on a terminal calls `redlock run`.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use support::{Node, SOON, TempDir, wait_for};
+
+use crate::{Running, isolated};
+
+/// Asks a question on the terminal, and then works until Ctrl-C, after which it exits with its first argument.
+const JOB: &str = "trap 'echo job-interrupted >&2; sleep 0.2; exit $1' INT
+    [ -n \"$2\" ] || { echo job-asks >&2; read answer </dev/tty; }
+    echo job-works >&2
+    until [ -e done ]; do sleep 0.02; done";
+
+/// An interactive shell on a terminal, in a directory with the files `job` and `deploy`.
+struct Terminal {
+    shell: Running,
+    directory: TempDir,
+    server: Node,
+}
+
+impl Terminal {
+    /// `deploy` is the text of a script, in which `$RUN` stands for `redlock run`.
+    fn open(deploy: &str) -> Terminal {
+        let server = Node::start(&[]);
+        let directory = TempDir::new();
+        fs::write(directory.path().join("job"), JOB).unwrap();
+        fs::write(directory.path().join("deploy"), deploy).unwrap();
+
+        let redlock = isolated();
+        let mut command = Command::new("script");
+        command.args(["-qefc", "bash --norc -ib", "/dev/null"]).current_dir(directory.path());
+        command.env("RUN", format!("{} -S {} --node-timeout 10s run", redlock.get_program().display(), server.url()));
+        command.env("LC_ALL", "C").env("HOME", directory.path());
+        command.stdin(Stdio::piped()).stdout(File::create(directory.path().join("screen")).unwrap());
+        Terminal { shell: Running(command.spawn().expect("script is installed")), directory, server }
+    }
+
+    fn press(&mut self, keys: &str) {
+        self.shell.0.stdin.as_mut().expect("a pipe").write_all(keys.as_bytes()).unwrap();
+    }
+
+    fn screen(&self) -> String {
+        fs::read_to_string(self.directory.path().join("screen")).unwrap()
+    }
+
+    #[track_caller]
+    fn await_text(&self, text: &str) {
+        assert!(wait_for(SOON, || self.screen().contains(text)), "no {text:?} in {}", self.screen());
+    }
+
+    /// Answers the job's question, which proves that the job is in the foreground.
+    fn answer_job(&mut self) {
+        self.await_text("job-asks");
+        self.press("yes\n");
+        self.await_text("job-works");
+    }
+
+    /// Presses Ctrl-C, and returns the screen when the script has ended.
+    #[cfg(not(any(posix_only, target_os = "macos")))]
+    fn interrupt(&mut self) -> String {
+        self.press("\x03");
+        self.await_text("job-interrupted");
+        self.press("echo status=$?.$((6 * 7))\n");
+        self.await_text(".42");
+        self.screen()
+    }
+
+    fn finish_job(&self) {
+        fs::write(self.directory.path().join("done"), "").unwrap();
+        self.await_text("next=0");
+        assert_eq!(self.server.get("a"), None);
+    }
+}
+
+#[cfg(not(any(posix_only, target_os = "macos")))]
+#[test]
+fn ctrl_c_ends_the_script_although_the_job_handles_it() {
+    if support::lacks("script") {
+        return;
+    }
+    for (shell, step) in [
+        ("bash", "$RUN a sh job 1"),
+        ("sh", "$RUN a sh job 1"),
+        ("bash", "trap 'exit 130' INT; $RUN a sh job 0"),
+        ("bash", "$RUN a sh job 1 | cat"),
+        ("bash", "$RUN a sh job 1 without-question >/dev/null"),
+        ("bash", "$RUN a $RUN b sh job 1"),
+        ("bash", "$RUN a sh -c 'trap \"exit 1\" INT; $RUN b sh job 1; echo next=$?'"),
+    ] {
+        let mut terminal = Terminal::open(&format!("{step}; echo next=$?"));
+        terminal.press(&format!("{shell} deploy\n"));
+        if step.contains("without-question") {
+            terminal.await_text("job-works");
+        } else {
+            terminal.answer_job();
+        }
+
+        let screen = terminal.interrupt();
+        assert!(screen.contains("status=130.") && !screen.contains("next="), "{step}: {screen}");
+        assert_eq!(screen.matches("job-interrupted").count(), 1, "{step}: {screen}");
+        assert_eq!(terminal.server.get("a"), None, "{step}");
+    }
+}
+
+#[cfg(not(any(posix_only, target_os = "macos")))]
+#[test]
+fn a_job_keeps_its_status_after_ctrl_c_if_it_succeeds_or_no_script_has_called_it() {
+    if support::lacks("script") {
+        return;
+    }
+    for (line, status) in [("bash deploy\n", "next=0"), ("$RUN a sh job 4\n", "status=4.")] {
+        let mut terminal = Terminal::open("$RUN a sh job 0; echo next=$?");
+        terminal.press(line);
+        terminal.answer_job();
+        let screen = terminal.interrupt();
+        assert!(screen.contains(status), "{screen}");
+    }
+}
+
+#[test]
+fn a_sigint_from_timeout_or_for_redlock_alone_does_not_reach_the_script() {
+    if support::lacks("script") {
+        return;
+    }
+    for (job, status) in [
+        ("timeout -s INT 1 sleep 30", "next=124"),
+        ("sh -c 'trap \"exit 4\" INT; kill -INT $PPID; while :; do sleep 0.02; done'", "next=4"),
+    ] {
+        let mut terminal = Terminal::open(&format!("trap 'exit 130' INT; $RUN a {job}; echo next=$?"));
+        terminal.press("sh deploy\n");
+        terminal.await_text(status);
+    }
+}
+
+#[test]
+fn ctrl_z_stops_the_script_with_its_job() {
+    if support::lacks("script") {
+        return;
+    }
+    for step in ["$RUN a bash job", "$RUN a bash job | cat", "$RUN a $RUN b bash job"] {
+        let mut terminal = Terminal::open(&format!("{step}; echo next=$?"));
+        terminal.press("sh deploy\n");
+        terminal.answer_job();
+
+        terminal.press("\x1a");
+        terminal.await_text("Stopped");
+        terminal.press("fg\n");
+        terminal.finish_job();
+    }
+}
+
+#[test]
+fn a_script_in_the_background_stops_when_its_job_reads_the_terminal() {
+    if support::lacks("script") {
+        return;
+    }
+    let mut terminal = Terminal::open("$RUN a sh job; echo next=$?");
+    terminal.press("sh deploy &\n");
+    terminal.await_text("Stopped");
+
+    terminal.press("fg\n");
+    terminal.answer_job();
+    terminal.finish_job();
+}
