@@ -1,4 +1,4 @@
-//! What the name service says about a host.
+//! The results of name resolution: a host's addresses in the order in which to try them, or an error.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,11 +10,12 @@ use super::{reason, unreachable_fault};
 /// Maximum number of addresses tried for one name.
 pub(super) const ADDRESSES_MAX: usize = 16;
 
-/// Why a name has no addresses.
+/// Why a host name could not be resolved.
 #[derive(Debug, Clone)]
 pub(super) struct Unresolved {
     pub(super) fault: Fault,
-    /// The name service says that there are none, and not only that it does not know.
+    /// Whether the name service has answered that the host has no address. False if the lookup itself failed, for
+    /// example with a timeout.
     pub(super) is_certain: bool,
 }
 
@@ -31,9 +32,11 @@ pub(super) fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<Soc
             all.push(address);
         }
     }
+
     let first_is_v6 = all.first().is_some_and(SocketAddr::is_ipv6);
     let (first, second): (Vec<_>, Vec<_>) = all.into_iter().partition(|address| address.is_ipv6() == first_is_v6);
     let mut second = second.into_iter();
+
     let mut mixed: Vec<SocketAddr> = Vec::with_capacity(ADDRESSES_MAX);
     for address in first {
         mixed.push(address);

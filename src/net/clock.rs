@@ -7,11 +7,12 @@ use crate::core::time::Now;
 
 use super::sys;
 
-/// The wall clock counts as set back only if it falls back by more than this. Reading noise needs no allowance (see
-/// [`Reference::observe`]); this keeps tiny corrections from moving the reference.
+/// The wall clock counts as set back only if it falls back by more than this time, so that tiny corrections do not
+/// change the reference offset. [`Reference::observe`] deals with measurement noise separately.
 const BACKWARD_NS: i64 = 1_000_000;
 
-/// Smaller differences between two readings are not examined. They do not add up, because the reference stays.
+/// Forward steps of the wall clock up to this size are ignored as noise. They cannot add up unnoticed, because each
+/// reading is compared with the same reference offset.
 const NOISE_NS: i64 = 1_000;
 
 /// A clock that runs like `CLOCK_BOOTTIME` plus every forward step of `CLOCK_REALTIME` relative to it.
@@ -23,12 +24,12 @@ const NOISE_NS: i64 = 1_000;
 /// leases end early, which is safe. A backward step has no effect.
 #[derive(Debug)]
 pub struct LeaseClock {
-    /// See [`Reference`]. Nearly all readings find no step and only load these. A change stores `steps_ns` first, so that a
-    /// thread that sees the new reference also counts the step that led to it.
+    /// The two fields of [`Reference`], as atomics, so that reading the clock usually needs no mutex. An update stores
+    /// `steps_ns` first, so that a thread that sees the new `reference_ns` also counts the step that caused it.
     reference_ns: AtomicI64,
     steps_ns: AtomicU64,
-    /// Held by a thread that has found a step, while it reads again and changes both: a reading that is applied
-    /// after a later one would look like a backward step.
+    /// Serialises the updates of the two atomics. The clocks are read again under this mutex, because an older reading
+    /// that is applied after a newer one would look like a backward step.
     changing: Mutex<()>,
 }
 
@@ -36,7 +37,7 @@ pub struct LeaseClock {
 struct Reference {
     /// A lower bound of realtime − boottime: the largest value since the wall clock was last set back.
     reference_ns: i64,
-    /// The sum of all forward steps.
+    /// The sum of all forward steps of the wall clock.
     steps_ns: u64,
 }
 
@@ -49,34 +50,38 @@ struct Reading {
 }
 
 impl LeaseClock {
-    /// Creates a clock that counts steps from now on.
+    /// Creates a clock that counts the wall clock's forward steps from now on.
     #[must_use]
     pub fn new() -> LeaseClock {
         let Reference { reference_ns, steps_ns } = Reference::new(read());
         LeaseClock { reference_ns: reference_ns.into(), steps_ns: steps_ns.into(), changing: Mutex::new(()) }
     }
 
-    /// Reads both clocks of the core.
+    /// Reads the wait clock and the lease clock.
     pub fn now(&self) -> Now {
-        let (real_ns, boot_ns) = (sys::realtime_ns(), sys::boottime_ns());
+        let real_ns = sys::realtime_ns();
+        let boot_ns = sys::boottime_ns();
         let reference = self.reference();
-        // Without the saturation of `difference`, which matters only after the year 2262, and then in `follow_step`.
+        // Wrapping is cheaper than the saturating arithmetic of `difference`. The results differ only after the year
+        // 2262, and `follow_step` handles that case.
         let difference_ns = real_ns.wrapping_sub(boot_ns) as i64;
         if reference.is_confirmed_by(difference_ns) { reference.at(boot_ns) } else { self.follow_step() }
     }
 
-    /// The wall clock may have been set, or this thread was preempted between the two readings.
+    /// The slow path of [`LeaseClock::now`]: reads the clocks again, and records a step of the wall clock if there was
+    /// one. The offset between the clocks also seems to change if the thread is preempted between two readings.
     #[cold]
     fn follow_step(&self) -> Now {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut reference, reading) = (self.reference(), read());
+        let mut reference = self.reference();
+        let reading = read();
         reference.observe(reading);
         self.steps_ns.store(reference.steps_ns, Ordering::Release);
         self.reference_ns.store(reference.reference_ns, Ordering::Release);
         reference.at(reading.boot_after_ns)
     }
 
-    /// Converts lease time to `CLOCK_BOOTTIME`, using the steps known so far.
+    /// Converts lease time to `CLOCK_BOOTTIME`, using the wall clock's steps known so far.
     pub fn boottime_of_lease(&self, lease_ns: u64) -> u64 {
         lease_ns.saturating_sub(self.reference().steps_ns)
     }
@@ -102,17 +107,19 @@ impl Reference {
         Reference { reference_ns: difference(reading.real_ns, reading.boot_after_ns), steps_ns: 0 }
     }
 
-    /// Whether realtime − boottime is about the same as before.
+    /// Whether `difference_ns`, a new reading of realtime − boottime, is close to the reference offset.
     fn is_confirmed_by(self, difference_ns: i64) -> bool {
         let above_ns = difference_ns.wrapping_sub(self.reference_ns);
         (-BACKWARD_NS..=NOISE_NS).contains(&above_ns)
     }
 
-    /// Returns both clocks of the core at this boot time.
+    /// Returns the wait clock and the lease clock at this boot time.
     fn at(self, boot_ns: u64) -> Now {
         Now { mono_ns: boot_ns, lease_ns: boot_ns.saturating_add(self.steps_ns) }
     }
 
+    /// Compares a new reading with the reference offset, and records a step of the wall clock.
+    ///
     /// A thread may be preempted for milliseconds between two readings, so that realtime − boottime is known only as an
     /// interval. A forward step counts only as far as the whole interval is above the reference, and a backward step
     /// only if the whole interval is below it. Noise therefore never accumulates, however busy the machine is.
@@ -123,7 +130,8 @@ impl Reference {
             self.steps_ns = self.steps_ns.saturating_add(at_least.abs_diff(self.reference_ns));
             self.reference_ns = at_least;
         } else if at_most < self.reference_ns.saturating_sub(BACKWARD_NS) {
-            // Otherwise, a wall clock set back by an hour would hide a pause of less than an hour.
+            // Lower the reference offset. Otherwise a wall clock set back by an hour would hide a later pause of less
+            // than an hour.
             self.reference_ns = at_least;
         }
     }
@@ -142,7 +150,7 @@ mod tests {
     const S: u64 = 1_000 * MS;
     const EPOCH: u64 = 1_800_000_000 * S;
 
-    /// Boot time and the wall clock relative to it, without noise.
+    /// Returns a noise-free reading in which the wall clock is `offset_ns` ahead of boot time.
     fn at(boot_ns: u64, offset_ns: u64) -> Reading {
         Reading { boot_before_ns: boot_ns, real_ns: boot_ns + offset_ns, boot_after_ns: boot_ns }
     }
@@ -170,7 +178,8 @@ mod tests {
         let mut reference = Reference::new(at(S, EPOCH));
         for round in 0..1_000 {
             let boot_ns = S + round * 100 * MS;
-            let (early, late) = (boot_ns + 30 * MS, boot_ns + 60 * MS);
+            let early = boot_ns + 30 * MS;
+            let late = boot_ns + 60 * MS;
             let preempted_first = Reading { boot_before_ns: boot_ns, real_ns: late + EPOCH, boot_after_ns: late + 1 };
             let preempted_last = Reading { boot_before_ns: early - 1, real_ns: early + EPOCH, boot_after_ns: late };
             reference.observe(if round % 2 == 0 { preempted_first } else { preempted_last });

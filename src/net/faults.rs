@@ -1,4 +1,4 @@
-//! The texts of faults, which may quote a peer or the system.
+//! Builds faults from error messages of a peer or of the operating system.
 
 use std::io;
 use std::io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut};
@@ -27,17 +27,21 @@ pub(super) fn unreachable_fault(text: &str) -> Fault {
     fault(FaultKind::Unreachable, text)
 }
 
-/// The system's message without std's additions: `connection refused`.
+/// Returns the operating system's message for an error, such as `connection refused`, without the error number and
+/// other text that std adds.
 pub(super) fn reason(error: &io::Error) -> String {
-    // The messages of Windows are whole sentences, in the user's language.
+    // On Windows, use std's description of common errors, because the system's messages are whole sentences in the
+    // user's language.
     let text = match error.kind() {
         kind @ (ConnectionRefused | ConnectionReset | ConnectionAborted | TimedOut) if cfg!(windows) => {
             kind.to_string()
         }
         _ => error.to_string(),
     };
+
     let text = text.split(" (os error ").next().unwrap_or_default().trim_end_matches('.');
     let text = text.strip_prefix("failed to lookup address information: ").unwrap_or(text);
+
     let mut characters = text.chars();
     match characters.next() {
         Some(first) => first.to_lowercase().chain(characters).collect(),

@@ -4,7 +4,7 @@
 //! and has no deadline. [`LeaseClock`](clock::LeaseClock) provides the time for the core. [`sys`] makes every system
 //! call. From the core, this module uses only faults and [`Now`](crate::core::time::Now).
 //!
-//! In WebAssembly, `wasm/` passes system calls, files, names and TLS on to the host.
+//! In WebAssembly, `wasm/` passes system calls, file access, name resolution and TLS on to the host program.
 
 mod addresses;
 pub mod clock;
@@ -26,5 +26,5 @@ pub mod tls_options;
 
 use faults::{fault, reason, unreachable_fault};
 
-/// The number of a descriptor: `RawFd` where there is one.
+/// A file descriptor. On Unix, this is the same type as `RawFd`.
 pub type Fd = i32;

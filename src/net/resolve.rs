@@ -15,14 +15,15 @@ pub(super) use super::addresses::Unresolved;
 use super::addresses::{interleave, unresolvable};
 use super::sys::{self, EventFd, SignalsBlocked};
 
-/// An answer that arrives while nobody is waiting can be used by the next attempt within this time.
+/// How long the result of a lookup stays usable for the next connection attempt, if the attempt that started the lookup
+/// was abandoned.
 const FRESH_NS: u64 = 10_000_000_000;
 
-/// The queries of this process that may not have been answered yet. Locked only without waiting: a fork may have left it
-/// locked for ever.
+/// The name lookups of this process that may still be running. Use only `try_lock`, because a fork may have left the
+/// mutex locked forever.
 static IN_PROGRESS: Mutex<Vec<Weak<Resolution>>> = Mutex::new(Vec::new());
 
-/// The addresses of one endpoint: known from the start, or to be resolved.
+/// Finds the addresses of one endpoint, by parsing an IP address or by resolving a host name.
 #[derive(Debug)]
 pub(super) struct Resolver {
     host: String,
@@ -44,7 +45,7 @@ pub(super) struct Resolution {
 #[derive(Debug, Clone)]
 struct LookupResult {
     at_ns: u64,
-    /// Without the port.
+    /// The host's addresses, each with port 0, or why the lookup failed.
     addresses: Result<Vec<SocketAddr>, Unresolved>,
 }
 
@@ -69,6 +70,7 @@ impl Resolver {
         if let Some(literal) = self.literal {
             return Ok(Resolved::Now(vec![literal]));
         }
+
         let mut current = lock(&self.current);
         if let Some(resolution) = &*current {
             let joinable = match &*lock(&resolution.answer) {
@@ -79,6 +81,7 @@ impl Resolver {
                 return Ok(Resolved::Later(Arc::clone(resolution)));
             }
         }
+
         let resolution = match Resolution::in_progress(&self.host) {
             Some(shared) => shared,
             None => Resolution::start(&self.host).map_err(|error| unresolvable(&self.host, &error))?,
@@ -87,20 +90,27 @@ impl Resolver {
         Ok(Resolved::Later(resolution))
     }
 
-    /// Returns the answer once it has arrived. The next attempt starts a new query.
+    /// Returns the result of the name lookup, or `None` while it is running. After the result has been taken, the next
+    /// connection attempt starts a new lookup.
     pub(super) fn take_answer(&self, resolution: &Arc<Resolution>) -> Option<Result<Vec<SocketAddr>, Unresolved>> {
         let mut addresses = lock(&resolution.answer).as_ref().map(|answer| answer.addresses.clone())?;
+
         let mut current = lock(&self.current);
         if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, resolution)) {
             *current = None;
         }
-        addresses.iter_mut().flatten().for_each(|address| address.set_port(self.port));
+
+        if let Ok(addresses) = &mut addresses {
+            for address in addresses {
+                address.set_port(self.port);
+            }
+        }
         Some(addresses)
     }
 }
 
 impl Resolution {
-    /// The query for this name that another endpoint has started and that has no answer yet.
+    /// Returns a running lookup of `host` that another endpoint has started, if there is one.
     fn in_progress(host: &str) -> Option<Arc<Resolution>> {
         let all = IN_PROGRESS.try_lock().ok()?;
         all.iter().filter_map(Weak::upgrade).find(|resolution| {
@@ -116,19 +126,22 @@ impl Resolution {
             answer: Mutex::new(None),
             answered: EventFd::new()?,
         });
+
         let theirs = Arc::clone(&resolution);
         let _blocked = SignalsBlocked::new();
         thread::Builder::new().name("redlock-resolve".into()).spawn(move || {
             let addresses = match sys::addresses_of(&theirs.host) {
                 Ok(addresses) => Ok(interleave(addresses.into_iter())),
                 Err(error) => {
-                    let (fault, is_certain) = (unresolvable(&theirs.host, &error), sys::is_unknown_name(&error));
+                    let fault = unresolvable(&theirs.host, &error);
+                    let is_certain = sys::is_unknown_name(&error);
                     Err(Unresolved { fault, is_certain })
                 }
             };
             *lock(&theirs.answer) = Some(LookupResult { at_ns: sys::boottime_ns(), addresses });
             theirs.answered.signal();
         })?;
+
         if let Ok(mut all) = IN_PROGRESS.try_lock() {
             all.retain(|other| other.strong_count() > 0);
             all.push(Arc::downgrade(&resolution));
@@ -136,7 +149,8 @@ impl Resolution {
         Ok(resolution)
     }
 
-    /// Becomes readable with the answer and stays readable, because several attempts may wait for it.
+    /// A descriptor that becomes readable when the lookup ends. It stays readable, because several connection attempts
+    /// may be waiting for it.
     pub(super) fn fd(&self) -> super::Fd {
         self.answered.fd()
     }
@@ -146,10 +160,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A query that is never answered.
+/// Registers a lookup of `host` that never ends.
 #[cfg(test)]
 pub(super) fn hanging(host: &str) -> Arc<Resolution> {
-    let (host, fork_generation, answered) = (host.to_owned(), sys::fork_generation(), EventFd::new().unwrap());
+    let host = host.to_owned();
+    let fork_generation = sys::fork_generation();
+    let answered = EventFd::new().unwrap();
     let resolution = Arc::new(Resolution { host, fork_generation, answer: Mutex::new(None), answered });
     lock(&IN_PROGRESS).push(Arc::downgrade(&resolution));
     resolution
@@ -208,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_stale_or_failed_answer_is_not_joined() {
-        // Another query than that of the other tests, which would see what happens to it here.
+        // The upper-case name gives this test its own lookup, so that changing the result does not affect other tests.
         let resolver = Resolver::new("LOCALHOST", 6379);
         let first = started(&resolver);
         wait(&first);
@@ -241,9 +257,13 @@ mod tests {
         let tasks = std::fs::read_dir("/proc/self/task").unwrap();
         tasks.flatten().find_map(|task| {
             let status = std::fs::read_to_string(task.path().join("status")).ok()?;
-            status.starts_with("Name:\tredlock-resolve\n").then_some(())?;
+            if !status.starts_with("Name:\tredlock-resolve\n") {
+                return None;
+            }
             // For a thread that has just exited, the kernel reports no threads and an empty mask.
-            (!status.contains("\nThreads:\t0\n")).then_some(())?;
+            if status.contains("\nThreads:\t0\n") {
+                return None;
+            }
             let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:\t"))?;
             u64::from_str_radix(mask, 16).ok()
         })

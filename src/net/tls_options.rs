@@ -1,14 +1,16 @@
-//! The settings of TLS, whoever speaks it.
+//! The TLS settings, for both rustls and the TLS implementation of a WebAssembly host.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-/// Maximum size of certificates or a key in PEM format. A bundle of all public authorities has less than a fifth of this.
+/// Maximum size of certificates or a key in PEM format. A bundle of all public CA certificates is less than a fifth of
+/// this size.
 pub const PEM_BYTES_MAX: usize = 4 << 20;
 
-/// CA certificates and client certificate. Each of the three parts comes from a file or, if there is none, from a text.
+/// The CA certificates, the client's certificate and its key. Each comes from a file or, if no file is set, from PEM
+/// text.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TlsOptions {
     /// PEM file with the CA certificates to trust *instead of* the system's.
@@ -24,7 +26,8 @@ pub struct TlsOptions {
     pub insecure: bool,
 }
 
-/// The CA certificates, the client's certificate chain and its key, in this order. They are never shown, and are wiped.
+/// The CA certificates, the client's certificate chain and its key, in this order. The texts are hidden from debug
+/// output, and wiped from memory on drop.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct PemTexts(pub [Option<Zeroizing<String>>; 3]);
 
@@ -37,9 +40,9 @@ impl fmt::Debug for PemTexts {
 /// Where certificates or a key come from. It is displayed as the path, or as the name of the option.
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
-    /// A file.
+    /// The path of a PEM file.
     File(&'a Path),
-    /// The name of an option, and its value.
+    /// The name of an option, and the PEM text that it contains.
     Text(&'static str, &'a str),
 }
 
@@ -64,7 +67,7 @@ impl TlsOptions {
         })
     }
 
-    /// Returns the sources of the client's certificate and key, or which of them is missing.
+    /// Returns the sources of the client's certificate and key, or an error if only one of the two is set.
     pub fn identity(&self) -> Result<Option<(Source<'_>, Source<'_>)>, &'static str> {
         match self.sources() {
             [_, None, None] => Ok(None),

@@ -1,4 +1,4 @@
-//! Tests of the calls that exist twice: for Linux, and with POSIX alone.
+//! Tests of `Epoll` and `Futex`, which have one implementation for Linux and one for plain POSIX.
 
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::sync::Arc;
@@ -22,11 +22,13 @@ fn a_timer_fires_at_its_moment_at_once_for_the_past_and_never_when_disarmed() {
         set.arm(at_ns);
         set.settle();
     };
+
     let at_ns = boottime_ns() + 30 * MS;
     arm(Some(at_ns));
     assert!(!is_ready(set.fd(), 0));
     assert!(is_ready(set.fd(), LONG_NS));
     assert!(boottime_ns() >= at_ns);
+
     arm(None);
     assert!(!is_ready(set.fd(), 20 * MS));
     arm(Some(0));
@@ -35,11 +37,13 @@ fn a_timer_fires_at_its_moment_at_once_for_the_past_and_never_when_disarmed() {
 
 #[test]
 fn a_set_is_readable_while_a_member_is() {
-    let (set, event) = (Epoll::new().unwrap(), EventFd::new().unwrap());
+    let set = Epoll::new().unwrap();
+    let event = EventFd::new().unwrap();
     set.add(event.fd(), Interest::READ).unwrap();
     assert!(set.add(event.fd(), Interest::READ).is_err());
     set.settle();
     assert!(!is_ready(set.fd(), 0));
+
     event.signal();
     assert!(is_ready(set.fd(), LONG_NS) && is_ready(set.fd(), 0));
     for (interest, expected) in [(Interest::default(), false), (Interest::BOTH, true)] {
@@ -47,6 +51,7 @@ fn a_set_is_readable_while_a_member_is() {
         set.settle();
         assert_eq!(is_ready(set.fd(), 0), expected);
     }
+
     set.delete(event.fd()).unwrap();
     set.settle();
     assert!(!is_ready(set.fd(), 20 * MS));
@@ -56,7 +61,8 @@ fn a_set_is_readable_while_a_member_is() {
 #[cfg(target_os = "linux")]
 #[test]
 fn who_watches_a_set_for_changes_is_told_of_what_was_ready_before_the_interest_changed() {
-    let (set, event) = (Epoll::new().unwrap(), EventFd::new().unwrap());
+    let set = Epoll::new().unwrap();
+    let event = EventFd::new().unwrap();
     let mut watched = libc::epoll_event { events: (libc::EPOLLIN | libc::EPOLLET) as u32, u64: 0 };
     // SAFETY: no pointers, and `watched` is valid and only read.
     let outer = unsafe {
@@ -69,11 +75,13 @@ fn who_watches_a_set_for_changes_is_told_of_what_was_ready_before_the_interest_c
         // SAFETY: there is room for the one event that may be written.
         unsafe { libc::epoll_wait(outer.as_raw_fd(), &mut told, 1, wait_ms) }
     };
+
     set.add(event.fd(), Interest::WRITE).unwrap();
     set.settle();
     assert_eq!(changes(10_000), 1);
     event.signal();
     assert_eq!(changes(20), 0);
+
     set.modify(event.fd(), Interest::READ).unwrap();
     set.settle();
     assert_eq!(changes(10_000), 1);

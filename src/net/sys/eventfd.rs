@@ -1,4 +1,4 @@
-//! An event as a descriptor: an eventfd, or where that does not exist, a pair of connected sockets.
+//! A wake-up descriptor: an eventfd, or a socket pair on systems without eventfd.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
@@ -9,7 +9,7 @@ use super::{Descriptor, errno};
 #[derive(Debug)]
 pub struct EventFd {
     readable: Descriptor,
-    /// What is written here can be read there. An eventfd is one descriptor for both.
+    /// The write end of the socket pair. An eventfd needs no second descriptor.
     #[cfg(posix_only)]
     writable: Descriptor,
 }
@@ -87,7 +87,7 @@ mod tests {
         let event = EventFd::new().unwrap();
         let is_ready = || poll(&mut [PollFd::new(event.fd(), Interest::READ)], Some(0)).unwrap() == Polled::Ready(1);
         assert!(!is_ready() && !event.drain());
-        // More than a pair of sockets has room for.
+        // Send more signals than the buffer of a socket pair can hold.
         for _ in 0..100_000 {
             event.signal();
         }

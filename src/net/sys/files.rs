@@ -1,18 +1,18 @@
-//! What the system says about a file.
+//! File metadata, for detecting changed certificate files and pipes.
 
 use std::fs::Metadata;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 
-/// Changes when a file is written or replaced: its size, inode and time of change.
+/// A fingerprint that changes when a file is written or replaced: the file's size, inode and ctime.
 pub type Stamp = (u64, u64, i64, i64);
 
-/// The stamp of a file.
+/// Returns the fingerprint by which a change of the file is detected.
 #[must_use]
 pub fn stamp(file: &Metadata) -> Stamp {
     (file.len(), file.ino(), file.ctime(), file.ctime_nsec())
 }
 
-/// Whether the contents are gone once they have been read.
+/// Whether the file is a pipe, whose contents can be read only once.
 #[must_use]
 pub fn is_pipe(file: &Metadata) -> bool {
     file.file_type().is_fifo()

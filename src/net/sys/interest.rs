@@ -1,4 +1,4 @@
-//! Which events to wait for.
+//! The readiness events for which a descriptor is polled.
 
 /// The events to watch on a descriptor. Errors and hang-ups are always reported, as readable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

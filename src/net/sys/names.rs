@@ -1,4 +1,4 @@
-//! Asks the name service for the addresses of a host, in a way that also survives in a forked child on macOS.
+//! Resolves host names with `getaddrinfo`, in a way that does not crash in a forked child on macOS.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -12,19 +12,25 @@ pub fn addresses_of(host: &str) -> io::Result<Vec<SocketAddr>> {
     if is_fragile_child() { one_family_at_a_time(host) } else { Ok((host, 0).to_socket_addrs()?.collect()) }
 }
 
+/// Looks up the host's IPv4 addresses, or its IPv6 addresses if there are none.
+///
 /// If a query for both families finds only IPv4 addresses, macOS tries to synthesize NAT64 addresses with Network.framework,
 /// which crashes in a forked child (<https://github.com/resque/resque/issues/1939>). A query for IPv4 skips that step
 /// (`_gai_nat64_second_pass` in Libinfo), and so does one that finds IPv6 addresses or none.
 fn one_family_at_a_time(host: &str) -> io::Result<Vec<SocketAddr>> {
     let host = CString::new(host)?;
-    of_family(&host, libc::AF_INET)
-        .or_else(|error| if is_unknown_name(&error) { of_family(&host, libc::AF_INET6) } else { Err(error) })
+    match of_family(&host, libc::AF_INET) {
+        Err(error) if is_unknown_name(&error) => of_family(&host, libc::AF_INET6),
+        result => result,
+    }
 }
 
 fn of_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
     // SAFETY: the structure consists of numbers and pointers, for which zero is valid.
     let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
-    (hints.ai_family, hints.ai_socktype) = (family, libc::SOCK_STREAM);
+    hints.ai_family = family;
+    hints.ai_socktype = libc::SOCK_STREAM;
+
     let mut first = ptr::null_mut();
     // SAFETY: the name and the hints are valid, and `first` is writable.
     match unsafe { libc::getaddrinfo(host.as_ptr(), ptr::null(), &raw const hints, &raw mut first) } {
@@ -32,6 +38,7 @@ fn of_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
         libc::EAI_SYSTEM => return Err(io::Error::last_os_error()),
         code => return Err(io::Error::other(text_of(code))),
     }
+
     // SAFETY: the entries come from `getaddrinfo`, and are freed once, after their last use.
     unsafe {
         let entries = std::iter::successors(first.as_ref(), |entry| entry.ai_next.as_ref());
@@ -46,12 +53,12 @@ fn of_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
 unsafe fn address_in(entry: &libc::addrinfo) -> Option<SocketAddr> {
     match entry.ai_family {
         libc::AF_INET => {
-            // SAFETY: an address of this family has this type.
+            // SAFETY: an `AF_INET` entry points to a `sockaddr_in`.
             let address = unsafe { entry.ai_addr.cast::<libc::sockaddr_in>().read_unaligned() };
             Some((Ipv4Addr::from(address.sin_addr.s_addr.to_ne_bytes()), 0).into())
         }
         libc::AF_INET6 => {
-            // SAFETY: an address of this family has this type.
+            // SAFETY: an `AF_INET6` entry points to a `sockaddr_in6`.
             let address = unsafe { entry.ai_addr.cast::<libc::sockaddr_in6>().read_unaligned() };
             Some(SocketAddrV6::new(Ipv6Addr::from(address.sin6_addr.s6_addr), 0, 0, address.sin6_scope_id).into())
         }
@@ -59,8 +66,8 @@ unsafe fn address_in(entry: &libc::addrinfo) -> Option<SocketAddr> {
     }
 }
 
-/// Whether a failed `getaddrinfo` means that the name does not exist or has no address, and not only that the name
-/// service does not answer. The standard library passes on nothing but the text.
+/// Whether a failed `getaddrinfo` means that the name does not exist or has no address, as opposed to a failure of the
+/// name service. The error's text is compared, because the standard library does not expose the error code.
 #[must_use]
 pub fn is_unknown_name(error: &io::Error) -> bool {
     let text = error.to_string();
@@ -68,7 +75,7 @@ pub fn is_unknown_name(error: &io::Error) -> bool {
 }
 
 fn text_of(code: libc::c_int) -> String {
-    // SAFETY: returns a static string for every number.
+    // SAFETY: `gai_strerror` returns a static string for every error code.
     unsafe { CStr::from_ptr(libc::gai_strerror(code)) }.to_string_lossy().into_owned()
 }
 
@@ -79,7 +86,7 @@ mod tests {
     #[test]
     fn a_name_that_does_not_exist_is_told_from_a_name_service_that_fails() {
         let failure = |code| {
-            // SAFETY: returns a static string for every number.
+            // SAFETY: `gai_strerror` returns a static string for every error code.
             let reason = unsafe { CStr::from_ptr(libc::gai_strerror(code)) };
             io::Error::other(format!("failed to lookup address information: {}", reason.to_string_lossy()))
         };

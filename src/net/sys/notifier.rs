@@ -10,8 +10,8 @@ use crate::net::Fd;
 
 const NONE: Fd = -1;
 
-/// Wakes the thread that waits for an eventfd, and remembers that it did. The notifier outlives the descriptor and writes
-/// to it only between [`Notifier::register`] and [`Notifier::unregister`].
+/// Wakes the thread that waits for an eventfd, and sets a flag that the woken thread can check. The notifier outlives
+/// the descriptor and writes to it only between [`Notifier::register`] and [`Notifier::unregister`].
 #[derive(Debug)]
 pub struct Notifier {
     fd: AtomicI32,
@@ -34,27 +34,29 @@ impl Default for Notifier {
 }
 
 impl Notifier {
-    /// From now on, a notification makes this descriptor readable.
+    /// From now on, a notification makes `event` readable.
     pub fn register(&self, event: &EventFd) {
         self.process.store(fork_generation(), Ordering::SeqCst);
         self.fd.store(event.signalling_fd(), Ordering::SeqCst);
     }
 
-    /// Waits until no call of `notify` uses the descriptor. Call this before closing it.
+    /// Detaches the descriptor, and waits until no call of `notify` uses it. Call this before closing the descriptor.
     pub fn unregister(&self) {
         self.fd.store(NONE, Ordering::SeqCst);
-        // A thread that was killed in `notify` never finishes it.
+        // At process exit, Windows may have killed a thread inside `notify`, so the wait below would never end.
         #[cfg(windows)]
         if super::are_other_threads_killed() {
             return;
         }
         while self.notifying.load(Ordering::SeqCst) > 0 {
-            // A yield lets no thread of a lower real-time priority run (sched_yield(2)).
+            // Sleep instead of yielding, because a yield lets no thread of a lower real-time priority run
+            // (sched_yield(2)).
             std::thread::sleep(Duration::from_micros(50));
         }
     }
 
-    /// Async-signal-safe: uses only atomic operations and one write(2), and preserves errno.
+    /// Sets the flag and signals the registered descriptor. Async-signal-safe: uses only atomic operations and one
+    /// write(2), and preserves errno.
     pub fn notify(&self) {
         self.was_notified.store(true, Ordering::SeqCst);
         self.notifying.fetch_add(1, Ordering::SeqCst);
@@ -84,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_notification_is_seen_once_and_needs_no_descriptor() {
-        let (notifier, event) = (Notifier::default(), EventFd::new().unwrap());
+        let notifier = Notifier::default();
+        let event = EventFd::new().unwrap();
         notifier.notify();
         assert!(notifier.take() && !notifier.take());
         notifier.register(&event);

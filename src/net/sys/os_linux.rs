@@ -1,4 +1,4 @@
-//! What has other names or is made differently on other systems: Linux.
+//! The Linux versions of the constants and socket calls that differ between operating systems.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -11,16 +11,16 @@ use super::{Descriptor, size_of_socklen};
 /// The clock that includes suspended time.
 pub(super) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
 
-/// `netdb.h`, of glibc and musl.
+/// The `getaddrinfo` error for a host without addresses, from `netdb.h` of glibc and musl.
 pub(super) const EAI_NODATA: libc::c_int = -5;
 
-/// Do not wait.
+/// The flags for `recv`: do not block.
 pub(super) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 
-/// Do not wait, and raise no SIGPIPE.
+/// The flags for `send`: do not block, and raise no SIGPIPE.
 pub(super) const SEND_FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
 
-/// The options of TCP connections: level, name, value.
+/// The `setsockopt` arguments for TCP connections: level, name, value.
 pub(super) const OPTIONS: [(libc::c_int, libc::c_int, libc::c_int); 6] = [
     (libc::IPPROTO_TCP, libc::TCP_NODELAY, 1),
     (libc::IPPROTO_TCP, libc::TCP_KEEPIDLE, KEEPALIVE_IDLE_S),
@@ -30,7 +30,7 @@ pub(super) const OPTIONS: [(libc::c_int, libc::c_int, libc::c_int); 6] = [
     (libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1),
 ];
 
-/// Opens a stream socket for this peer that never blocks.
+/// Opens a non-blocking stream socket in the address family of `peer`.
 pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     let kind = libc::SOCK_STREAM | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
     // SAFETY: no pointers; the descriptor is new and has no other owner.
@@ -46,17 +46,17 @@ pub(super) fn reset(fd: RawFd) {
 
 /// The thread's errno.
 pub(super) fn errno() -> *mut libc::c_int {
-    // SAFETY: no arguments.
+    // SAFETY: the call has no arguments and cannot fail.
     unsafe { libc::__errno_location() }
 }
 
-/// On Linux, every call that this library makes works in a forked child.
+/// Always false: on Linux, every call that this library makes works in a forked child.
 #[must_use]
 pub fn is_fragile_child() -> bool {
     false
 }
 
-/// Whether the caller is the thread to which the kernel prefers to give signals for the process.
+/// Whether the caller is the main thread, to which the kernel prefers to deliver the process's signals.
 pub(super) fn is_main_thread() -> bool {
     // SAFETY: neither call has arguments or can fail. glibc has gettid() only since 2.30.
     unsafe { libc::syscall(libc::SYS_gettid) == libc::syscall(libc::SYS_getpid) }

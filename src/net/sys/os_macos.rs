@@ -1,4 +1,4 @@
-//! What has other names or is made differently on other systems: macOS.
+//! The macOS versions of the constants and socket calls that differ between operating systems.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
@@ -15,16 +15,16 @@ pub(super) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC_RAW;
 
 pub(super) const EAI_NODATA: libc::c_int = libc::EAI_NODATA;
 
-/// Do not wait.
+/// The flags for `recv`: do not block.
 pub(super) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 
-/// Do not wait. `SO_NOSIGPIPE` prevents the signal.
+/// The flags for `send`: do not block. The socket option `SO_NOSIGPIPE` prevents SIGPIPE.
 pub(super) const SEND_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 
 /// `netinet/tcp.h`: retransmissions end the connection after this many seconds.
 const TCP_RXT_CONNDROPTIME: libc::c_int = 0x80;
 
-/// The options of TCP connections: level, name, value.
+/// The `setsockopt` arguments for TCP connections: level, name, value.
 pub(super) const OPTIONS: [(libc::c_int, libc::c_int, libc::c_int); 6] = [
     (libc::IPPROTO_TCP, libc::TCP_NODELAY, 1),
     (libc::IPPROTO_TCP, libc::TCP_KEEPALIVE, KEEPALIVE_IDLE_S),
@@ -34,12 +34,13 @@ pub(super) const OPTIONS: [(libc::c_int, libc::c_int, libc::c_int); 6] = [
     (libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1),
 ];
 
-/// Opens a stream socket for this peer that never blocks and raises no SIGPIPE. It is close-on-exec only after a second call:
-/// a program that another thread starts in between inherits it.
+/// Opens a non-blocking stream socket in the address family of `peer`, which raises no SIGPIPE. macOS cannot set
+/// close-on-exec atomically, so a program that another thread starts at that moment inherits the socket.
 pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     // SAFETY: no pointers; the descriptor is new and has no other owner.
     let socket = unsafe { Descriptor::new(libc::socket(peer.domain().into(), libc::SOCK_STREAM, 0))? };
-    let (fd, on) = (socket.as_raw_fd(), 1);
+    let fd = socket.as_raw_fd();
+    let on = 1;
     let value: *const libc::c_int = &on;
     // SAFETY: the option's value is an int, valid and only read. The other calls have no pointers.
     unsafe {
@@ -51,7 +52,7 @@ pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     Ok(socket)
 }
 
-/// Resets a TCP connection: disconnectx(2) does so after a linger time of 0.
+/// Resets a TCP connection, by setting a linger time of 0 and calling disconnectx(2).
 pub(super) fn reset(fd: RawFd) {
     let at_once = libc::linger { l_onoff: 1, l_linger: 0 };
     let value = ptr::from_ref(&at_once).cast();
@@ -64,7 +65,7 @@ pub(super) fn reset(fd: RawFd) {
 
 /// The thread's errno.
 pub(super) fn errno() -> *mut libc::c_int {
-    // SAFETY: no arguments.
+    // SAFETY: the call has no arguments and cannot fail.
     unsafe { libc::__error() }
 }
 
@@ -83,8 +84,8 @@ pub fn is_fragile_child() -> bool {
     if written == SIZE { info.pbi_flags & PROC_FLAG_EXEC == 0 } else { super::fork::fork_generation() > 0 }
 }
 
-/// Whether the caller is the thread to which the kernel prefers to give signals for the process.
+/// Whether the caller is the main thread, to which the kernel prefers to deliver the process's signals.
 pub(super) fn is_main_thread() -> bool {
-    // SAFETY: no arguments.
+    // SAFETY: the call has no arguments and cannot fail.
     unsafe { libc::pthread_main_np() == 1 }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::fork_generation;
 use super::os::is_main_thread;
 
-/// The header states this number.
+/// The maximum number of threads that sleep on a descriptor of their own. `redlock.h` documents this number.
 const SLEEPERS_MAX: u32 = 64;
 
 /// The number of sleepers in the lower half, and their fork generation in the upper half. A forked child has none of its
@@ -28,15 +28,16 @@ impl Quota {
         let generation = fork_generation();
         let add = |sleepers| {
             let count = count(sleepers, generation);
-            admits(count).then_some(u64::from(generation) << 32 | u64::from(count + 1))
+            if admits(count) { Some(u64::from(generation) << 32 | u64::from(count + 1)) } else { None }
         };
-        SLEEPERS.fetch_update(Relaxed, Relaxed, add).ok().map(|_| Quota { generation })
+        SLEEPERS.fetch_update(Relaxed, Relaxed, add).ok()?;
+        Some(Quota { generation })
     }
 }
 
 impl Drop for Quota {
     fn drop(&mut self) {
-        // A signal handler may have forked during the sleep.
+        // A signal handler may have forked during the sleep, and the child's count does not include this thread.
         if self.generation == fork_generation() {
             SLEEPERS.fetch_sub(1, Relaxed);
         }
@@ -47,8 +48,9 @@ fn count(sleepers: u64, generation: u32) -> u32 {
     if sleepers >> 32 == u64::from(generation) { sleepers as u32 } else { 0 }
 }
 
-/// The main thread is always admitted. Without a descriptor it would sleep with signals blocked, so the kernel would give
-/// a signal for the process, such as Ctrl-C, to another thread, and the main thread would go on waiting.
+/// Whether the calling thread may have a descriptor while `count` others have one. The main thread always may. Without
+/// a descriptor it would sleep with signals blocked, so the kernel would give a signal for the process, such as Ctrl-C,
+/// to another thread, and the main thread would go on waiting.
 fn admits(count: u32) -> bool {
     count < SLEEPERS_MAX || is_main_thread()
 }
@@ -62,10 +64,12 @@ mod tests {
         let sleepers = || count(SLEEPERS.load(Relaxed), fork_generation());
         let mut inherited: Vec<Quota> = (0..SLEEPERS_MAX).filter_map(|_| Quota::take()).collect();
         assert!(!inherited.is_empty());
+
         // SAFETY: the child only uses atomics and calls _exit.
         let child = unsafe { libc::fork() };
         if child == 0 {
-            let (at_first, own) = (sleepers(), Quota::take());
+            let at_first = sleepers();
+            let own = Quota::take();
             inherited.clear();
             let with_own = sleepers();
             drop(own);
@@ -74,6 +78,7 @@ mod tests {
             // SAFETY: ends the child at once, without running any code of the test harness.
             unsafe { libc::_exit(i32::from(!is_right)) };
         }
+
         let mut status = -1;
         // SAFETY: waits for the child created above.
         assert_eq!(unsafe { libc::waitpid(child, &mut status, 0) }, child);

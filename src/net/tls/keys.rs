@@ -1,6 +1,6 @@
-//! Server keys that the certificate library does not know. It can check the signatures of RSA-PSS keys once it is told
-//! that they are RSA keys. If the provider lacks ECDSA P-521, it is offered only to learn that the server uses it:
-//! otherwise the server would refuse the connection without a reason.
+//! Handles types of server keys that webpki does not support. The signatures of RSA-PSS keys are verified with the
+//! algorithms for ordinary RSA keys. If the provider lacks ECDSA P-521, that scheme is still offered, so that the error
+//! can name it. Otherwise the server would refuse the connection without a reason.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, S
 use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, SignatureScheme};
 use webpki::EndEntityCert;
 
-/// `rsa_pss_pss_sha256` and so on (RFC 8446 §4.2.3), which are the same signatures as `rsa_pss_rsae_*`.
+/// Pairs each scheme `rsa_pss_pss_*` (RFC 8446 §4.2.3) with the scheme `rsa_pss_rsae_*` that has the same signatures.
 const RSA_PSS_KEYS: [(SignatureScheme, SignatureScheme); 3] = [
     (SignatureScheme::Unknown(0x0809), SignatureScheme::RSA_PSS_SHA256),
     (SignatureScheme::Unknown(0x080a), SignatureScheme::RSA_PSS_SHA384),
@@ -20,7 +20,7 @@ const RSA_PSS_KEYS: [(SignatureScheme, SignatureScheme); 3] = [
 
 const P521: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
-/// The signatures to offer, in the order of preference: those of the provider, then the additional ones.
+/// The signature schemes to offer, in order of preference: the provider's schemes, then RSA-PSS keys and P-521.
 pub(super) fn schemes(known: &WebPkiSupportedAlgorithms) -> Vec<SignatureScheme> {
     let pss = RSA_PSS_KEYS.iter().filter(|(_, usual)| algorithm(known, *usual).is_some()).map(|(scheme, _)| *scheme);
     let p521 = algorithm(known, P521).is_none().then_some(P521);
@@ -34,7 +34,8 @@ fn algorithm(
     known.mapping.iter().find(|(scheme, _)| *scheme == wanted)?.1.first().copied()
 }
 
-/// Checks one of the additional signatures. `None`: the certificate library knows it.
+/// Verifies a handshake signature whose scheme the provider lacks. Returns `None` for other schemes, which the caller
+/// passes to webpki.
 pub(super) fn verify(
     known: &WebPkiSupportedAlgorithms,
     message: &[u8],
@@ -44,10 +45,12 @@ pub(super) fn verify(
     if signature.scheme == P521 && algorithm(known, P521).is_none() {
         return Some(Err(refused("ECDSA P-521")));
     }
+
     let (_, usual) = RSA_PSS_KEYS.iter().find(|(scheme, _)| *scheme == signature.scheme)?;
     let algorithm = &PssKey(algorithm(known, *usual)?);
     let checked = EndEntityCert::try_from(certificate)
         .and_then(|certificate| certificate.verify_signature(algorithm, message, signature.signature()));
+
     Some(match checked {
         Ok(()) => Ok(HandshakeSignatureValid::assertion()),
         Err(webpki::Error::InvalidSignatureForPublicKey) => Err(CertificateError::BadSignature.into()),

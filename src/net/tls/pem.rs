@@ -18,7 +18,7 @@ pub(super) fn chain(source: Source<'_>) -> Result<Vec<CertificateDer<'static>>, 
     certificates(source, |_| true)
 }
 
-/// Returns the certificates that may vouch for servers.
+/// Returns the CA certificates that are trusted to sign server certificates.
 pub(super) fn authorities(source: Source<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
     certificates(source, permits_servers)
 }
@@ -28,7 +28,8 @@ pub(super) fn private_key(source: Source<'_>) -> Result<PrivateKeyDer<'static>, 
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| unusable("private key", source, &error))
 }
 
-/// `is_wanted` judges the trust settings that OpenSSL appends to a `TRUSTED CERTIFICATE`.
+/// Parses the certificates in `source`. `is_wanted` filters them by the trust settings that OpenSSL appends to a
+/// `TRUSTED CERTIFICATE`.
 fn certificates(source: Source<'_>, is_wanted: fn(&[u8]) -> bool) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = read("certificate", source)?;
     let mut found = Vec::new();
@@ -42,8 +43,9 @@ fn certificates(source: Source<'_>, is_wanted: fn(&[u8]) -> bool) -> Result<Vec<
     if found.is_empty() { Err(unusable("certificate", source, &pem::Error::NoItemsFound)) } else { Ok(found) }
 }
 
-/// Trust settings are a sequence that starts with the permitted uses and the rejected uses, both optional. System bundles list
-/// distrusted authorities in this way.
+/// Whether OpenSSL's trust settings allow a CA to sign server certificates. The settings are a DER sequence that starts
+/// with the permitted uses and the rejected uses, both optional. System bundles list distrusted authorities in this
+/// way.
 fn permits_servers(settings: &[u8]) -> bool {
     let Some((_, mut fields, _)) = element(settings) else { return settings.is_empty() };
     while let Some((tag, uses, rest)) = element(fields) {
@@ -67,11 +69,12 @@ fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
         }
         _ => return None,
     };
+
     let (contents, rest) = rest.split_at_checked(length)?;
     Some((tag, contents, rest))
 }
 
-/// Returns the text in the strict form that the parser requires.
+/// Reads PEM text from `source`, and normalises it to the strict form that the parser requires.
 fn read(what: &str, source: Source<'_>) -> Result<Zeroizing<Vec<u8>>, String> {
     let bytes = match source {
         Source::Text(_, text) => Zeroizing::new(text.as_bytes().to_vec()),
@@ -79,9 +82,11 @@ fn read(what: &str, source: Source<'_>) -> Result<Zeroizing<Vec<u8>>, String> {
             read_all(path, PEM_BYTES_MAX).map_err(|error| format!("cannot read {what} {source}: {}", reason(&error)))?
         }
     };
-    // PEM is ASCII. Without the other bytes, byte order marks are gone, and UTF-16 from PowerShell has become ASCII too.
+
+    // PEM is ASCII. Removing NUL and non-ASCII bytes drops byte order marks, and converts PowerShell's UTF-16 to ASCII.
     let mut ascii = bytes;
     ascii.retain(|byte| (1..0x80).contains(byte));
+
     let mut text = Zeroizing::new(Vec::with_capacity(ascii.len() + 1));
     for line in ascii.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii) {
         text.extend_from_slice(match line {
@@ -96,7 +101,8 @@ fn read(what: &str, source: Source<'_>) -> Result<Zeroizing<Vec<u8>>, String> {
 
 /// Reads a whole file of at most `max` bytes, which may contain a secret.
 pub(super) fn read_all(path: &Path, max: usize) -> io::Result<Zeroizing<Vec<u8>>> {
-    // A buffer that grows would leave copies behind. Pipes have no size, and keys are smaller than this.
+    // Allocate once, because a reallocation would leave copies of the secret in memory. A pipe reports no size, so
+    // reserve at least 16 KiB, which is enough for a private key.
     let expected = usize::try_from(fs::metadata(path)?.len()).unwrap_or(max).max(16 * 1024).min(max);
     let mut bytes = Zeroizing::new(Vec::with_capacity(expected + 1));
     if file::read(path, &mut bytes, max + 1)? > max {
@@ -105,7 +111,7 @@ pub(super) fn read_all(path: &Path, max: usize) -> io::Result<Zeroizing<Vec<u8>>
     Ok(bytes)
 }
 
-/// Names the source and the expected contents. It never quotes the contents, which may be a key.
+/// Builds the error message for unusable PEM text. The message never quotes the text, which may be a private key.
 fn unusable(what: &str, source: Source<'_>, error: &pem::Error) -> String {
     let why = match error {
         pem::Error::NoItemsFound => format!("no {what} in it (PEM without encryption is expected)"),

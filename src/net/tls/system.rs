@@ -10,12 +10,15 @@ use super::pem;
 use crate::net::sys;
 use crate::net::tls_options::PEM_BYTES_MAX;
 
-/// The bundle of public authorities that ships with macOS. It lacks those that were added to a keychain.
+/// The bundle of public CA certificates that ships with macOS. It lacks the certificates that were added to a keychain.
 const MACOS_BUNDLE: &str = "/etc/ssl/cert.pem";
 
 pub(super) fn roots() -> Result<RootCertStore, String> {
     let named_file = env::var_os("SSL_CERT_FILE");
-    named_file.as_deref().map(Path::new).map_or(Ok(()), check_size)?;
+    if let Some(path) = &named_file {
+        check_size(Path::new(path))?;
+    }
+
     let is_named = named_file.is_some() || env::var_os("SSL_CERT_DIR").is_some_and(|list| !list.is_empty());
     // Reading the keychain calls Security.framework, which crashes in a forked child (<https://github.com/sorah/mairu/issues/14>).
     let found = if sys::is_fragile_child() && !is_named {
@@ -23,6 +26,7 @@ pub(super) fn roots() -> Result<RootCertStore, String> {
     } else {
         rustls_native_certs::load_native_certs()
     };
+
     let mut roots = RootCertStore::empty();
     // Systems contain a few old CA certificates that are not needed and that rustls cannot parse.
     roots.add_parsable_certificates(found.certs);
@@ -33,7 +37,8 @@ pub(super) fn roots() -> Result<RootCertStore, String> {
     }
 }
 
-/// The crate that loads the file has no limit of its own. A pipe is left to it, because it can be read only once.
+/// Refuses an oversized `SSL_CERT_FILE`, because rustls-native-certs has no size limit. A pipe is not checked, because
+/// it can be read only once.
 fn check_size(path: &Path) -> Result<(), String> {
     if path.metadata().is_ok_and(|found| !sys::files::is_pipe(&found))
         && let Err(error) = pem::read_all(path, PEM_BYTES_MAX)

@@ -21,11 +21,11 @@ pub(super) struct Trusting {
     named: Vec<Named>,
 }
 
-/// A certificate of the CA file, byte for byte.
+/// A certificate from the CA file, kept unparsed for comparison with the server's certificate.
 #[derive(Debug)]
 struct Named {
     certificate: CertificateDer<'static>,
-    /// Its subject in DER, without the outermost tag.
+    /// The certificate's subject in DER, without the outermost tag.
     subject: Vec<u8>,
 }
 
@@ -39,6 +39,7 @@ impl Trusting {
         let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
             .build()
             .map_err(|error| format!("no trusted certificate: {}", explain::spoken(&error)))?;
+
         let named = named.into_iter().zip(subjects);
         Ok(Trusting {
             authorities,
@@ -111,7 +112,7 @@ impl ServerCertVerifier for Trusting {
     }
 }
 
-/// Trusts like another verifier, but a certificate may also be for one of several names.
+/// Wraps a certificate verifier, and also accepts a certificate that is valid for one of `names`.
 #[derive(Debug)]
 pub(super) struct AnyName {
     verifier: Arc<dyn ServerCertVerifier>,
@@ -167,7 +168,7 @@ impl ServerCertVerifier for AnyName {
     }
 }
 
-/// webpki checks names last, so all other checks have passed.
+/// Whether a certificate was rejected for its host name. webpki checks names last, so all other checks have passed.
 fn is_wrong_name(why: &CertificateError) -> bool {
     matches!(why, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })
 }
@@ -178,6 +179,7 @@ fn common_name(mut subject: &[u8]) -> Option<String> {
     const SEQUENCE: u8 = 0x30;
     const OBJECT_IDENTIFIER: u8 = 0x06;
     const ID_AT_COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
+
     let mut found = None;
     while !subject.is_empty() {
         let mut set = element(&mut subject).filter(|(tag, _)| *tag == SET)?.1;
@@ -203,6 +205,7 @@ fn element<'a>(der: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         0x82 => rest.split_first_chunk().map(|(length, rest)| (usize::from(u16::from_be_bytes(*length)), rest))?,
         _ => return None,
     };
+
     let (contents, rest) = rest.split_at_checked(length)?;
     *der = rest;
     Some((tag, contents))

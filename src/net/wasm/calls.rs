@@ -1,4 +1,4 @@
-//! The imports that take pointers, each with a safe interface.
+//! Safe wrappers for the functions of the WebAssembly host that take pointers.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -12,18 +12,18 @@ use crate::net::tls_options::Source;
 
 /// Fills `bytes` with random bytes from the host.
 pub fn random(bytes: &mut [u8]) {
-    // SAFETY: the host writes these bytes.
+    // SAFETY: the host writes only within `bytes`.
     unsafe { host::random(bytes.as_mut_ptr(), bytes.len()) }
 }
 
 /// Appends the first `max` bytes of a file.
 pub fn read_file(path: &Path, into: &mut Vec<u8>, max: usize) -> io::Result<usize> {
     let path = path.as_os_str().as_encoded_bytes();
-    // SAFETY: the host reads the path, and writes as many bytes as it says.
+    // SAFETY: the host reads the path, and returns the number of bytes that it has written, at most `max`.
     unsafe { append(into, max, |to| host::read_file(path.as_ptr(), path.len(), to, max)) }
 }
 
-/// Whether it exists and is no pipe or device.
+/// Whether `path` is an existing regular file, and not a pipe or a device.
 #[must_use]
 pub fn is_file(path: &Path) -> bool {
     let path = path.as_os_str().as_encoded_bytes();
@@ -31,7 +31,8 @@ pub fn is_file(path: &Path) -> bool {
     unsafe { host::is_file(path.as_ptr(), path.len()) == 1 }
 }
 
-/// Reads the CA certificates, the certificate and the key. Returns the host's number for their contents.
+/// Reads the CA certificates, the certificate and the key. Returns the host's identifier for the resulting TLS
+/// configuration.
 pub fn load_tls(sources: [Option<Source<'_>>; 3], is_insecure: bool) -> io::Result<i32> {
     let parts = sources.map(|source| match source {
         None => (&[][..], &[][..]),
@@ -41,6 +42,7 @@ pub fn load_tls(sources: [Option<Source<'_>>; 3], is_insecure: bool) -> io::Resu
     if parts.iter().any(|(_, part)| part.contains(&0) || part.first() == Some(&host::PEM_TEXT)) {
         return Err(io::Error::new(ErrorKind::InvalidData, "TLS: a path or a PEM text contains a control character"));
     }
+
     let [ca, certificate, key] = parts;
     let paths = zeroize::Zeroizing::new([ca.0, ca.1, &[0], certificate.0, certificate.1, &[0], key.0, key.1].concat());
     // SAFETY: the host reads the paths.
@@ -48,7 +50,7 @@ pub fn load_tls(sources: [Option<Source<'_>>; 3], is_insecure: bool) -> io::Resu
     checked(result).map(|_| result)
 }
 
-/// Whether the host says that another attempt would fail too.
+/// Whether the WebAssembly host has reported the error as permanent, so that a retry would fail too.
 #[must_use]
 pub fn is_permanent(error: &io::Error) -> bool {
     error.kind() == ErrorKind::InvalidData
@@ -62,14 +64,14 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// Begins to resolve a name. Its addresses are received as lines.
+    /// Begins to resolve a name. Reading from the returned socket yields the addresses, one per line.
     #[must_use]
     pub fn resolve(name: &str) -> Socket {
         // SAFETY: the host reads the name.
         Socket { fd: unsafe { host::resolve(name.as_ptr(), name.len()) }, resets: false.into() }
     }
 
-    /// Begins to connect.
+    /// Begins to connect to a TCP peer.
     pub fn connect_tcp(address: &SocketAddr) -> io::Result<Socket> {
         match address.port() {
             0 => Err(ErrorKind::ConnectionRefused.into()),
@@ -77,7 +79,7 @@ impl Socket {
         }
     }
 
-    /// Begins to connect.
+    /// Begins to connect to a unix socket.
     pub fn connect_unix(path: &Path) -> io::Result<Socket> {
         Ok(Socket::connect(path.as_os_str().as_encoded_bytes(), 0))
     }
@@ -87,13 +89,14 @@ impl Socket {
         Socket { fd: unsafe { host::connect(address.as_ptr(), address.len(), port.into()) }, resets: false.into() }
     }
 
-    /// Begins the TLS handshake with a server that has one of these names, which are lines.
+    /// Begins the TLS handshake. The server's certificate must be valid for one of `names`, which has one name per
+    /// line.
     pub fn secure(&self, configuration: i32, names: &str) {
         // SAFETY: the host reads the names.
         unsafe { host::secure(self.fd, configuration, names.as_ptr(), names.len()) }
     }
 
-    /// Whether the connection is made, and its TLS handshake done if one has begun.
+    /// Whether the connection is established, and its TLS handshake done if one has begun.
     pub fn is_connected(&self) -> io::Result<bool> {
         match host::progress(self.fd) {
             host::AGAIN => Ok(false),
@@ -109,25 +112,25 @@ impl Socket {
 
     /// Appends at most `max` bytes and returns their number; 0: the stream has ended.
     pub fn receive_append(&self, into: &mut Vec<u8>, max: usize) -> io::Result<usize> {
-        // SAFETY: the host writes as many bytes as it says.
+        // SAFETY: the host returns the number of bytes that it has written, at most `max`.
         unsafe { append(into, max, |to| host::receive(self.fd, to, max)) }
     }
 
-    /// Returns how many of the bytes the host has taken.
+    /// Passes `bytes` to the host for sending, and returns how many the host has accepted.
     pub fn send(&self, bytes: &[u8]) -> io::Result<usize> {
         // SAFETY: the host reads the bytes.
         checked(unsafe { host::send(self.fd, bytes.as_ptr(), bytes.len()) })
     }
 
-    /// Dropping the socket will reset the connection.
+    /// Marks the connection to be reset when the socket is dropped.
     pub fn disconnect(&self) {
         self.resets.store(true, Ordering::Relaxed);
     }
 
-    /// Dropping the socket does this.
+    /// Does nothing, because the host delivers the remaining bytes when the socket is dropped.
     pub fn finish_writing(&self) {}
 
-    /// The host's number.
+    /// The descriptor that the host has assigned to the socket.
     #[must_use]
     pub fn fd(&self) -> Fd {
         self.fd
@@ -141,11 +144,11 @@ impl Drop for Socket {
 }
 
 /// # Safety
-/// `write` writes at most `max` bytes to its argument, and returns their number or a negative one.
+/// `write` writes at most `max` bytes to its argument, and returns their number or a negative error code.
 unsafe fn append(into: &mut Vec<u8>, max: usize, write: impl FnOnce(*mut u8) -> i32) -> io::Result<usize> {
     into.reserve(max);
     let count = checked(write(into.spare_capacity_mut().as_mut_ptr().cast()))?.min(max);
-    // SAFETY: they are within the capacity, and written.
+    // SAFETY: `write` has initialised `count` bytes within the reserved capacity.
     unsafe { into.set_len(into.len() + count) };
     Ok(count)
 }
@@ -161,7 +164,7 @@ fn checked(result: i32) -> io::Result<usize> {
 
 fn reason() -> String {
     let mut text = vec![0; FAULT_TEXT_MAX];
-    // SAFETY: the host writes within the text.
+    // SAFETY: the host writes at most `text.len()` bytes.
     let length = unsafe { host::reason(text.as_mut_ptr(), text.len()) };
     text.truncate(usize::try_from(length).unwrap_or(0));
     String::from_utf8_lossy(&text).into_owned()

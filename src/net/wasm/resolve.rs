@@ -1,4 +1,5 @@
-//! Lets the host resolve names. A query outlives an attempt that is abandoned, and the next attempt uses its late answer.
+//! Resolves host names through the WebAssembly host. If a connection attempt is abandoned, its lookup continues, and
+//! the next attempt uses the result.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -11,15 +12,15 @@ use crate::net::read::READ_MAX_BYTES;
 pub(super) use crate::net::sys::Socket as Resolution;
 use crate::net::sys::{boottime_ns, is_permanent};
 
-/// For how long further attempts use a query.
+/// For how long after its start a name lookup is reused by later connection attempts.
 const FRESH_NS: u64 = 30_000_000_000;
 
-/// The addresses of one endpoint: known from the start, or to be resolved.
+/// Finds the addresses of one endpoint, by parsing an IP address or by resolving a host name.
 #[derive(Debug)]
 pub(super) struct Resolver {
     host: String,
     port: u16,
-    /// The query whose answer nobody has taken, and when it began.
+    /// The name lookup whose result has not been taken yet, and the time at which it began.
     current: Mutex<Option<(Arc<Resolution>, u64)>>,
 }
 
@@ -43,14 +44,17 @@ impl Resolver {
         if let Some(literal) = self.address(&self.host) {
             return Ok(Resolved::Now(vec![literal]));
         }
-        let (mut current, now_ns) = (self.current(), boottime_ns());
-        // Only one attempt can receive the answer.
+
+        let mut current = self.current();
+        let now_ns = boottime_ns();
+        // Discard a lookup that is too old or that another attempt is using, because its result can be read only once.
         current.take_if(|(query, since_ns)| Arc::strong_count(query) > 1 || now_ns >= *since_ns + FRESH_NS);
         let (query, _) = current.get_or_insert_with(|| (Arc::new(Resolution::resolve(&self.host)), now_ns));
         Ok(Resolved::Later(Arc::clone(query)))
     }
 
-    /// Returns the answer once it has arrived. The next attempt starts a new query.
+    /// Returns the result of the name lookup, or `None` while it is running. After the result has been taken, the next
+    /// connection attempt starts a new lookup.
     pub(super) fn take_answer(&self, resolution: &Arc<Resolution>) -> Option<Result<Vec<SocketAddr>, Unresolved>> {
         let mut lines = Vec::new();
         let answer = match resolution.receive_append(&mut lines, READ_MAX_BYTES) {

@@ -13,7 +13,7 @@ pub use host::{boottime_ns, process_id, realtime_ns};
 pub use interest::Interest;
 pub use waiting::*;
 
-/// Whether all that had arrived at this time can be read now.
+/// Asks the host to read the sockets. Returns whether all data that had arrived by `now_ns` can be received now.
 #[must_use]
 pub fn catch_up(now_ns: u64) -> bool {
     host::catch_up(now_ns) == 1

@@ -1,4 +1,4 @@
-//! TLS that the host speaks.
+//! TLS in WebAssembly, where the host program does the handshake and the encryption.
 
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -14,7 +14,7 @@ pub use crate::net::tls_options::TlsOptions;
 #[derive(Debug)]
 pub struct TlsContext {
     options: TlsOptions,
-    /// The host's number for what the files contained; 0: they have not been read.
+    /// The host's identifier for the loaded TLS configuration; 0: the certificate files have not been read.
     loaded: AtomicI32,
 }
 
@@ -40,18 +40,21 @@ impl TlsContext {
     fn load(&self) -> Result<i32, Fault> {
         let refusal = |text: &str| fault(FaultKind::Permanent, &format!("TLS: {text}"));
         self.options.identity().map_err(refusal)?;
+
         let [ca, certificate, key] = self.options.sources();
-        let sources = [ca.filter(|_| !self.options.insecure), certificate, key];
-        // For the host, that would mean the system's CA certificates.
+        let ca = if self.options.insecure { None } else { ca };
+        let sources = [ca, certificate, key];
+        // The host would treat an empty path as unset, and trust the system's CA certificates.
         if sources.iter().any(|source| matches!(source, Some(Source::File(path)) if path.as_os_str().is_empty())) {
             return Err(refusal("the path of a file is empty"));
         }
+
         let loaded = sys::load_tls(sources, self.options.insecure).map_err(fault_of)?;
         self.loaded.store(loaded, Ordering::Relaxed);
         Ok(loaded)
     }
 
-    /// Opening a pipe again would block.
+    /// Whether all certificate and key files are regular files. Opening a pipe again would block.
     fn can_be_read_again(&self) -> bool {
         let TlsOptions { ca_file, cert_file, key_file, .. } = &self.options;
         [ca_file, cert_file, key_file].into_iter().flatten().all(|path| sys::is_file(path))
@@ -61,7 +64,7 @@ impl TlsContext {
 /// The TLS state of one connection.
 pub(super) struct TlsSession {
     configuration: i32,
-    /// The names that the server may prove, until the handshake has begun.
+    /// The host names that the server's certificate may have, one per line. `None` once the handshake has begun.
     names: Option<String>,
     has_heard: bool,
 }
@@ -85,7 +88,7 @@ impl TlsSession {
         context.can_be_read_again() && context.load().is_ok_and(|loaded| loaded != self.configuration)
     }
 
-    /// The host only says whether there were any.
+    /// Returns 1 if the peer has sent any bytes, and otherwise 0. The host does not report their number.
     pub(super) fn heard_bytes(&self) -> u64 {
         self.has_heard.into()
     }
@@ -106,7 +109,7 @@ impl TlsSession {
         }
     }
 
-    /// The host sends what it has taken.
+    /// Does nothing, because the host sends all bytes that it has accepted.
     pub(super) fn flush(&mut self, _socket: &Socket) -> Result<(), Fault> {
         Ok(())
     }

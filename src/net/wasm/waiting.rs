@@ -1,5 +1,6 @@
-//! What the engine waits with. The module has one thread, no signals and no forks, and the host waits for it: every sleep is
-//! interrupted at once, and nobody needs to be woken.
+//! Placeholders for the polling and wake-up primitives in WebAssembly. The module has one thread, no signals and no
+//! forks, and the host does all waiting. So every sleep returns at once as interrupted, and no thread needs to be
+//! woken.
 #![expect(missing_docs, reason = "`net/sys/` describes these items")]
 
 use std::io;
@@ -9,7 +10,7 @@ use super::host;
 use super::interest::Interest;
 use crate::net::Fd;
 
-/// No descriptor of the host. It is never ready.
+/// A placeholder descriptor that the host never assigns, and that is never ready.
 const NONE: Fd = 0;
 
 #[derive(Debug, Clone, Copy)]
@@ -40,7 +41,11 @@ pub enum Polled {
 }
 
 pub fn poll_now(fds: &mut [PollFd]) -> io::Result<Polled> {
-    fds.iter_mut().filter(|entry| entry.fd != NONE).for_each(|entry| entry.ready = host::ready(entry.fd));
+    for entry in fds.iter_mut() {
+        if entry.fd != NONE {
+            entry.ready = host::ready(entry.fd);
+        }
+    }
     Ok(Polled::Ready(fds.iter().filter(|entry| entry.is_readable() || entry.is_writable()).count()))
 }
 

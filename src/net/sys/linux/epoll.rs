@@ -1,4 +1,4 @@
-//! A set of descriptors that is itself a descriptor: epoll, with a timerfd in it.
+//! An epoll set that contains a timerfd, so that an event loop needs to watch only one descriptor.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
@@ -6,10 +6,11 @@ use std::ptr;
 
 use super::super::{Descriptor, Interest, checked, timespec};
 
-/// A set of descriptors and a timer that is itself a descriptor, readable (level-triggered) while one of them is ready.
+/// An epoll set with a timer. The set's descriptor is readable (level-triggered) while a member is ready or the timer
+/// has expired.
 ///
-/// A set has open files, not descriptor numbers. Remove a descriptor from the set before closing it. Otherwise a
-/// duplicate in a forked child keeps the file in the set, and it cannot be removed any more (epoll(7)).
+/// An epoll set tracks open files, not descriptor numbers. Remove a descriptor from the set before closing it.
+/// Otherwise a duplicate in a forked child keeps the file in the set, and it cannot be removed any more (epoll(7)).
 #[derive(Debug)]
 pub struct Epoll {
     set: Descriptor,
@@ -36,8 +37,8 @@ impl Epoll {
 
     /// Changes the interest of `fd`, which is already in the set.
     ///
-    /// Removes and adds it. After `EPOLL_CTL_MOD` a program that watches the set with `EPOLLET` would not be told of
-    /// what is ready already, such as a reply that arrived before the change.
+    /// The descriptor is removed and added again. After `EPOLL_CTL_MOD`, a program that watches the set with `EPOLLET`
+    /// would miss events that are already pending, such as a reply that arrived before the change.
     pub fn modify(&self, fd: RawFd, interest: Interest) -> io::Result<()> {
         self.delete(fd)?;
         self.add(fd, interest)
@@ -48,12 +49,12 @@ impl Epoll {
         self.control(libc::EPOLL_CTL_DEL, fd, Interest::default())
     }
 
-    /// The set is ready when [`boottime_ns`](super::super::boottime_ns) reaches `at_ns`, or at once if that time has
-    /// passed; `None`: never.
+    /// Sets the timer. The set becomes readable when [`boottime_ns`](super::super::boottime_ns) reaches `at_ns`, or at
+    /// once if that time has passed; `None`: never.
     pub fn arm(&self, at_ns: Option<u64>) {
         let spec = libc::itimerspec {
             it_interval: timespec(0),
-            // Zero would disarm the timer; one nanosecond after boot has passed just as well.
+            // Zero would disarm the timer, so use one nanosecond after boot, which is in the past too.
             it_value: timespec(at_ns.map_or(0, |at_ns| at_ns.max(1))),
         };
         // SAFETY: `spec` is valid and only read, and the old value is not requested. The call cannot fail with a valid
@@ -63,10 +64,11 @@ impl Epoll {
         debug_assert_eq!(result, 0);
     }
 
-    /// The kernel always knows what is ready.
+    /// Does nothing, because the kernel keeps the readiness of an epoll set up to date. Only the POSIX emulation needs
+    /// this call.
     pub fn settle(&self) {}
 
-    /// The descriptor of the set.
+    /// The descriptor of the epoll set.
     #[must_use]
     pub fn fd(&self) -> RawFd {
         self.set.as_raw_fd()
@@ -80,6 +82,7 @@ impl Epoll {
         if interest.write {
             events |= libc::EPOLLOUT;
         }
+
         let mut event = libc::epoll_event { events: events as u32, u64: 0 };
         // SAFETY: `event` is valid and only read; an invalid descriptor returns an error.
         checked(unsafe { libc::epoll_ctl(self.fd(), operation, fd, &mut event) })?;

@@ -1,4 +1,4 @@
-//! Sleeping on an integer in memory: futex.
+//! A futex, on which a thread sleeps until an integer in memory changes.
 //!
 //! std's `Condvar` and `park` are not suitable: after a signal handler has run, they continue to wait without reporting
 //! it. Ruby's `Timeout` and Python's Ctrl-C would then hang until the lock is free.
@@ -14,13 +14,13 @@ use super::super::{FutexWait, timespec};
 pub struct Futex(AtomicU32);
 
 impl Futex {
-    /// Returns the value.
+    /// Returns the value of the futex word.
     #[must_use]
     pub fn load(&self, order: Ordering) -> u32 {
         self.0.load(order)
     }
 
-    /// Changes the value. Does not wake the sleeping thread.
+    /// Changes the value of the futex word. Does not wake the sleeping thread.
     pub fn store(&self, value: u32, order: Ordering) {
         self.0.store(value, order);
     }
@@ -48,6 +48,7 @@ impl Futex {
         if result == 0 {
             return FutexWait::Woken;
         }
+
         match io::Error::last_os_error().raw_os_error() {
             Some(libc::ETIMEDOUT) => FutexWait::TimedOut,
             Some(libc::EINTR) => FutexWait::Interrupted,

@@ -7,7 +7,7 @@
 pub fn niceness() -> i32 {
     // SAFETY: 0 is the current thread.
     match unsafe { libc::sched_getscheduler(0) } {
-        // SAFETY: as above. Linux has a nice value for each thread.
+        // SAFETY: 0 is the current thread. Linux has a nice value for each thread.
         libc::SCHED_OTHER | libc::SCHED_BATCH => unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) },
         libc::SCHED_IDLE => 20,
         _ => -21,

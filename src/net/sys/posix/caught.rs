@@ -1,4 +1,5 @@
-//! Signals as a descriptor, on systems without signalfd(2). Only the command uses this: the library installs no handlers.
+//! Emulates signalfd(2) with a signal handler and a wake-up descriptor. Only the CLI uses this module, because the
+//! library installs no signal handlers.
 
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
@@ -8,9 +9,9 @@ use once_cell::sync::OnceCell;
 
 use super::super::{EventFd, checked};
 
-/// Bit n: signal n has arrived and was not taken yet.
+/// The pending signals as a bit mask: bit n is set if signal n has arrived and has not been taken yet.
 static ARRIVED: AtomicU32 = AtomicU32::new(0);
-/// Never closed, because a handler may run at any time.
+/// The descriptor that the signal handler makes readable. It is never closed, because the handler may run at any time.
 static EVENT: OnceCell<EventFd> = OnceCell::new();
 
 /// The descriptor that becomes readable when a caught signal arrives. Wait for it only after [`take`] has returned `None`.
@@ -18,7 +19,7 @@ pub fn fd() -> io::Result<RawFd> {
     EVENT.get_or_try_init(EventFd::new).map(EventFd::fd)
 }
 
-/// Catches a signal below 32 from now on.
+/// Installs the handler for `signal`, whose number must be below 32.
 pub fn catch(signal: libc::c_int) -> io::Result<()> {
     if !(1..32).contains(&signal) {
         return Err(io::ErrorKind::InvalidInput.into());
@@ -36,9 +37,10 @@ pub fn release(signal: libc::c_int) -> io::Result<()> {
 pub fn take() -> Option<libc::c_int> {
     EVENT.get()?.drain();
     let lowest = ARRIVED.load(SeqCst).trailing_zeros();
-    // With no signal, the shift overflows.
+    // If no signal is pending, `lowest` is 32 and the shift returns `None`.
     let bit = 1_u32.checked_shl(lowest)?;
-    (ARRIVED.fetch_and(!bit, SeqCst) & bit != 0).then_some(lowest.cast_signed())
+    let arrived = ARRIVED.fetch_and(!bit, SeqCst);
+    if arrived & bit != 0 { Some(lowest.cast_signed()) } else { None }
 }
 
 extern "C" fn note(signal: libc::c_int) {
@@ -49,7 +51,8 @@ extern "C" fn note(signal: libc::c_int) {
 }
 
 fn set_action(signal: libc::c_int, handler: libc::sighandler_t) -> io::Result<()> {
-    // SAFETY: zeros are an action without flags and mask. The only handler, `note`, uses atomics and write(2).
+    // SAFETY: a zeroed `sigaction` is valid, with no flags and an empty mask. The only handler, `note`, uses atomics
+    // and write(2).
     unsafe {
         let mut action: libc::sigaction = mem::zeroed();
         action.sa_sigaction = handler;

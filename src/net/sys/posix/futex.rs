@@ -1,4 +1,4 @@
-//! Sleeping on an integer in memory, with a condition variable.
+//! Emulates a futex with a condition variable.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::super::FutexWait;
 
-/// An integer on which a single thread can sleep. It goes on sleeping after a signal.
+/// An integer on which a single thread can sleep. Unlike with a real futex, a signal does not interrupt the sleep.
 #[derive(Debug, Default)]
 pub struct Futex {
     word: AtomicU32,
@@ -15,13 +15,13 @@ pub struct Futex {
 }
 
 impl Futex {
-    /// Returns the value.
+    /// Returns the value of the futex word.
     #[must_use]
     pub fn load(&self, order: Ordering) -> u32 {
         self.word.load(order)
     }
 
-    /// Changes the value. Does not wake the sleeping thread.
+    /// Changes the value of the futex word. Does not wake the sleeping thread.
     pub fn store(&self, value: u32, order: Ordering) {
         self.word.store(value, order);
     }
@@ -39,7 +39,8 @@ impl Futex {
 
     /// Wakes the sleeping thread.
     pub fn wake(&self) {
-        // A thread that has seen the old value has fallen asleep when this returns.
+        // Taking the mutex ensures that a thread that has seen the old value is already waiting on the condition
+        // variable.
         drop(self.lock());
         self.woken.notify_one();
     }

@@ -1,4 +1,4 @@
-//! POSIX and the standard library in place of what only Linux has. The tests run with this on Linux, too.
+//! Emulates Linux-only system calls with POSIX and the standard library. The tests also run this emulation on Linux.
 
 pub mod caught;
 mod futex;

@@ -1,20 +1,21 @@
-//! `ppoll` on systems without it: `pselect` sleeps, and `poll` says what is ready.
+//! Emulates `ppoll`: sleeps in `pselect`, and then calls `poll` to find the ready descriptors.
 
 use std::{io, ptr, slice};
 
 use super::super::timespec;
 
-/// Descriptors below this need no allocation.
+/// If all descriptors are below this number, the bit sets for `pselect` fit on the stack.
 const FEW: usize = 1024;
 
-/// A signal may be handled by another thread just before this one would. Then this thread waits for no longer than this.
+/// The timeout of the sleep in which a pending signal is handled. It expires if another thread handles the signal
+/// first.
 const SIGNAL_NS: u64 = 1_000_000;
 
-/// macOS accepts no longer timeout: three years.
+/// The longest timeout that `pselect` accepts on macOS, about three years.
 const LONGEST_S: libc::time_t = 100_000_000;
 
 unsafe extern "C" {
-    /// The variant of macOS that has no limit for descriptors, like that of Linux.
+    /// On macOS, this links to the variant of `pselect` that accepts descriptors above `FD_SETSIZE`.
     #[cfg_attr(target_os = "macos", link_name = "pselect$DARWIN_EXTSN")]
     fn pselect(
         count: libc::c_int,
@@ -27,35 +28,38 @@ unsafe extern "C" {
 }
 
 /// Like ppoll(2) of Linux. A hang-up is noticed only on descriptors that are watched for reading or writing. Returns 0 early if
-/// what was ready is not any more.
+/// the descriptor that ended the sleep is no longer ready.
 ///
 /// # Safety
-/// As for ppoll(2): `fds` refers to `count` descriptors, and the others are null or valid.
+/// As for ppoll(2): `fds` refers to `count` descriptors, and `timeout` and `mask` are null or valid.
 pub(in super::super) unsafe fn ppoll(
     fds: *mut libc::pollfd,
     count: libc::nfds_t,
     timeout: *const libc::timespec,
     mask: *const libc::sigset_t,
 ) -> libc::c_int {
-    // SAFETY: as the caller guarantees. Without descriptors the pointer may be null.
+    // SAFETY: the caller guarantees that the pointers are valid. `fds` may be null if `count` is 0.
     let (watched, timeout_of, mask_of) = unsafe {
         let watched = if count == 0 { &[][..] } else { slice::from_raw_parts(fds, count as usize) };
         (watched, timeout.as_ref(), mask.as_ref())
     };
-    // SAFETY: as the caller guarantees.
+
+    // SAFETY: the caller guarantees that `fds` points to `count` entries.
     let ready = || match unsafe { libc::poll(fds, count, 0) } {
-        // No signal was handled: macOS does so only in a sleep, and no system if a descriptor was ready, which another thread
-        // may have read since.
+        // A signal is still pending, so sleep briefly to handle it. macOS handles signals only if `pselect` really
+        // sleeps. No system handles them if a descriptor was ready, and another thread may have drained that descriptor
+        // since.
         0 if mask_of.is_some_and(is_any_pending) => sleep(&[], &timespec(SIGNAL_NS), mask),
         count => count,
     };
+
     if timeout_of.is_some_and(|timeout| timeout.tv_sec == 0 && timeout.tv_nsec == 0) {
         return ready();
     }
     let shorter = timeout_of.map(|timeout| libc::timespec { tv_sec: timeout.tv_sec.min(LONGEST_S), ..*timeout });
     match sleep(watched, shorter.as_ref().map_or(ptr::null(), ptr::from_ref), mask) {
         1.. => ready(),
-        // `poll` says which descriptor is not open.
+        // A descriptor is not open. Unlike `pselect`, `poll` reports which one.
         -1 if io::Error::last_os_error().raw_os_error() == Some(libc::EBADF) => ready(),
         ended => ended,
     }
@@ -64,7 +68,8 @@ pub(in super::super) unsafe fn ppoll(
 /// Sleeps until a descriptor may be ready. `timeout` and `mask` are null or valid.
 fn sleep(watched: &[libc::pollfd], timeout: *const libc::timespec, mask: *const libc::sigset_t) -> libc::c_int {
     let end = watched.iter().filter_map(|fd| usize::try_from(fd.fd).ok()).max().map_or(0, |highest| highest + 1);
-    let (mut few, mut many) = ([[0u64; FEW / 64]; 2], Vec::new());
+    let mut few = [[0u64; FEW / 64]; 2];
+    let mut many = Vec::new();
     let (readable, writable) = if end <= FEW {
         let [readable, writable] = &mut few;
         (&mut readable[..], &mut writable[..])
@@ -72,8 +77,9 @@ fn sleep(watched: &[libc::pollfd], timeout: *const libc::timespec, mask: *const 
         many.resize(2 * end.div_ceil(64), 0);
         many.split_at_mut(end.div_ceil(64))
     };
+
     for fd in watched {
-        // The bits are in the order of the words of macOS, too: both systems are little-endian.
+        // The `fd_set` of macOS has 32-bit words, which have the same layout as 64-bit words on little-endian machines.
         let Ok(at) = usize::try_from(fd.fd) else { continue };
         if fd.events & libc::POLLIN != 0 {
             readable[at / 64] |= 1 << (at % 64);
@@ -82,12 +88,14 @@ fn sleep(watched: &[libc::pollfd], timeout: *const libc::timespec, mask: *const 
             writable[at / 64] |= 1 << (at % 64);
         }
     }
-    let (readable, writable) = (readable.as_mut_ptr(), writable.as_mut_ptr());
-    // SAFETY: both sets have room for `end` descriptors. The others are null or valid, and only read.
+
+    let readable = readable.as_mut_ptr();
+    let writable = writable.as_mut_ptr();
+    // SAFETY: both sets have room for `end` descriptors. `timeout` and `mask` are null or valid, and only read.
     unsafe { pselect(end as libc::c_int, readable, writable, ptr::null_mut(), timeout, mask) }
 }
 
-/// Whether a signal waits that this mask lets in.
+/// Whether a signal is pending that `mask` does not block.
 fn is_any_pending(mask: &libc::sigset_t) -> bool {
     let mut pending = *mask;
     // SAFETY: both sets are valid, and a signal that does not exist is in none.

@@ -1,6 +1,6 @@
 //! Reads the scheduling priority of a thread.
 
-/// The priority of the current thread. POSIX knows only that of the process, so that no thread is slower than another.
+/// Always 0. POSIX has one nice value for the whole process, so no thread has a lower priority than another.
 #[must_use]
 pub fn niceness() -> i32 {
     0

@@ -1,4 +1,4 @@
-//! Sockets that this process has made.
+//! An owned Windows socket, with a number that the rest of the library uses as a descriptor.
 
 use std::os::windows::io::{AsRawSocket as _, AsSocket, BorrowedSocket};
 use std::sync::Once;
@@ -24,7 +24,7 @@ impl Descriptor {
         stay_loaded();
         let socket = Socket::new(domain, kind, None)?;
         socket.set_nonblocking(true)?;
-        // A kernel handle always fits. Only a third-party Winsock provider could return something else.
+        // A kernel handle always fits into an `i32`. Only a third-party Winsock provider could return something else.
         let too_large = |_| io::Error::other("the number of the socket has more than 31 bits");
         Ok(Descriptor { number: socket.as_raw_socket().try_into().map_err(too_large)?, socket })
     }
@@ -33,7 +33,7 @@ impl Descriptor {
         self.number
     }
 
-    /// Sets an option, if the system has it.
+    /// Sets a socket option. An error, such as an unsupported option, is ignored.
     pub(super) fn set_option(&self, level: i32, option: i32, value: i32) {
         set_option(self.number, level, option, &value);
     }
@@ -45,13 +45,14 @@ impl AsSocket for Descriptor {
     }
 }
 
-/// Sets an option whose value has the type `T`.
+/// Sets a socket option whose value has the type `T`.
 pub(super) fn set_option<T>(fd: Fd, level: i32, option: i32, value: &T) {
     // SAFETY: the value has the given size, and is only read.
     unsafe { setsockopt(fd as SOCKET, level, option, ptr::from_ref(value).cast(), size_of::<T>() as i32) };
 }
 
-/// Disables unloading, because threads of the library may outlive a `FreeLibrary`. Each of them needs a socket first.
+/// Pins the DLL in memory, because the library's threads may outlive a `FreeLibrary`. Pinning when a socket is created
+/// is early enough, because every such thread needs a socket before it starts.
 fn stay_loaded() {
     static PINNED: Once = Once::new();
     PINNED.call_once(|| {

@@ -1,5 +1,5 @@
-//! An event as a descriptor: a datagram socket on the loopback interface. It is connected to itself, so that it receives
-//! from nobody else.
+//! A wake-up descriptor for Windows: a UDP socket on the loopback interface. The socket is connected to itself, so that
+//! it receives no datagrams from other senders.
 
 use std::io::{self, Read as _};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,9 +11,9 @@ use windows_sys::Win32::Networking::WinSock::{SOCKET, send};
 use super::{Descriptor, Interest, NS_PER_S, PollFd, Polled, poll};
 use crate::net::Fd;
 
-/// The datagram of [`EventFd::signal`].
+/// The byte that [`EventFd::signal`] sends.
 const SIGNAL: u8 = 1;
-/// The datagram of [`signal_from_handler`].
+/// The byte that [`signal_from_handler`] sends.
 const NOTIFICATION: u8 = 2;
 /// A datagram that has not arrived after this time counts as lost.
 const DELIVERY_MAX_NS: u64 = NS_PER_S;
@@ -33,7 +33,7 @@ impl EventFd {
         descriptor.socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
         descriptor.socket.connect(&descriptor.socket.local_addr()?)?;
         let event = EventFd { descriptor, is_signalled: Mutex::new(false) };
-        // Until the socket was connected, anybody could send to it.
+        // Discard any datagrams that other senders sent before the socket was connected.
         event.drain();
         Ok(event)
     }
@@ -49,7 +49,7 @@ impl EventFd {
     /// Makes the descriptor unreadable. Returns whether it was signalled.
     ///
     /// Windows may deliver a datagram after `send` has returned. A signal that arrived after this call would keep an event
-    /// loop busy, so this waits for it.
+    /// loop busy, so this method waits for the datagram.
     pub fn drain(&self) -> bool {
         let Some(mut is_signalled) = self.lock() else { return false };
         let mut was_signalled = *is_signalled;
@@ -87,7 +87,8 @@ impl EventFd {
         matches!(poll(&mut [PollFd::new(self.fd(), Interest::READ)], Some(DELIVERY_MAX_NS)), Ok(Polled::Ready(1)))
     }
 
-    /// `None` if the process is exiting, and Windows has killed the thread that held the mutex.
+    /// Locks the flag `is_signalled`. Returns `None` if the process is exiting, and Windows has killed the thread that
+    /// held the mutex.
     fn lock(&self) -> Option<MutexGuard<'_, bool>> {
         if super::are_other_threads_killed() {
             return self.is_signalled.try_lock().ok();
@@ -96,7 +97,8 @@ impl EventFd {
     }
 }
 
-/// Signals an event without a lock. [`EventFd::drain`] does not wait for this datagram, so it may cause a spurious wake-up.
+/// Signals an event without taking its mutex. [`EventFd::drain`] does not wait for this datagram, so it may cause a
+/// spurious wake-up.
 pub(super) fn signal_from_handler(fd: Fd) {
     // SAFETY: reads one byte. The call fails only if there is no room, and then the event is signalled anyway.
     unsafe { send(fd as SOCKET, &NOTIFICATION, 1, 0) };

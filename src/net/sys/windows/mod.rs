@@ -59,8 +59,9 @@ const NS_PER_S: u64 = 1_000_000_000;
 /// (<https://learn.microsoft.com/windows/win32/sysinfo/acquiring-high-resolution-time-stamps>).
 #[must_use]
 pub fn boottime_ns() -> u64 {
-    let (mut ticks, mut per_second) = (0, 0);
-    // SAFETY: there is room for the results. Neither call can fail.
+    let mut ticks = 0;
+    let mut per_second = 0;
+    // SAFETY: both pointers refer to writable integers. Neither call can fail.
     unsafe {
         QueryPerformanceCounter(&mut ticks);
         QueryPerformanceFrequency(&mut per_second);
@@ -74,7 +75,7 @@ pub fn realtime_ns() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos().try_into().unwrap_or(u64::MAX))
 }
 
-/// Whether the caller runs on this thread.
+/// Whether `thread` is the calling thread.
 #[must_use]
 pub fn is_this_thread(thread: &JoinHandle<()>) -> bool {
     // SAFETY: the handle of the thread is open.
@@ -102,19 +103,20 @@ pub fn addresses_of(host: &str) -> io::Result<Vec<SocketAddr>> {
     Ok((host, 0).to_socket_addrs()?.collect())
 }
 
-/// Whether the name does not exist or has no address, and not only that the name service does not answer.
+/// Whether a failed lookup means that the name does not exist or has no address, as opposed to a failure of the name
+/// service.
 #[must_use]
 pub fn is_unknown_name(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(WSAHOST_NOT_FOUND | WSANO_DATA))
 }
 
-/// Always 0, because no process is forked.
+/// Always 0, because Windows has no `fork`.
 #[must_use]
 pub fn fork_generation() -> u32 {
     0
 }
 
-/// Never, because no process is forked.
+/// Always false, because Windows has no `fork`.
 #[must_use]
 pub fn is_fragile_child() -> bool {
     false

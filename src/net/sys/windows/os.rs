@@ -1,4 +1,4 @@
-//! What has other names or is made differently on other systems: Windows.
+//! The Windows versions of the constants and socket calls that differ between operating systems.
 
 use std::{io, ptr};
 
@@ -9,13 +9,13 @@ use super::descriptor::{Descriptor, set_option};
 use super::socket::{KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES, USER_TIMEOUT_S};
 use crate::net::Fd;
 
-/// The socket never blocks.
+/// `recv` needs no flags, because the socket is non-blocking.
 pub(super) const RECEIVE_FLAGS: i32 = 0;
 
-/// The socket never blocks, and there is no SIGPIPE.
+/// `send` needs no flags, because the socket is non-blocking and Windows has no SIGPIPE.
 pub(super) const SEND_FLAGS: i32 = 0;
 
-/// The options of TCP connections: level, name, value.
+/// The `setsockopt` arguments for TCP connections: level, name, value.
 pub(super) const OPTIONS: [(i32, i32, i32); 6] = [
     (winsock::IPPROTO_TCP, winsock::TCP_NODELAY, 1),
     (winsock::IPPROTO_TCP, winsock::TCP_KEEPIDLE, KEEPALIVE_IDLE_S),
@@ -25,7 +25,7 @@ pub(super) const OPTIONS: [(i32, i32, i32); 6] = [
     (winsock::SOL_SOCKET, winsock::SO_KEEPALIVE, 1),
 ];
 
-/// Opens a stream socket for this peer that never blocks.
+/// Opens a non-blocking stream socket in the address family of `peer`.
 pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     let descriptor = Descriptor::new(peer.domain(), Type::STREAM)?;
     if peer.as_socket().is_some_and(|peer| peer.ip().is_loopback()) {
@@ -34,16 +34,18 @@ pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     Ok(descriptor)
 }
 
-/// Whether a connect continues in the background.
+/// Whether this error of `connect` means that connecting continues in the background.
 pub(super) fn is_in_progress(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::WouldBlock
 }
 
-/// Closing the socket will reset its connection.
+/// Sets a linger time of 0, so that closing the socket resets its connection.
 pub(super) fn reset(fd: Fd) {
     set_option(fd, winsock::SOL_SOCKET, winsock::SO_LINGER, &winsock::LINGER { l_onoff: 1, l_linger: 0 });
 }
 
+/// Makes a connect fail at the first refusal.
+///
 /// Windows repeats a refused SYN for two seconds, which is longer than the default connect timeout. A local server that is
 /// down would look like a slow one, and `localhost` would wait for `::1` before it tries 127.0.0.1.
 fn accept_first_refusal(fd: Fd) {
@@ -67,7 +69,7 @@ fn accept_first_refusal(fd: Fd) {
     };
 }
 
-/// Without signals, no thread is special.
+/// Always false. The main thread matters only for the delivery of signals, which Windows does not have.
 pub(super) fn is_main_thread() -> bool {
     false
 }

@@ -13,13 +13,13 @@ use crate::net::Fd;
 
 const ENDED: i16 = POLLHUP | POLLERR | POLLNVAL;
 
-/// A descriptor to wait for, and the result. The vector of these is reused.
+/// A descriptor to poll, with the events to wait for and the events that the last poll found.
 #[derive(Clone, Copy)]
 #[repr(transparent)]
 pub struct PollFd(WSAPOLLFD);
 
 impl PollFd {
-    /// Waits for `interest` on `fd`. A negative descriptor is ignored.
+    /// Creates an entry that polls for `interest` on `fd`. A negative descriptor is ignored.
     #[must_use]
     pub fn new(fd: Fd, interest: Interest) -> PollFd {
         let mut events = 0;
@@ -50,7 +50,8 @@ impl PollFd {
         self.has(POLLWRNORM | ENDED)
     }
 
-    /// Unlike poll(2), `WSAPoll` reports `POLLNVAL` for a descriptor that it ignores.
+    /// Whether the last poll found one of `events`. A negative descriptor has none, although `WSAPoll`, unlike poll(2),
+    /// reports `POLLNVAL` for it.
     fn has(&self, events: i16) -> bool {
         self.fd() >= 0 && self.0.revents & events != 0
     }
@@ -67,7 +68,7 @@ impl fmt::Debug for PollFd {
 pub enum Polled {
     /// The number of descriptors with events; 0 if the timeout expired.
     Ready(usize),
-    /// Never happens on Windows.
+    /// A signal interrupted the poll, which never happens on Windows.
     Interrupted,
 }
 
@@ -80,10 +81,13 @@ pub fn poll(fds: &mut [PollFd], timeout_ns: Option<u64>) -> io::Result<Polled> {
         }
         return Ok(Polled::Ready(0));
     }
+
     let timeout_ms = timeout_ns.map_or(-1, |ns| ns.div_ceil(NS_PER_MS).try_into().unwrap_or(i32::MAX));
     // SAFETY: PollFd is a transparent WSAPOLLFD, and the slice is borrowed exclusively.
     if unsafe { WSAPoll(fds.as_mut_ptr().cast(), fds.len() as u32, timeout_ms) } < 0 {
-        fds.iter_mut().for_each(|fd| fd.0.revents = 0);
+        for fd in fds {
+            fd.0.revents = 0;
+        }
         return Err(io::Error::last_os_error());
     }
     Ok(Polled::Ready(fds.iter().filter(|fd| fd.is_readable() || fd.is_writable()).count()))

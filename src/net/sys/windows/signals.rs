@@ -2,19 +2,19 @@
 
 use std::convert::Infallible;
 
-/// Has no effect.
+/// A placeholder for the guard that blocks signals on Unix.
 #[derive(Debug, Default)]
 pub struct SignalsBlocked;
 
 impl SignalsBlocked {
-    /// Has no effect.
+    /// Creates the guard, which has no effect on Windows.
     #[must_use]
     pub fn new() -> SignalsBlocked {
         SignalsBlocked
     }
 }
 
-/// No thread has a mask.
+/// Always `None`, because Windows has no signal masks.
 pub(super) fn sleeping_mask() -> Option<Infallible> {
     None
 }
