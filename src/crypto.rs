@@ -1,11 +1,12 @@
-//! The cryptography provider of TLS connections. No other file names one, because the crate in `bindings/rust` compiles the
-//! same modules with the provider that the application has chosen.
+//! Selects the cryptography provider for TLS. Only this file names a provider, because the crate in `bindings/rust`
+//! compiles the other modules with the provider that the application has chosen.
 
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-/// Never fails here: the provider is `ring`, unless the feature `aws-lc-rs` selects that one.
+/// Returns the provider `ring`, or `aws-lc-rs` if that feature is enabled. Only the version of this function in
+/// `bindings/rust` can fail.
 #[allow(deprecated, reason = "rustls warns that ring has no post-quantum algorithms")]
 pub(crate) fn provider() -> Result<Arc<CryptoProvider>, String> {
     #[cfg(feature = "aws-lc-rs")]

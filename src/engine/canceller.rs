@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn every_handle_is_told_once_however_often_it_is_named() {
-        let (canceller, handles) = (Canceller::new(), [(); 3].map(|()| Arc::<Notifiers>::default()));
+        let canceller = Canceller::new();
+        let handles = [(); 3].map(|()| Arc::<Notifiers>::default());
         for notifiers in handles.iter().chain(&handles) {
             canceller.subscribe(notifiers);
         }

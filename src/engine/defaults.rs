@@ -8,7 +8,7 @@ use super::error::Error;
 use super::options::{MIN_REPLICAS_RANGE, RestartGuard, TTL_MS_RANGE};
 use super::servers::unquoted;
 
-/// The maximum length of a value, which is checked before the value is copied.
+/// The maximum length of an environment variable's value, which is checked before the value is copied.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
 /// The values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. [`Redlock::new`](super::Redlock::new) does not read the
@@ -27,11 +27,11 @@ pub struct Defaults {
 }
 
 impl Defaults {
-    /// The name of the variable for `min_replicas`.
+    /// The name of the environment variable for `min_replicas`.
     pub const MIN_REPLICAS: &str = "REDLOCK_MIN_REPLICAS";
-    /// The name of the variable for the default TTL.
+    /// The name of the environment variable for the default TTL.
     pub const TTL: &str = "REDLOCK_TTL";
-    /// The name of the variable for the restart guard.
+    /// The name of the environment variable for the restart guard.
     pub const RESTART_GUARD: &str = "REDLOCK_RESTART_GUARD";
 
     /// Parses the values of `REDLOCK_MIN_REPLICAS` and `REDLOCK_TTL`. Pass `None` for a variable that is unset, or whose
@@ -45,16 +45,19 @@ impl Defaults {
     pub fn parse(min_replicas: Option<&[u8]>, ttl: Option<&[u8]>) -> Result<Defaults, Error> {
         check_length(Defaults::MIN_REPLICAS, min_replicas)?;
         check_length(Defaults::TTL, ttl)?;
+
         let mut defaults = Defaults::default();
         if let Some(text) = trimmed(min_replicas) {
             let replicas = text.parse().ok().filter(|replicas| MIN_REPLICAS_RANGE.contains(replicas));
             let wanted = format!("a number from 0 to {}", MIN_REPLICAS_RANGE.end());
             defaults.min_replicas = Some(replicas.ok_or_else(|| wrong(Defaults::MIN_REPLICAS, &text, &wanted))?);
         }
+
         match trimmed(ttl) {
             None => {}
             Some(text) if decimal(text.strip_prefix(['-', '+']).unwrap_or(&text)).is_some() => {
-                let (name, value) = (Defaults::TTL, Quoted(text.as_bytes()));
+                let name = Defaults::TTL;
+                let value = Quoted(text.as_bytes());
                 defaults.warning = Some(format!("{name} is ignored, because {value} has no unit, as in 30s or 2m"));
             }
             Some(text) => {
@@ -66,6 +69,7 @@ impl Defaults {
                 defaults.ttl_ms = Some(ttl_ms.ok_or_else(|| wrong("between 1ms and ten years"))?);
             }
         }
+
         Ok(defaults)
     }
 
@@ -99,7 +103,7 @@ fn check_length(name: &str, value: Option<&[u8]>) -> Result<(), Error> {
 /// strip them. Returns `None` if the variable is unset or nothing is left.
 fn trimmed(value: Option<&[u8]>) -> Option<String> {
     let text = unquoted(String::from_utf8_lossy(value?).trim()).trim().to_owned();
-    (!text.is_empty()).then_some(text)
+    if text.is_empty() { None } else { Some(text) }
 }
 
 fn wrong(name: &str, text: &str, wanted: &str) -> Error {
@@ -112,12 +116,12 @@ fn is_in_number(character: char) -> bool {
 
 /// Parses a decimal number. Unlike `str::parse`, it refuses signs, exponents, `inf` and `NaN`.
 fn decimal(text: &str) -> Option<f64> {
-    text.parse().ok().filter(|_| text.chars().all(is_in_number))
+    if text.chars().all(is_in_number) { text.parse().ok() } else { None }
 }
 
 /// Parses a duration such as `2.5s` or `1h 30m` into seconds; `None` if it is malformed. The units are `ms`, `s`, `m`,
-/// `min`, `h` and `d`. With `may_omit_unit`, the first number may have none, and then means seconds. A later one never
-/// may, because some read `1h30` as half an hour more, and others as half a minute.
+/// `min`, `h` and `d`. With `may_omit_unit`, a first number without a unit means seconds. Later numbers always need a
+/// unit, because the 30 in `1h30` could mean minutes or seconds.
 #[must_use]
 pub fn parse_seconds(mut text: &str, mut may_omit_unit: bool) -> Option<f64> {
     let mut sum = 0.0;
@@ -134,10 +138,12 @@ pub fn parse_seconds(mut text: &str, mut may_omit_unit: bool) -> Option<f64> {
             _ => return None,
         };
         sum += decimal(number)? * unit_seconds;
+
         if rest.is_empty() {
             return Some(sum);
         }
-        (text, may_omit_unit) = (rest, false);
+        text = rest;
+        may_omit_unit = false;
     }
 }
 

@@ -12,29 +12,33 @@ use super::error::Error;
 use super::options::{RestartGuard, Secret};
 use super::servers::split_servers;
 
-/// The variables that name the servers, in their order of precedence.
+/// The environment variables that name the servers, in their order of precedence.
 pub const SERVERS: [&str; 2] = ["REDLOCK_SERVERS", "REDIS_URL"];
-/// The message if [`servers`] finds none.
+/// The error message for when no environment variable names a server.
 pub const NO_SERVER: &str = "no server is known: set REDLOCK_SERVERS or REDIS_URL";
 
-/// Returns the URLs in the first of [`SERVERS`] that has any. They may contain passwords.
+/// Returns the server URLs from the first environment variable in [`SERVERS`] that lists any. The URLs may contain
+/// passwords.
 pub fn servers() -> Result<Option<Vec<String>>, Error> {
     for name in SERVERS {
-        if let Some(urls) = servers_in(name)?.filter(|urls| !urls.is_empty()) {
+        if let Some(urls) = servers_in(name)?
+            && !urls.is_empty()
+        {
             return Ok(Some(urls));
         }
     }
     Ok(None)
 }
 
-/// Returns the URLs in a variable, or `None` if it is empty. A value such as two quotes gives an empty list.
+/// Returns the URLs in the environment variable `name`, or `None` if the variable is unset or empty. A value without
+/// URLs, such as `""`, gives an empty list.
 pub fn servers_in(name: &str) -> Result<Option<Vec<String>>, Error> {
     Ok(variable(name)?.map(|list| split_servers(list.expose())))
 }
 
 /// Returns `REDLOCK_PASSWORD`, or `None` if it is empty. A value that is only a line break gives an empty password.
 pub fn password() -> Result<Option<Secret>, Error> {
-    // Files that become variables, such as the secrets of Kubernetes, often end with a line break.
+    // A value that comes from a file, such as a Kubernetes secret, often ends with a line break.
     Ok(variable("REDLOCK_PASSWORD")?.map(|value| value.expose().trim_end_matches(['\r', '\n']).into()))
 }
 
@@ -45,8 +49,8 @@ fn variable(name: &str) -> Result<Option<Secret>, Error> {
     }
 }
 
-/// The values of the variables that set defaults. Remove one whose option is set before parsing them, because
-/// it must have no effect, not even an error.
+/// The unparsed values of the environment variables that set defaults. If the program has set an option explicitly,
+/// clear the matching field before parsing, so that an invalid value of that variable causes no error.
 #[derive(Debug, Clone, Default)]
 pub struct Variables {
     pub min_replicas: Option<OsString>,
@@ -66,11 +70,12 @@ impl Variables {
 
     /// Parses `min_replicas` and `ttl`.
     pub fn parse(&self) -> Result<Defaults, Error> {
-        let [min_replicas, ttl] = [&self.min_replicas, &self.ttl].map(|value| Some(value.as_ref()?.as_encoded_bytes()));
+        let min_replicas = self.min_replicas.as_ref().map(|value| value.as_encoded_bytes());
+        let ttl = self.ttl.as_ref().map(|value| value.as_encoded_bytes());
         Defaults::parse(min_replicas, ttl)
     }
 
-    /// Returns the restart guard that the program has set as `option`, or else the one that the variable names.
+    /// Returns the restart guard that the program has set as `option`, or else the value of `REDLOCK_RESTART_GUARD`.
     pub fn choose_restart_guard(&self, option: Option<RestartGuard>) -> Result<Option<RestartGuard>, Error> {
         match option {
             Some(_) => Ok(option),
@@ -79,8 +84,8 @@ impl Variables {
     }
 }
 
-/// Prints a [`Defaults::warning`] on standard error, once per process. The operator believes that the variable works,
-/// and the program may have no log.
+/// Prints a [`Defaults::warning`] on standard error, once per process. The program may have no log, and the operator
+/// must still learn that an environment variable is ignored.
 pub fn warn_once(library: &str, warning: &str) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| drop(writeln!(std::io::stderr(), "{library}: {warning}")));

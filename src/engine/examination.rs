@@ -1,4 +1,5 @@
-//! What the CLI needs to know about a handle in order to examine its servers, and to finish its releases. This is not part of the stable API.
+//! The methods that the CLI uses to examine a handle's servers and to finish its releases. They are not part of the
+//! stable API.
 
 use super::connection::{ClusterView, Contacts};
 use super::error::Error;
@@ -8,13 +9,13 @@ use crate::core::machine::leftovers::Leftovers;
 
 #[doc(hidden)]
 impl Redlock {
-    /// Returns where the connections to each node have led.
+    /// Returns, for each node, the servers that the handle has reached and the settings for connecting to them.
     pub fn contacts(&self) -> Result<Vec<Contacts>, Error> {
         self.shared.contacts()
     }
 
-    /// Interprets an answer to `CLUSTER NODES` from the cluster of the handle's first node. The contacts have that node's
-    /// TLS settings and login. The handle's own routing does not change.
+    /// Parses a reply to `CLUSTER NODES` from the cluster of the handle's first node. The returned masters and replicas
+    /// have that node's TLS settings and login. The handle's own routing does not change.
     pub fn cluster_view(&self, answer: &str) -> Result<ClusterView, Error> {
         self.shared.cluster_view(answer)
     }
@@ -24,14 +25,15 @@ impl Redlock {
         self.shared.has_unfinished_work()
     }
 
-    /// Returns the locks that would stay taken if the process ended now. While granted ones are among them, the handle
-    /// connects again without a long back-off. A process that waits for its last releases calls this every few milliseconds.
+    /// Returns the locks that would stay taken if the process ended now. While the release of a granted lock is
+    /// unconfirmed, the handle reconnects without a long back-off. A process that waits for its last releases calls
+    /// this method every few milliseconds.
     pub fn pursue_releases(&self) -> Result<Leftovers, Error> {
         self.shared.pursue_releases()
     }
 
-    /// Like [`Redlock::close`] without a release, but does not wait for a restart or a failover. For a caller that does
-    /// so itself with [`Redlock::pursue_releases`].
+    /// Closes the handle without releasing its leases. Unlike [`Redlock::close`], this does not wait for a node's
+    /// restart or failover. It is meant for callers that have already waited, using [`Redlock::pursue_releases`].
     pub fn close_briefly(&self, timeout_ms: u64) -> Result<(), Error> {
         self.shared.close(false, Some(timeout_ms), Closing::new)
     }

@@ -26,14 +26,17 @@ pub struct ExtraOptions {
     /// [`Redlock::credentials_wanted`](super::Redlock::credentials_wanted) asks for them. The handle does not connect
     /// to a node before it has got the first credentials.
     pub provide_credentials: bool,
-    /// Calls never wait longer than [`Options::node_timeout_ms`], even if that has its default value.
+    /// If true, calls never wait longer than [`Options::node_timeout_ms`], even if that option has its default value.
     pub exact_node_timeout: bool,
-    /// Connecting never takes longer than [`Options::connect_timeout_ms`], even if that has its default value.
+    /// If true, connecting never takes longer than [`Options::connect_timeout_ms`], even if that option has its default
+    /// value.
     pub exact_connect_timeout: bool,
-    /// [`Options::connect_timeout_ms`] is not the application's own choice, but that of a layer around this library. As
-    /// with the default, the next attempt continues a TLS handshake that has timed out, unless a URL sets the timeout.
+    /// If true, a TLS handshake that exceeds [`Options::connect_timeout_ms`] is kept, and the next connection attempt
+    /// continues it, as with the default timeout. Meant for wrapper libraries that set the timeout on the application's
+    /// behalf. Has no effect if a URL sets the timeout.
     pub keep_handshakes: bool,
-    /// Generated owner tokens are 16 random bytes in Base64, like those of redsync. They carry no [`Options::label`].
+    /// If true, generated owner tokens are 16 random bytes in Base64, like those of redsync. They carry no
+    /// [`Options::label`].
     pub base64_tokens: bool,
 }
 
@@ -43,16 +46,19 @@ impl ExtraOptions {
     pub(crate) fn validate(&self, options: &Options) -> Result<(), String> {
         options.validate_except_tls()?;
         in_range("min_replicas", self.min_replicas, &MIN_REPLICAS_RANGE)?;
-        let has = |part: &str, file: &Option<PathBuf>, text: Option<&str>| match text {
+
+        let check_source = |part: &str, file: &Option<PathBuf>, text: Option<&str>| match text {
             Some(_) if file.is_some() => Err(format!("tls_{part}_file and tls_{part}_pem exclude each other")),
             Some(text) if text.len() > PEM_BYTES_MAX => {
                 Err(format!("tls_{part}_pem is longer than {PEM_BYTES_MAX} bytes"))
             }
             _ => Ok(file.is_some() || text.is_some()),
         };
-        has("ca", &options.tls_ca_file, self.tls_ca_pem.as_deref())?;
-        let has_key = has("key", &options.tls_key_file, self.tls_key_pem.as_ref().map(Secret::expose))?;
-        if has("cert", &options.tls_cert_file, self.tls_cert_pem.as_deref())? != has_key {
+
+        check_source("ca", &options.tls_ca_file, self.tls_ca_pem.as_deref())?;
+        let has_key = check_source("key", &options.tls_key_file, self.tls_key_pem.as_ref().map(Secret::expose))?;
+        let has_cert = check_source("cert", &options.tls_cert_file, self.tls_cert_pem.as_deref())?;
+        if has_cert != has_key {
             let form = if self.tls_cert_pem.is_some() || self.tls_key_pem.is_some() { "pem" } else { "file" };
             return Err(format!("tls_cert_{form} and tls_key_{form} must be set together"));
         }

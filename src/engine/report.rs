@@ -51,7 +51,7 @@ impl From<WaitReport> for Report {
     fn from(wait: WaitReport) -> Report {
         let level = if wait.is_warning() { Level::Warning } else { Level::Info };
         Report {
-            level: (!wait.is_repeat).then_some(level),
+            level: if wait.is_repeat { None } else { Some(level) },
             message: wait.message.clone(),
             resource: wait.resource.clone(),
             subject: Subject::Wait(wait),

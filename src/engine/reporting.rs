@@ -84,7 +84,7 @@ impl Lease {
     }
 
     /// Lets the application log the loss of this lease itself, so that [`Redlock::next_report`] does not report it.
-    /// Returns false if the loss has already been reported, in either way.
+    /// Returns false if the loss has already been reported, by the library or by the application.
     #[must_use]
     pub fn take_loss_report(&self) -> bool {
         self.shared.with_reports(|state, _, _| state.take_loss_report(self.id)).unwrap_or(true)

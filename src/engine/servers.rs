@@ -14,15 +14,18 @@ pub fn split_servers(list: &str) -> Vec<String> {
     let list = list.trim_start_matches('\u{feff}').trim();
     // If the text starts and ends with a quote, these two quotes enclose the whole list only if the text between them
     // is a JSON array or contains no other quotes. In `"a" "b"`, the quotes belong to the individual URLs.
-    let whole = Some(unquoted(list)).filter(|inner| inner.starts_with('[') || !inner.contains(['"', '\'']));
-    let list = whole.unwrap_or(list);
+    let inner = unquoted(list);
+    let list = if inner.starts_with('[') || !inner.contains(['"', '\'']) { inner } else { list };
     let list = list.strip_prefix('[').and_then(|list| list.strip_suffix(']')).unwrap_or(list);
+
     let urls = list.split_whitespace().flat_map(split_at_separators);
     urls.map(|url| unquoted(url.trim_matches(SEPARATORS))).filter(|url| !url.is_empty()).map(str::to_owned).collect()
 }
 
 fn split_at_separators(word: &str) -> Vec<&str> {
-    let (mut urls, mut begin, mut end) = (Vec::new(), 0, 0);
+    let mut urls = Vec::new();
+    let mut begin = 0;
+    let mut end = 0;
     for part in word.split_inclusive(SEPARATORS) {
         if part.contains("://") || part.trim_start_matches(['"', '\'']).starts_with("unix:/") {
             urls.push(&word[begin..end]);

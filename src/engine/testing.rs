@@ -1,21 +1,23 @@
-//! What the tests of an application call.
+//! Lets an application's tests reset the locks of `memory://` nodes.
 
 use super::connection::memory;
 use super::error::Error;
 use crate::core::report::Status;
 use crate::redis::url::{self, Address, PER_PROCESS};
 
-/// Deletes the locks of the node in memory with this URL, or with `None` those of all such nodes of this process. Holders
-/// and waiters see this as the deletion of their keys. Fencing tokens keep growing. Any thread may call it at any time.
+/// Deletes the locks of the in-memory node with this URL, or of all in-memory nodes of this process if `url` is `None`.
+/// Holders and waiters see this as the deletion of their keys. Fencing tokens keep growing. Any thread may call this
+/// function at any time.
 ///
 /// # Errors
 /// [`Status::Invalid`] unless the URL is a valid `memory://per-process` URL. Its node need not exist.
 pub fn reset_memory(url: Option<&str>) -> Result<(), Error> {
-    memory::reset(url.map(node_in_memory).transpose()?.as_deref());
+    let url = url.map(node_in_memory).transpose()?;
+    memory::reset(url.as_deref());
     Ok(())
 }
 
-/// Returns the URL in the form under which its node is known.
+/// Validates a `memory://` URL, and returns the canonical form that identifies its node.
 fn node_in_memory(url: &str) -> Result<String, Error> {
     let reason = match url::parse(url).map(|node| node.address) {
         Ok(Address::Memory(url)) => return Ok(url),

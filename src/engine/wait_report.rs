@@ -95,6 +95,7 @@ impl WaitReport {
             let why = "whose key never expires: something other than a lock client has set it";
             return WaitReport::new(name, WaitReason::NeverExpires, why, None);
         }
+
         let label = label_of(&first.token);
         let who = label.unwrap_or(if *first.token == *SHARED { "readers" } else { "another client" });
         let why = match holders.len() - 1 {
@@ -102,6 +103,7 @@ impl WaitReport {
             0 => format!("which is held by {who}"),
             more => format!("which is held by {who} and {more} more"),
         };
+
         WaitReport {
             holder: label.map(Into::into),
             ..WaitReport::new(name, WaitReason::Held, &why, first.remaining_ms)

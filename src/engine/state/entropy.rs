@@ -21,7 +21,7 @@ const KEPT_NS: u64 = NS_PER_MS;
 pub enum TokenFormat {
     /// The 32 hexadecimal digits of a UUID.
     Hex,
-    /// The same, followed by `@` and the client's label (its readable name).
+    /// The digits of a UUID, followed by `@` and the client's label (its readable name).
     Labelled(Box<str>),
     /// 24 characters of Base64.
     Base64,
@@ -72,8 +72,10 @@ impl SystemEntropy {
     fn fresh(&mut self) -> uuid::Bytes {
         if self.left == 0 || self.now_mono_ns.saturating_sub(self.bought_mono_ns) > KEPT_NS {
             sys::random(&mut self.bytes);
-            (self.left, self.bought_mono_ns) = (self.bytes.len(), self.now_mono_ns);
+            self.left = self.bytes.len();
+            self.bought_mono_ns = self.now_mono_ns;
         }
+
         self.left -= TOKEN_BYTES;
         let mut token = uuid::Bytes::default();
         token.swap_with_slice(&mut self.bytes[self.left..self.left + TOKEN_BYTES]);
@@ -83,7 +85,8 @@ impl SystemEntropy {
 
 impl Entropy for SystemEntropy {
     fn token(&mut self) -> Bytes {
-        let (random, mut text) = (self.fresh(), uuid::Uuid::encode_buffer());
+        let random = self.fresh();
+        let mut text = uuid::Uuid::encode_buffer();
         match &self.format {
             TokenFormat::Hex => hex(random, &mut text).into(),
             TokenFormat::Labelled(label) => [hex(random, &mut text), b"@", label.as_bytes()].concat().into(),
@@ -91,7 +94,8 @@ impl Entropy for SystemEntropy {
         }
     }
 
-    /// Always hexadecimal, because that is how all clients recognise the keys of waiters.
+    /// Returns a new queue ticket. Tickets are hexadecimal in every token format, because all clients recognise the
+    /// keys of waiters by that.
     fn ticket(&mut self) -> Bytes {
         hex(self.fresh(), &mut uuid::Uuid::encode_buffer())[..TICKET_BYTES].into()
     }
@@ -107,11 +111,12 @@ fn hex(random: uuid::Bytes, text: &mut [u8]) -> &[u8] {
     uuid::Builder::from_random_bytes(random).into_uuid().simple().encode_lower(text).as_bytes()
 }
 
-/// Encodes with the standard alphabet and padding (RFC 4648, section 4).
+/// Encodes the bytes in Base64, with the standard alphabet and padding (RFC 4648, section 4).
 #[inline(never)]
 fn base64(random: uuid::Bytes) -> [u8; 24] {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut bits, mut text) = (u128::from_be_bytes(random), [b'='; 24]);
+    let mut bits = u128::from_be_bytes(random);
+    let mut text = [b'='; 24];
     for digit in &mut text[..22] {
         *digit = ALPHABET[(bits >> (u128::BITS - 6)) as usize];
         bits <<= 6;

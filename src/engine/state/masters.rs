@@ -1,4 +1,4 @@
-//! Passes what the members of a cluster say about hash slots to the router, and carries out its decisions about the
+//! Passes a cluster's topologies and redirects to the router, and carries out the router's decisions about the
 //! links (`core/router/assignment.rs`).
 
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use crate::core::time::Now;
 
 use super::State;
 
-/// A link without a connection is given the addresses of this many masters that have one.
+/// A disconnected link is given the addresses of at most this many connected masters, which it can ask for the
+/// topology.
 const CONNECTED_MASTERS_MAX: usize = 2;
 
 impl State {
@@ -19,6 +20,7 @@ impl State {
         if !self.router.routes_by_slot() && topology.masters().count() <= 1 {
             return self.links[link].note_single_master(topology);
         }
+
         let step = self.router.on_handshake(&mut self.entropy.context(now), &mut self.links, link, topology, info);
         self.apply_link_step(now, link, step);
     }
@@ -38,17 +40,19 @@ impl State {
         self.apply_link_step(now, link, step);
     }
 
-    /// Prepares the next attempt of a link without a connection. Retires the link if its master has no slots left.
+    /// Prepares the next connection attempt of a disconnected link. Retires the link if its master has no slots left.
     #[cold]
     pub(super) fn prepare_reconnect(&mut self, now: Now, link: LinkId) {
         if self.links[link].is_dormant() {
             return;
         }
-        // The link knows the members as of its last handshake, or of its creation.
+
+        // The link's list of cluster members dates from its last handshake, so add masters that are reachable now.
         let connected = self.links.iter().filter(|other| other.is_ready()).filter_map(|it| it.last_address().cloned());
         for master in connected.take(CONNECTED_MASTERS_MAX).collect::<Vec<_>>() {
             self.links[link].remember_member(master);
         }
+
         let step = self.router.prepare_reconnect(&mut self.links, link);
         self.apply_link_step(now, link, step);
     }
@@ -56,8 +60,10 @@ impl State {
     fn apply_link_step(&mut self, now: Now, link: LinkId, step: LinkStep) {
         self.settle(now);
         match step {
-            LinkStep::Refresh { is_urgent } if self.links[link].refresh(now, is_urgent) => {
-                self.router.begin_refresh(link);
+            LinkStep::Refresh { is_urgent } => {
+                if self.links[link].refresh(now, is_urgent) {
+                    self.router.begin_refresh(link);
+                }
             }
             LinkStep::Retire => {
                 self.router.retire(&mut self.entropy.context(now), link);
@@ -65,7 +71,7 @@ impl State {
                 self.links[link].retire(now);
                 self.queue.nodes.link_changed(0);
             }
-            LinkStep::Keep | LinkStep::Refresh { .. } => {}
+            LinkStep::Keep => {}
         }
     }
 }

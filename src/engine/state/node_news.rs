@@ -79,6 +79,7 @@ impl NodeNews {
             if is_up == self.up.contains(node) {
                 continue;
             }
+
             if is_up {
                 self.up.insert(node);
                 return Some(News::Link { node, is_up, note: Box::default() });
@@ -87,16 +88,20 @@ impl NodeNews {
             self.flaws[node] = None;
             return Some(News::Link { node, is_up, note: note(node) });
         }
+
         // Problems of connected nodes are reported only while a quorum of nodes is connected. With fewer nodes, the
         // restart guard cannot compare the nodes' clocks, and no lock can be acquired anyway.
-        if std::mem::take(&mut self.is_stale) && self.up.len() >= quorum(router.node_count()) {
+        let was_stale = std::mem::take(&mut self.is_stale);
+        if was_stale && self.up.len() >= quorum(router.node_count()) {
             for node in 0..router.node_count() {
                 let flaw = router.flaw(now, node);
-                if flaw != std::mem::replace(&mut self.flaws[node], flaw) {
+                if flaw != self.flaws[node] {
+                    self.flaws[node] = flaw;
                     self.is_stale = true;
                     return Some(News::Note { node, note: note(node) });
                 }
             }
+
             let is_any_guarded = self.flaws.contains(&Some(Flaw::Guarded));
             self.due_mono_ns = is_any_guarded.then(|| now.mono_ns.saturating_add(GUARD_LOOK_NS));
         }

@@ -34,7 +34,11 @@ impl ReportLimit {
             let text = text.into();
             self.0.push(Topic { text, level, period_end_mono_ns: 0, admitted: 0, left_out: 0, summary_due_mono_ns: 0 });
         }
-        self.0.iter_mut().find(|topic| &*topic.text == text).is_none_or(|topic| topic.admit(now))
+
+        match self.0.iter_mut().find(|topic| &*topic.text == text) {
+            Some(topic) => topic.admit(now),
+            None => true,
+        }
     }
 
     /// Whether a summary ("12 more locks were lost") is pending for reports that the rate limit has suppressed.
@@ -45,7 +49,8 @@ impl ReportLimit {
     /// Returns a summary of suppressed reports, if one is due by the time `mono_ns` on the wait clock.
     pub(super) fn next_summary(&mut self, mono_ns: u64) -> Option<Report> {
         let topic = self.0.iter_mut().find(|topic| topic.left_out > 0 && topic.summary_due_mono_ns <= mono_ns)?;
-        let message = format!("{} more {} in the last {PERIOD_S} s", std::mem::take(&mut topic.left_out), topic.text);
+        let count = std::mem::take(&mut topic.left_out);
+        let message = format!("{count} more {} in the last {PERIOD_S} s", topic.text);
         Some(Report { level: Some(topic.level), message, resource: Vec::new(), subject: Subject::Summary })
     }
 }
@@ -53,12 +58,15 @@ impl ReportLimit {
 impl Topic {
     fn admit(&mut self, now: Now) -> bool {
         if now.mono_ns >= self.period_end_mono_ns {
-            (self.period_end_mono_ns, self.admitted) = (now.mono_ns + PERIOD_S * 1_000 * NS_PER_MS, 0);
+            self.period_end_mono_ns = now.mono_ns + PERIOD_S * 1_000 * NS_PER_MS;
+            self.admitted = 0;
         }
+
         if self.admitted < REPORTS_MAX {
             self.admitted += 1;
             return true;
         }
+
         if self.left_out == 0 {
             self.summary_due_mono_ns = self.period_end_mono_ns;
         }

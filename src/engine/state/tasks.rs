@@ -54,6 +54,7 @@ impl Promise {
         let waker = Some(waker.clone());
         let mut kept = self.lock();
         let finished = kept.finished.take();
+
         let unused = if finished.is_none() { std::mem::replace(&mut kept.waker, waker) } else { waker };
         // The promise's mutex is released before the unused waker is dropped. Dropping a waker may drop a task, and
         // with it other futures, whose destructors take mutexes too.
@@ -142,6 +143,7 @@ impl Tasks {
         if let Ok(Success::Locked { lease, .. }) = finished {
             self.granted.insert(lease, Arc::downgrade(promise));
         }
+
         let mut kept = promise.lock();
         kept.finished = Some(finished);
         if let Some(waker) = kept.waker.take() {
@@ -157,8 +159,14 @@ impl Tasks {
         // If a task is collecting a batch of requests, stop waiting for it, because its executor may be blocked. The
         // driver or the event loop sends the queued requests instead.
         self.joined = None;
-        let lingering = Some(self.linger_until_mono_ns).filter(|&until| until > now.mono_ns);
-        self.attended_until_mono_ns = lingering.or((self.count > 0).then_some(u64::MAX));
+
+        self.attended_until_mono_ns = if self.linger_until_mono_ns > now.mono_ns {
+            Some(self.linger_until_mono_ns)
+        } else if self.count > 0 {
+            Some(u64::MAX)
+        } else {
+            None
+        };
         self.attended_until_mono_ns
     }
 
@@ -176,6 +184,7 @@ impl Tasks {
         let joined = self.joined.map_or(0, |joined| joined + 1);
         let tasks = self.count.saturating_add(self.returning);
         let batch = (tasks / BATCHES).max(tasks.div_ceil(2).clamp(BATCH_MIN, SMALL_BATCH));
+
         self.joined = (may_wait && joined + 1 < batch).then_some(joined);
         match self.joined {
             None => Sender::Now,
@@ -204,7 +213,7 @@ impl Tasks {
     /// must wake them after releasing the state mutex.
     #[inline(always)]
     pub(crate) fn take_woken(&mut self) -> Option<Vec<Waker>> {
-        (!self.woken.is_empty()).then(|| std::mem::take(&mut self.woken))
+        if self.woken.is_empty() { None } else { Some(std::mem::take(&mut self.woken)) }
     }
 
     /// Takes back the leases that were granted to futures but not fetched by them, and returns these leases so that
@@ -232,7 +241,7 @@ impl State {
 mod tests {
     use super::*;
 
-    /// This many tasks have just received their results, and the driver is about to look again.
+    /// Returns a state in which `returning` tasks have just received their results, and the driver will wake soon.
     fn woken(returning: usize) -> Tasks {
         Tasks { returning, attended_until_mono_ns: Some(LINGER_NS), ..Tasks::default() }
     }
@@ -274,7 +283,8 @@ mod tests {
             tasks.end_gathering();
             yields += 1;
             // The task's result arrives.
-            (tasks.count, tasks.returning) = (0, tasks.returning + 1);
+            tasks.count = 0;
+            tasks.returning += 1;
             assert!(yields < 200, "{} tasks are still expected", tasks.returning);
         }
         assert!(yields > 0);

@@ -79,15 +79,20 @@ impl State {
                 return Some(report);
             }
         }
+
         for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
-            let (log, kind) = (&self.wait_log, discriminant(&obstacle));
+            let log = &self.wait_log;
+            let kind = discriminant(&obstacle);
             let is_repeat = log.told.contains_key(&(claim.clone(), kind));
             // If this handle itself holds the lock, every waiting call is reported, even if another call was just
             // reported for the same lock. Any of the callers may be the holder, and would then be deadlocked.
             if log.reported.get(op) == Some(&kind) || is_repeat && !matches!(obstacle, Obstacle::Own { .. }) {
                 continue;
             }
-            if let Some(report) = self.describe(now, op, &claim, &obstacle, prefix_bytes).filter(|_| is_due) {
+
+            // Building the report starts the lookup of the lock's holders, so it is done before the report is due.
+            let Some(report) = self.describe(now, op, &claim, &obstacle, prefix_bytes) else { continue };
+            if is_due {
                 self.wait_log.reported.insert(op, kind);
                 self.wait_log.told.entry((claim, kind)).or_insert(now.mono_ns);
                 self.wait_log.ready.push_back((op, WaitReport { is_repeat, ..report }));
@@ -99,10 +104,15 @@ impl State {
     /// Returns a report for each call that has waited at least `after_ms` for a lock. A call is left out while the
     /// holder of its lock is still being looked up.
     pub(crate) fn wait_reports(&mut self, now: Now, after_ms: u64, prefix_bytes: usize) -> Vec<WaitReport> {
-        let waits = self.long_waits(now, after_ms).into_iter();
-        let describe =
-            |(op, claim, obstacle, is_due)| self.describe(now, op, &claim, &obstacle, prefix_bytes).filter(|_| is_due);
-        waits.filter_map(describe).collect()
+        let mut reports = Vec::new();
+        for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
+            // Building the report starts the lookup of the lock's holders, so it is done before the report is due.
+            let report = self.describe(now, op, &claim, &obstacle, prefix_bytes);
+            if is_due {
+                reports.extend(report);
+            }
+        }
+        reports
     }
 
     /// Returns the lock calls that have waited for `after_ms` and must be reported, or soon will have. A call is
@@ -138,6 +148,7 @@ impl State {
                 self.describe_holder(now, &keys, prefix_bytes)?
             }
         };
+
         Some(WaitReport { tag: self.waiters.tag(op)?, ..report })
     }
 
@@ -152,6 +163,7 @@ impl State {
                 self.settle(now);
             }
         }
+
         for &key in keys {
             match &self.wait_log.sightings.get(key)?.as_ref()?.holders {
                 Ok(holders) if holders.is_empty() => {}

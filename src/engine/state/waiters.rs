@@ -120,11 +120,13 @@ mod tests {
 
     #[test]
     fn a_tag_finds_its_operations_whichever_of_them_have_ended() {
-        let (mut ops, mut waiters) = (SlotMap::<CallId, ()>::with_key(), Waiters::default());
+        let mut ops = SlotMap::<CallId, ()>::with_key();
+        let mut waiters = Waiters::default();
         let begun: Vec<(CallId, u64)> = (0..60).map(|number| (ops.insert(()), number % 3)).collect();
         for &(op, tag) in &begun {
             waiters.insert(op, Waiter::Thread(tag));
         }
+
         let ends = |place: usize| !(5..55).contains(&place) || place.is_multiple_of(7);
         // The index is first built when some operations have ended and others have not.
         for end_of in [30, 60] {
@@ -137,6 +139,7 @@ mod tests {
                 assert_eq!(waiters.tagged(tag), left.map(|(_, &(op, _))| op).collect::<Vec<_>>());
             }
         }
+
         for (op, _) in begun {
             waiters.remove(op);
         }

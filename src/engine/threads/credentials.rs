@@ -26,18 +26,27 @@ impl Shared {
         answer: impl Fn(&mut Link, Now) -> bool,
     ) -> Result<(), Error> {
         let count = self.urls.len();
-        if let Some(node) = node.filter(|&node| node >= count) {
+        if let Some(node) = node
+            && node >= count
+        {
             return Err(Error::plain(Status::Invalid, format!("node is {node}; it must be 0 to {}", count - 1)));
         }
+
         let mut state = self.enter()?;
         if state.is_closed {
             self.leave(state);
             return Err(closed());
         }
+
         let now = self.refresh(&mut state);
-        // All masters of a cluster have the credentials of its node.
-        for node in node.filter(|_| count > 1).map_or(0..state.links.len(), |node| node..node + 1) {
-            if answer(&mut state.links[node], now) && !state.links[node].is_dormant() {
+        // A handle with one node has a link for each master of a cluster, and these links share the credentials.
+        let links = match node {
+            Some(node) if count > 1 => node..node + 1,
+            _ => 0..state.links.len(),
+        };
+        for node in links {
+            let will_reconnect = answer(&mut state.links[node], now);
+            if will_reconnect && !state.links[node].is_dormant() {
                 let (machine, own) = state.router.at_mut(node);
                 machine.forget_login_failure(own);
             }
@@ -65,11 +74,17 @@ impl Shared {
         if let Some(canceller) = canceller {
             canceller.subscribe(&self.notifiers);
         }
-        let make = || EventFd::new().inspect(|kick| self.notifiers.provider.register(kick));
+
+        let make = || {
+            let kick = EventFd::new()?;
+            self.notifiers.provider.register(&kick);
+            Ok::<_, std::io::Error>(kick)
+        };
         let kick = self.provider_kick.get_or_try_init(make);
         let kick = kick
             .map_err(|error| Error::plain(Status::Internal, format!("cannot create an event descriptor: {error}")))?;
-        let _signals = self.is_interruptible.then(SignalsOnlyInSleeps::new);
+
+        let _signals = if self.is_interruptible { Some(SignalsOnlyInSleeps::new()) } else { None };
         let until_ns = wait_ms.map_or(u64::MAX, |wait_ms| self.clock.now().mono_after_ms(wait_ms));
         loop {
             kick.drain();
@@ -83,11 +98,13 @@ impl Shared {
             if canceller.is_some_and(Canceller::is_cancelled) {
                 return Err(Error::plain(Status::Cancelled, "the canceller was cancelled"));
             }
+
             let now = self.clock.now();
             let wanted = state.wanting_credentials(now);
             if wanted != 0 || now.mono_ns >= until_ns {
                 return Ok(wanted);
             }
+
             let due_ns = state.links.iter().map(Link::wants_credentials_mono_ns).fold(until_ns, u64::min);
             drop(state);
             let polled = sys::poll(&mut [PollFd::new(kick.fd(), Interest::READ)], Some(sleep_ns(now, due_ns)));
@@ -100,7 +117,13 @@ impl Shared {
 
 impl State {
     fn wanting_credentials(&self, now: Now) -> u32 {
-        let wanting = self.links.iter().enumerate().filter(|(_, link)| link.wants_credentials_mono_ns() <= now.mono_ns);
-        wanting.fold(0, |nodes, (link, _)| nodes | 1 << self.router.at(link).1)
+        let mut nodes = 0;
+        for (id, link) in self.links.iter().enumerate() {
+            if link.wants_credentials_mono_ns() <= now.mono_ns {
+                let (_, node) = self.router.at(id);
+                nodes |= 1 << node;
+            }
+        }
+        nodes
     }
 }

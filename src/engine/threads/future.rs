@@ -46,14 +46,19 @@ impl Shared {
             self.leave(state);
             return Err(closed());
         }
+
         let now = self.refresh(&mut state);
         let is_watch = matches!(operation, Call::WaitLost { .. });
         let ((op, promise), sender) = match operation {
             Call::WaitLost { lease, wait_ms } => (state.submit_watch(now, lease, wait_ms, tag), Sender::Now),
-            _ => (state.submit_promised(now, operation, tag), state.tasks.choose_sender()),
+            _ => {
+                let submitted = state.submit_promised(now, operation, tag);
+                (submitted, state.tasks.choose_sender())
+            }
         };
         let is_attended = state.tasks.is_attended();
         self.leave_unless_gathering(state);
+
         let started = Started { op, promise, is_wait, is_watch, sender, has_yielded: false };
         if !is_attended && let Err(error) = self.want_driver() {
             self.abandon(&started);
@@ -70,17 +75,24 @@ impl Shared {
         if self.is_forked() {
             return Poll::Ready(Err(forked()));
         }
+
         if started.sender == Sender::AfterYield {
-            if !std::mem::replace(&mut started.has_yielded, true) {
+            if !started.has_yielded {
+                started.has_yielded = true;
                 waker.wake_by_ref();
                 return Poll::Pending;
             }
+
             started.sender = Sender::Now;
             let mut state = self.enter()?;
             state.tasks.end_gathering();
             self.leave(state);
         }
-        started.promise.take(waker).map_or(Poll::Pending, |finished| Poll::Ready(Ok(finished)))
+
+        match started.promise.take(waker) {
+            Some(finished) => Poll::Ready(Ok(finished)),
+            None => Poll::Pending,
+        }
     }
 
     /// Cleans up after a dropped future. Cancels the future's operation if it is of a kind that can wait for long, such
@@ -93,6 +105,7 @@ impl Shared {
         if !started.is_wait && started.sender == Sender::Now {
             return;
         }
+
         let Ok(mut state) = self.enter() else { return };
         if !started.is_watch {
             state.tasks.end_gathering();
@@ -101,12 +114,14 @@ impl Shared {
         if started.is_wait {
             state.cancel(now, started.op, Status::Cancelled);
         }
+
         let unseen = started.promise.withdraw_lease();
         if let Some(lease) = unseen {
             state.router.void(lease);
             state.submit_promised(now, Call::Unlock { lease }, 0);
             state.forget(lease, || now);
         }
+
         let needs_driver = unseen.is_some() && !state.tasks.is_attended();
         self.leave_unless_gathering(state);
         if needs_driver {
