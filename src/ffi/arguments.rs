@@ -40,12 +40,14 @@ pub(super) fn utf8<'a>(given: &'a [u8], most: usize, name: &str) -> Result<&'a s
     str::from_utf8(bounded(given, most, name)?).map_err(|_| invalid(format!("{name} is not UTF-8")))
 }
 
-/// Copies an optional text that [`utf8`] accepts.
+/// Copies an optional string argument, after checking that it is UTF-8 of at most `most` bytes.
 pub(super) fn text(given: Option<&[u8]>, most: usize, name: &str) -> Result<Option<String>, Error> {
-    given.map(|given| utf8(given, most, name).map(str::to_owned)).transpose()
+    let Some(given) = given else { return Ok(None) };
+    Ok(Some(utf8(given, most, name)?.to_owned()))
 }
 
-/// Returns the beginning of a text that only appears in messages, so that its length need not fail a call.
+/// Cuts a text at [`TEXT_BYTES_MAX`]. This is for texts that only appear in messages, where excess length is no reason
+/// to fail the call.
 pub(super) fn truncated(given: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(&given[..given.len().min(TEXT_BYTES_MAX)])
 }
@@ -59,7 +61,7 @@ pub(super) fn yes_or_no(value: i32, name: &str) -> Result<bool, Error> {
     }
 }
 
-/// Accepts -1 and above.
+/// Checks that a timeout is -1 (no limit) or more.
 pub(super) fn check_timeout(timeout_ms: i64) -> Result<(), Error> {
     if timeout_ms < -1 {
         return Err(invalid(format!("timeout_ms is {timeout_ms}; it must be -1 or more")));

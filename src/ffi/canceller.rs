@@ -45,8 +45,8 @@ pub extern "C" fn redlock_canceller_new() -> *mut redlock_canceller_t {
 /// blocks. Async-signal-safe: signal handlers may call it, and errno is unchanged. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_cancel(canceller: *const redlock_canceller_t) -> redlock_status_t {
-    // No panic is to be caught: nothing here allocates, locks or can fail.
-    // SAFETY: a live canceller or NULL.
+    // No panic guard is needed, because nothing here allocates, locks or can fail.
+    // SAFETY: `canceller` is NULL or a live canceller.
     let Some(canceller) = (unsafe { optional(canceller) }) else { return REDLOCK_E_INVALID };
     let _cancel_later = CancelLater::new();
     canceller.engine.cancel();
@@ -57,7 +57,7 @@ pub unsafe extern "C" fn redlock_canceller_cancel(canceller: *const redlock_canc
 /// Async-signal-safe. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_is_cancelled(canceller: *const redlock_canceller_t) -> i32 {
-    // SAFETY: a live canceller or NULL.
+    // SAFETY: `canceller` is NULL or a live canceller.
     read(0, || unsafe { optional(canceller) }.map_or(0, |canceller| i32::from(canceller.engine.is_cancelled())))
 }
 
@@ -65,6 +65,6 @@ pub unsafe extern "C" fn redlock_canceller_is_cancelled(canceller: *const redloc
 /// 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_free(canceller: *mut redlock_canceller_t) {
-    // SAFETY: a canceller that the caller owns and does not use again, or NULL.
+    // SAFETY: `canceller` is NULL, or a canceller that the caller owns and does not use again.
     free(|| drop(unsafe { take(canceller) }));
 }

@@ -32,7 +32,6 @@
 //! accepted a login.
 
 use std::ffi::c_char;
-use std::ptr::NonNull;
 use std::time::Duration;
 
 use super::arguments::{check_timeout, text, truncated};
@@ -76,13 +75,15 @@ pub unsafe extern "C" fn redlock_set_credentials(
             0 => Lifetime::Unknown,
             1.. => Lifetime::Remaining(Duration::from_millis(lifetime_ms.unsigned_abs())),
         };
-        // SAFETY: each is NULL or a string.
-        let (username, password) = unsafe { (optional_string(username), optional_string(password)) };
-        let username = text(username, PASSWORD_BYTES_MAX, "username")?;
-        let password = text(password, PASSWORD_BYTES_MAX, "password")?.map(Secret::new);
+
+        // SAFETY: `username` is NULL or a C string.
+        let username = text(unsafe { optional_string(username) }, PASSWORD_BYTES_MAX, "username")?;
+        // SAFETY: `password` is NULL or a C string.
+        let password = text(unsafe { optional_string(password) }, PASSWORD_BYTES_MAX, "password")?.map(Secret::new);
+
         engine.set_credentials(one_or_all(node)?, &Credentials { username, password, lifetime })
     };
-    // SAFETY: a live handle or NULL.
+    // SAFETY: `rl` is NULL or a live handle.
     unsafe { on_handle(rl, error, set) }
 }
 
@@ -102,11 +103,11 @@ pub unsafe extern "C" fn redlock_fail_credentials(
     error: *mut *mut redlock_error_t,
 ) -> redlock_status_t {
     let fail = |engine: &Redlock| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `reason` is NULL or a C string.
         let reason = unsafe { string(reason, "reason") }?;
         engine.fail_credentials(one_or_all(node)?, &truncated(reason))
     };
-    // SAFETY: a live handle or NULL.
+    // SAFETY: `rl` is NULL or a live handle.
     unsafe { on_handle(rl, error, fail) }
 }
 
@@ -115,9 +116,10 @@ pub unsafe extern "C" fn redlock_fail_credentials(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_credentials_wanted(rl: *const redlock_t) -> u32 {
     read(0, || {
-        // SAFETY: a live handle or NULL.
+        // SAFETY: `rl` is NULL or a live handle.
         let Ok(handle) = (unsafe { share(rl, "rl") }) else { return 0 };
-        handle.enter().map_or(0, |_inside| handle.engine.credentials_wanted())
+        let Ok(_inside) = handle.enter() else { return 0 };
+        handle.engine.credentials_wanted()
     })
 }
 
@@ -141,21 +143,27 @@ pub unsafe extern "C" fn redlock_wait_credentials_wanted(
 ) -> redlock_status_t {
     let wait = |engine: &Redlock| {
         check_timeout(timeout_ms)?;
-        NonNull::new(nodes).ok_or_else(|| invalid("nodes is NULL"))?;
-        // SAFETY: a live canceller or NULL.
+        if nodes.is_null() {
+            return Err(invalid("nodes is NULL"));
+        }
+
+        // SAFETY: `canceller` is NULL or a live canceller.
         let canceller = unsafe { optional(canceller) }.map(|canceller| &canceller.engine);
         let wanted = engine.wait_credentials_wanted(timeout_ms, canceller)?;
-        // SAFETY: room for one number.
+        // SAFETY: `nodes` is writable.
         unsafe { put_number(nodes, wanted) };
         Ok(())
     };
-    // SAFETY: a live handle or NULL.
+    // SAFETY: `rl` is NULL or a live handle.
     unsafe { on_handle(rl, error, wait) }
 }
 
 fn one_or_all(node: i32) -> Result<Option<usize>, Error> {
-    let index = || {
-        usize::try_from(node).map_err(|_| invalid(format!("node is {node}; it must be an index or REDLOCK_ALL_NODES")))
-    };
-    (node != REDLOCK_ALL_NODES).then(index).transpose()
+    if node == REDLOCK_ALL_NODES {
+        return Ok(None);
+    }
+    match usize::try_from(node) {
+        Ok(index) => Ok(Some(index)),
+        Err(_) => Err(invalid(format!("node is {node}; it must be an index or REDLOCK_ALL_NODES"))),
+    }
 }

@@ -64,12 +64,16 @@ pub unsafe extern "C" fn redlock_defaults_parse(
     out: *mut *mut redlock_defaults_t,
     error: *mut *mut redlock_error_t,
 ) -> redlock_status_t {
-    // SAFETY: NULL or room for one pointer.
+    // SAFETY: `error` is NULL or writable.
     let error = unsafe { ErrorOut::new(error) };
     guard(error, || {
-        // SAFETY: NULL or room for one pointer, and two strings or NULL.
-        let (out, min_replicas, ttl) =
-            unsafe { (Out::new(out, "out")?, optional_string(min_replicas), optional_string(ttl)) };
+        // SAFETY: `out` is NULL or writable.
+        let out = unsafe { Out::new(out, "out") }?;
+        // SAFETY: `min_replicas` is NULL or a C string.
+        let min_replicas = unsafe { optional_string(min_replicas) };
+        // SAFETY: `ttl` is NULL or a C string.
+        let ttl = unsafe { optional_string(ttl) };
+
         let defaults = Defaults::parse(min_replicas, ttl)?;
         out.put(give(redlock_defaults_t {
             min_replicas: defaults.min_replicas.unwrap_or(0),
@@ -83,7 +87,7 @@ pub unsafe extern "C" fn redlock_defaults_parse(
 /// Frees the parsed values. Does nothing if defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_free(defaults: *mut redlock_defaults_t) {
-    // SAFETY: an object that the caller owns and does not use again, or NULL.
+    // SAFETY: `defaults` is NULL, or an object that the caller owns and does not use again.
     read((), || drop(unsafe { take(defaults) }));
 }
 
@@ -91,7 +95,7 @@ pub unsafe extern "C" fn redlock_defaults_free(defaults: *mut redlock_defaults_t
 /// defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_min_replicas(defaults: *const redlock_defaults_t) -> u64 {
-    // SAFETY: a live object or NULL.
+    // SAFETY: `defaults` is NULL or a live object.
     read(0, || unsafe { optional(defaults) }.map_or(0, |defaults| defaults.min_replicas))
 }
 
@@ -99,7 +103,7 @@ pub unsafe extern "C" fn redlock_defaults_min_replicas(defaults: *const redlock_
 /// ignored, or if defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_ttl_ms(defaults: *const redlock_defaults_t) -> u64 {
-    // SAFETY: a live object or NULL.
+    // SAFETY: `defaults` is NULL or a live object.
     read(0, || unsafe { optional(defaults) }.map_or(0, |defaults| defaults.ttl_ms))
 }
 
@@ -108,7 +112,7 @@ pub unsafe extern "C" fn redlock_defaults_ttl_ms(defaults: *const redlock_defaul
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_warning(defaults: *const redlock_defaults_t) -> *const c_char {
     read(ptr::null(), || {
-        // SAFETY: a live object or NULL.
+        // SAFETY: `defaults` is NULL or a live object.
         let warning = unsafe { optional(defaults) }.and_then(|defaults| defaults.warning.as_ref());
         warning.map_or(ptr::null(), Terminated::as_ptr)
     })
@@ -127,11 +131,14 @@ pub unsafe extern "C" fn redlock_options_default_restart_guard(
     value: *const c_char,
     error: *mut *mut redlock_error_t,
 ) -> redlock_status_t {
-    // SAFETY: NULL or room for one pointer.
+    // SAFETY: `error` is NULL or writable.
     let error = unsafe { ErrorOut::new(error) };
     guard(error, || {
-        // SAFETY: live options that no other thread uses, and a string; or NULL.
-        let (options, value) = unsafe { (borrow_mut(options, "options")?, optional_string(value)) };
+        // SAFETY: `options` is NULL, or a live object that no other thread uses.
+        let options = unsafe { borrow_mut(options, "options") }?;
+        // SAFETY: `value` is NULL or a C string.
+        let value = unsafe { optional_string(value) };
+
         if !options.has_restart_guard {
             options.engine.restart_guard = Defaults::parse_restart_guard(value)?.unwrap_or_default();
         }

@@ -40,14 +40,14 @@ struct Node {
 /// Frees an error object. Does nothing if error is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_free(error: *mut redlock_error_t) {
-    // SAFETY: an error object that the caller owns and does not use again, or NULL.
+    // SAFETY: `error` is NULL, or an error object that the caller owns and does not use again.
     read((), || drop(unsafe { take(error) }));
 }
 
 /// Returns the status that the call returned, or REDLOCK_OK if error is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_code(error: *const redlock_error_t) -> redlock_status_t {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(REDLOCK_OK, || unsafe { optional(error) }.map_or(REDLOCK_OK, |error| error.code))
 }
 
@@ -57,7 +57,7 @@ pub unsafe extern "C" fn redlock_error_code(error: *const redlock_error_t) -> re
 /// error is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_message(error: *const redlock_error_t) -> *const c_char {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(c"".as_ptr(), || unsafe { optional(error) }.map_or(c"".as_ptr(), |error| error.message.as_ptr()))
 }
 
@@ -65,7 +65,7 @@ pub unsafe extern "C" fn redlock_error_message(error: *const redlock_error_t) ->
 /// contacted none or error is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_count(error: *const redlock_error_t) -> usize {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(0, || unsafe { optional(error) }.map_or(0, |error| error.nodes.len()))
 }
 
@@ -73,7 +73,7 @@ pub unsafe extern "C" fn redlock_error_node_count(error: *const redlock_error_t)
 /// Returns NULL if error is NULL or has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_url(error: *const redlock_error_t, node: usize) -> *const c_char {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(ptr::null(), || unsafe { node_of(error, node) }.map_or(ptr::null(), |node| node.url.as_ptr()))
 }
 
@@ -81,7 +81,7 @@ pub unsafe extern "C" fn redlock_error_node_url(error: *const redlock_error_t, n
 /// error is NULL or has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_outcome(error: *const redlock_error_t, node: usize) -> i32 {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(REDLOCK_NODE_NONE, || unsafe { node_of(error, node) }.map_or(REDLOCK_NODE_NONE, |node| node.outcome))
 }
 
@@ -90,7 +90,7 @@ pub unsafe extern "C" fn redlock_error_node_outcome(error: *const redlock_error_
 /// Returns NULL if error is NULL or has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_text(error: *const redlock_error_t, node: usize) -> *const c_char {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(ptr::null(), || unsafe { node_of(error, node) }.map_or(ptr::null(), |node| node.text.as_ptr()))
 }
 
@@ -98,7 +98,7 @@ pub unsafe extern "C" fn redlock_error_node_text(error: *const redlock_error_t, 
 /// was sent, or if error is NULL or has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_elapsed_ms(error: *const redlock_error_t, node: usize) -> u64 {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(0, || unsafe { node_of(error, node) }.map_or(0, |node| node.elapsed_ms))
 }
 
@@ -107,7 +107,7 @@ pub unsafe extern "C" fn redlock_error_node_elapsed_ms(error: *const redlock_err
 /// 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_remaining_ms(error: *const redlock_error_t, node: usize) -> i64 {
-    // SAFETY: a live error object or NULL.
+    // SAFETY: `error` is NULL or a live error object.
     read(-1, || unsafe { node_of(error, node) }.map_or(-1, |node| node.remaining_ms))
 }
 
@@ -117,16 +117,16 @@ pub unsafe extern "C" fn redlock_error_node_remaining_ms(error: *const redlock_e
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_holder(error: *const redlock_error_t, node: usize) -> *const c_char {
     read(ptr::null(), || {
-        // SAFETY: a live error object or NULL.
+        // SAFETY: `error` is NULL or a live error object.
         let holder = unsafe { node_of(error, node) }.and_then(|node| node.holder.as_ref());
         holder.map_or(ptr::null(), Terminated::as_ptr)
     })
 }
 
 /// # Safety
-/// As for [`optional`].
+/// `error` is NULL, or an error object that stays live during `'a`.
 unsafe fn node_of<'a>(error: *const redlock_error_t, node: usize) -> Option<&'a Node> {
-    // SAFETY: the caller guarantees it.
+    // SAFETY: `error` is NULL or a live error object.
     unsafe { optional(error) }?.nodes.get(node)
 }
 
@@ -175,14 +175,15 @@ impl ErrorOut {
         ErrorOut(NonNull::new(place))
     }
 
-    /// For functions without an `error` parameter.
+    /// Returns an output that discards the error, for functions without an `error` parameter.
     pub(super) fn unwanted() -> ErrorOut {
         ErrorOut(None)
     }
 
     pub(super) fn put(self, error: Error) {
         if let Some(place) = self.0 {
-            // SAFETY: the caller of `new` guarantees it. `write` reads nothing: what was there may be uninitialised.
+            // SAFETY: the caller of `new` guarantees that `place` is writable. `write` does not read the old value,
+            // which may be uninitialised.
             unsafe { place.write(give(redlock_error_t::from(error))) }
         }
     }

@@ -20,11 +20,11 @@ pub unsafe extern "C" fn redlock_options_set_username(
     username: *const c_char,
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `username` is NULL or a C string.
         engine.username = text(unsafe { optional_string(username) }, TEXT_BYTES_MAX, "username")?;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set(options, change) }
 }
 
@@ -37,12 +37,12 @@ pub unsafe extern "C" fn redlock_options_set_password(
     password: *const c_char,
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `password` is NULL or a C string.
         let given = text(unsafe { optional_string(password) }, TEXT_BYTES_MAX, "password")?;
         engine.password = given.map(Secret::new);
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set(options, change) }
 }
 
@@ -59,11 +59,11 @@ pub unsafe extern "C" fn redlock_options_set_password_file(
     password_file: *const c_char,
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `password_file` is NULL or a C string.
         engine.password_file = checked_path(unsafe { optional_string(password_file) }, "password_file")?;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set(options, change) }
 }
 
@@ -81,7 +81,7 @@ pub unsafe extern "C" fn redlock_options_set_provide_credentials(
         extra.provide_credentials = yes_or_no(provide_credentials, "provide_credentials")?;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set_extra(options, change) }
 }
 
@@ -97,11 +97,11 @@ pub unsafe extern "C" fn redlock_options_set_tls_ca_file(
     tls_ca_file: *const c_char,
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `tls_ca_file` is NULL or a C string.
         engine.tls_ca_file = checked_path(unsafe { optional_string(tls_ca_file) }, "tls_ca_file")?;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set(options, change) }
 }
 
@@ -114,11 +114,11 @@ pub unsafe extern "C" fn redlock_options_set_tls_cert_file(
     tls_cert_file: *const c_char,
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `tls_cert_file` is NULL or a C string.
         engine.tls_cert_file = checked_path(unsafe { optional_string(tls_cert_file) }, "tls_cert_file")?;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set(options, change) }
 }
 
@@ -131,11 +131,11 @@ pub unsafe extern "C" fn redlock_options_set_tls_key_file(
     tls_key_file: *const c_char,
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `tls_key_file` is NULL or a C string.
         engine.tls_key_file = checked_path(unsafe { optional_string(tls_key_file) }, "tls_key_file")?;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set(options, change) }
 }
 
@@ -148,12 +148,12 @@ pub unsafe extern "C" fn redlock_options_set_tls_ca_pem(
     tls_ca_pem: *const c_char,
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `tls_ca_pem` is NULL or a C string.
         let given = text(unsafe { optional_string(tls_ca_pem) }, PEM_BYTES_MAX, "tls_ca_pem")?;
         extra.tls_ca_pem = given;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set_extra(options, change) }
 }
 
@@ -166,12 +166,12 @@ pub unsafe extern "C" fn redlock_options_set_tls_cert_pem(
     tls_cert_pem: *const c_char,
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `tls_cert_pem` is NULL or a C string.
         let given = text(unsafe { optional_string(tls_cert_pem) }, PEM_BYTES_MAX, "tls_cert_pem")?;
         extra.tls_cert_pem = given;
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set_extra(options, change) }
 }
 
@@ -185,12 +185,12 @@ pub unsafe extern "C" fn redlock_options_set_tls_key_pem(
     tls_key_pem: *const c_char,
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
-        // SAFETY: NULL or a string.
+        // SAFETY: `tls_key_pem` is NULL or a C string.
         let given = text(unsafe { optional_string(tls_key_pem) }, PEM_BYTES_MAX, "tls_key_pem")?;
         extra.tls_key_pem = given.map(Secret::new);
         Ok(())
     };
-    // SAFETY: live options that no other thread uses, or NULL.
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set_extra(options, change) }
 }
 
@@ -203,14 +203,17 @@ pub unsafe extern "C" fn redlock_options_set_tls_insecure(
     options: *mut redlock_options_t,
     tls_insecure: i32,
 ) -> redlock_status_t {
-    let change =
-        |engine: &mut Options| yes_or_no(tls_insecure, "tls_insecure").map(|value| engine.tls_insecure = value);
-    // SAFETY: live options that no other thread uses, or NULL.
+    let change = |engine: &mut Options| {
+        engine.tls_insecure = yes_or_no(tls_insecure, "tls_insecure")?;
+        Ok(())
+    };
+    // SAFETY: `options` is NULL, or a live object that no other thread uses.
     unsafe { set(options, change) }
 }
 
 fn checked_path(given: Option<&[u8]>, name: &str) -> Result<Option<PathBuf>, Error> {
-    given.map(|given| bounded(given, TEXT_BYTES_MAX, name).map(path)).transpose()
+    let Some(given) = given else { return Ok(None) };
+    Ok(Some(path(bounded(given, TEXT_BYTES_MAX, name)?)))
 }
 
 #[cfg(unix)]

@@ -1,4 +1,5 @@
-//! What the host of the WebAssembly module calls for `memory://` URLs. `net/wasm/host.rs` says when.
+//! The exports through which a WebAssembly host reaches `memory://` nodes. `net/wasm/host.rs` describes when the host
+//! calls them.
 
 use std::{ptr, slice};
 
@@ -14,15 +15,16 @@ pub struct Connection {
 /// Connects to the node with this URL, which has `length` bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn memory_connect(url: *const u8, length: usize) -> Option<Box<Connection>> {
-    // SAFETY: the host has written these bytes.
+    // SAFETY: the host has written `length` bytes at `url`.
     let url = str::from_utf8(unsafe { slice::from_raw_parts(url, length) }).ok()?;
     Some(Box::new(Connection { local: connect_in_memory(url).ok()?, arrived: Vec::new() }))
 }
 
-/// Executes commands. Afterwards, any connection to the same URL may have something to read.
+/// Sends commands to the in-memory node, which executes them at once. Afterwards, any connection to the same URL may
+/// have something to read.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn memory_write(connection: &mut Connection, bytes: *const u8, length: usize) {
-    // SAFETY: the host has written these bytes.
+    // SAFETY: the host has written `length` bytes at `bytes`.
     connection.local.write(unsafe { slice::from_raw_parts(bytes, length) });
 }
 

@@ -1,4 +1,4 @@
-//! Keeps panics and `pthread_cancel` from leaving a C function.
+//! Keeps panics and `pthread_cancel` from unwinding out of an exported function.
 //!
 //! Every exported function runs in [`guard`] if it returns a status, and in [`read`](super::read::read) if it returns
 //! another value or nothing. [`Poison`] marks a handle as unusable after a panic.
@@ -15,29 +15,29 @@ use super::status::{self, REDLOCK_E_INTERNAL, REDLOCK_OK, redlock_status_t};
 use crate::core::report::Status;
 use crate::engine::Error;
 
-/// `pthread_cancel` does not act on the current thread while this exists, only afterwards. It unwinds the stack in a way
-/// that Rust cannot pass on, so that the process would abort.
+/// A guard that defers `pthread_cancel` for the current thread until it is dropped. A cancellation unwinds the stack in
+/// a way that Rust does not support, which would abort the process.
 pub(super) struct CancelLater {
     state_before: c_int,
 }
 
-/// `PTHREAD_CANCEL_DISABLE`.
+/// The value of `PTHREAD_CANCEL_DISABLE`, which differs between macOS and Linux.
 const CANCEL_DISABLE: c_int = if cfg!(target_os = "macos") { 0 } else { 1 };
 
 #[cfg(unix)]
 unsafe extern "C" {
-    // The `libc` crate does not declare it for Linux.
+    // The `libc` crate does not declare this function for Linux.
     fn pthread_setcancelstate(state: c_int, state_before: *mut c_int) -> c_int;
 }
 
-/// WebAssembly has no threads.
+/// Does nothing, because Windows and WebAssembly have no `pthread_cancel`.
 #[cfg(not(unix))]
 unsafe fn pthread_setcancelstate(_state: c_int, _state_before: *mut c_int) {}
 
 impl CancelLater {
     pub(super) fn new() -> CancelLater {
         let mut state_before = CANCEL_DISABLE;
-        // SAFETY: a valid state, and room for the previous one.
+        // SAFETY: `CANCEL_DISABLE` is a valid cancellation state, and `state_before` is writable.
         unsafe { pthread_setcancelstate(CANCEL_DISABLE, &raw mut state_before) };
         CancelLater { state_before }
     }
@@ -45,7 +45,7 @@ impl CancelLater {
 
 impl Drop for CancelLater {
     fn drop(&mut self) {
-        // SAFETY: the state that this thread had. Restoring it is no cancellation point.
+        // SAFETY: `state_before` is this thread's earlier cancellation state. The call is not a cancellation point.
         unsafe { pthread_setcancelstate(self.state_before, ptr::null_mut()) };
     }
 }
@@ -61,7 +61,8 @@ pub(super) fn guard(error: ErrorOut, body: impl FnOnce() -> Result<(), Error>) -
     }
 }
 
-/// Outside of `guard`, because the compiler copies that into every exported function.
+/// Writes the error object and returns its status. This is separate from `guard`, which is inlined into every exported
+/// function.
 #[cold]
 fn failed(error: ErrorOut, failure: Error) -> redlock_status_t {
     catch_unwind(AssertUnwindSafe(|| {
@@ -72,7 +73,8 @@ fn failed(error: ErrorOut, failure: Error) -> redlock_status_t {
     .unwrap_or(REDLOCK_E_INTERNAL)
 }
 
-/// Runs the body of a function that frees an object, which may close descriptors.
+/// Runs the body of a function that frees an object. `pthread_cancel` is deferred, because closing a descriptor is a
+/// cancellation point.
 pub(super) fn free(body: impl FnOnce()) {
     let _cancel_later = CancelLater::new();
     read((), body);
@@ -89,8 +91,8 @@ fn defect(panic: Box<dyn Any + Send>) -> Error {
 pub(super) struct Poison(AtomicBool);
 
 impl Poison {
-    /// Marks the handle as in use while the result is held; fails after an earlier panic.
-    #[inline(never)] // A hundred functions call it.
+    /// Returns a guard that poisons the handle if a panic unwinds through it. Fails if the handle is already poisoned.
+    #[inline(never)] // Inlining would copy this into a hundred exported functions.
     pub(super) fn enter(&self) -> Result<Inside<'_>, Error> {
         if self.0.load(Ordering::Relaxed) {
             return Err(failure(Status::Internal, "an earlier bug in libredlock made this handle unusable"));
@@ -99,7 +101,7 @@ impl Poison {
     }
 }
 
-/// Poisons its handle when a panic unwinds through it.
+/// A guard that poisons its handle when a panic unwinds through it.
 pub(super) struct Inside<'a> {
     poison: &'a Poison,
     was_panicking: bool,

@@ -12,8 +12,8 @@ use crate::engine::Error;
 
 /// A type that C may hold.
 ///
-/// Its owner is a `Box`. That of the handle is an `Arc`, because `redlock_free` may run while other threads are still in a
-/// call: each call holds its own reference.
+/// Its owner is a `Box`. The handle's owner is an `Arc`, because `redlock_free` may run while other threads are still
+/// in a call: each call holds its own reference.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -57,7 +57,8 @@ pub(super) fn give<T: Object<Owner = Box<T>>>(object: T) -> *mut T {
     give_boxed(Box::new(object))
 }
 
-/// Like [`give`]. Pointers that C has borrowed to the object stay valid.
+/// Like [`give`], for an object that is already boxed. Its address does not change, so pointers that C has borrowed
+/// stay valid.
 pub(super) fn give_boxed<T: Object<Owner = Box<T>>>(object: Box<T>) -> *mut T {
     Box::into_raw(object)
 }
@@ -67,8 +68,11 @@ pub(super) fn give_boxed<T: Object<Owner = Box<T>>>(object: Box<T>) -> *mut T {
 /// # Safety
 /// `pointer` is NULL or comes from [`give`] and is not used again.
 pub(super) unsafe fn take<T: Object<Owner = Box<T>>>(pointer: *mut T) -> Option<Box<T>> {
-    // SAFETY: it comes from `Box::into_raw` and is converted back only once.
-    (!pointer.is_null()).then(|| unsafe { Box::from_raw(pointer) })
+    if pointer.is_null() {
+        return None;
+    }
+    // SAFETY: `pointer` comes from `Box::into_raw` and is converted back only once.
+    Some(unsafe { Box::from_raw(pointer) })
 }
 
 /// Passes a reference to a shared object to C, which returns it to [`take_shared`].
@@ -81,8 +85,11 @@ pub(super) fn give_shared<T: Object<Owner = Arc<T>>>(object: Arc<T>) -> *mut T {
 /// # Safety
 /// `pointer` is NULL or comes from [`give_shared`] and is not used again.
 pub(super) unsafe fn take_shared<T: Object<Owner = Arc<T>>>(pointer: *mut T) -> Option<Arc<T>> {
-    // SAFETY: it comes from `Arc::into_raw`, and that reference is converted back only once.
-    (!pointer.is_null()).then(|| unsafe { Arc::from_raw(pointer) })
+    if pointer.is_null() {
+        return None;
+    }
+    // SAFETY: `pointer` comes from `Arc::into_raw`, and that reference is converted back only once.
+    Some(unsafe { Arc::from_raw(pointer) })
 }
 
 /// Creates another reference to a shared object that C holds.
@@ -93,7 +100,7 @@ pub(super) unsafe fn share<T: Object<Owner = Arc<T>>>(pointer: *const T, name: &
     if pointer.is_null() {
         return Err(null(name));
     }
-    // SAFETY: it comes from `Arc::into_raw`, and the reference that C holds still exists.
+    // SAFETY: `pointer` comes from `Arc::into_raw`, and the reference that C holds still exists.
     Ok(unsafe {
         Arc::increment_strong_count(pointer);
         Arc::from_raw(pointer)
@@ -105,7 +112,7 @@ pub(super) unsafe fn share<T: Object<Owner = Arc<T>>>(pointer: *const T, name: &
 /// # Safety
 /// `pointer` is NULL or a live object that no thread changes during `'a`. `'a` must end before the call from C returns.
 pub(super) unsafe fn optional<'a, T: Object>(pointer: *const T) -> Option<&'a T> {
-    // SAFETY: the caller guarantees it.
+    // SAFETY: the caller guarantees that `pointer` is NULL or a live object.
     unsafe { pointer.as_ref() }
 }
 
@@ -114,7 +121,7 @@ pub(super) unsafe fn optional<'a, T: Object>(pointer: *const T) -> Option<&'a T>
 /// # Safety
 /// As for [`optional`].
 pub(super) unsafe fn borrow<'a, T: Object>(pointer: *const T, name: &str) -> Result<&'a T, Error> {
-    // SAFETY: the caller guarantees it.
+    // SAFETY: the caller guarantees that `pointer` is NULL or a live object.
     unsafe { optional(pointer) }.ok_or_else(|| null(name))
 }
 
@@ -123,7 +130,7 @@ pub(super) unsafe fn borrow<'a, T: Object>(pointer: *const T, name: &str) -> Res
 /// # Safety
 /// As for [`optional`], and no other thread uses the object during `'a`.
 pub(super) unsafe fn borrow_mut<'a, T: Object>(pointer: *mut T, name: &str) -> Result<&'a mut T, Error> {
-    // SAFETY: the caller guarantees it.
+    // SAFETY: the caller guarantees that `pointer` is NULL, or a live object that no other thread uses.
     unsafe { pointer.as_mut() }.ok_or_else(|| null(name))
 }
 
@@ -132,7 +139,7 @@ pub(super) unsafe fn borrow_mut<'a, T: Object>(pointer: *mut T, name: &str) -> R
 /// # Safety
 /// `pointer` is NULL or a NUL-terminated string that does not change during `'a`.
 pub(super) unsafe fn string<'a>(pointer: *const c_char, name: &str) -> Result<&'a [u8], Error> {
-    // SAFETY: the caller guarantees it.
+    // SAFETY: the caller guarantees that `pointer` is NULL or a C string.
     unsafe { optional_string(pointer) }.ok_or_else(|| null(name))
 }
 
@@ -141,8 +148,11 @@ pub(super) unsafe fn string<'a>(pointer: *const c_char, name: &str) -> Result<&'
 /// # Safety
 /// As for [`string`].
 pub(super) unsafe fn optional_string<'a>(pointer: *const c_char) -> Option<&'a [u8]> {
-    // SAFETY: not NULL; the caller guarantees the rest.
-    (!pointer.is_null()).then(|| unsafe { CStr::from_ptr(pointer) }.to_bytes())
+    if pointer.is_null() {
+        return None;
+    }
+    // SAFETY: `pointer` is not NULL, so the caller guarantees that it is a C string.
+    Some(unsafe { CStr::from_ptr(pointer) }.to_bytes())
 }
 
 /// Borrows `length` bytes. NULL is an error unless `length` is 0.
@@ -150,7 +160,7 @@ pub(super) unsafe fn optional_string<'a>(pointer: *const c_char) -> Option<&'a [
 /// # Safety
 /// `pointer` is NULL or points to `length` bytes that do not change during `'a`.
 pub(super) unsafe fn bytes<'a>(pointer: *const c_void, length: usize, name: &str) -> Result<&'a [u8], Error> {
-    // SAFETY: the caller guarantees it.
+    // SAFETY: the caller guarantees that `pointer` is NULL or points to `length` bytes.
     unsafe { list(pointer.cast::<u8>(), length, name) }
 }
 
@@ -165,11 +175,11 @@ pub(super) unsafe fn list<'a, T>(pointer: *const T, length: usize, name: &str) -
     if pointer.is_null() {
         return Err(null(name));
     }
-    // `from_raw_parts` requires this. A likely cause is a -1 converted to size_t.
+    // `from_raw_parts` allows at most `isize::MAX` bytes. A larger length is probably a -1 converted to size_t.
     if length > isize::MAX as usize / size_of::<T>().max(1) {
         return Err(too_many(name, length));
     }
-    // SAFETY: not NULL and of a possible size; the caller guarantees the rest.
+    // SAFETY: `pointer` is not NULL, the size fits into `isize`, and the caller guarantees that the elements exist.
     Ok(unsafe { slice::from_raw_parts(pointer, length) })
 }
 
@@ -185,8 +195,8 @@ impl<T: Object> Out<T> {
 
     /// Writes a pointer from [`give`] or [`give_shared`].
     pub(super) fn put(self, object: *mut T) {
-        // SAFETY: the caller of `new` guarantees it. `write` does not read the previous value, which may be
-        // uninitialised.
+        // SAFETY: the caller of `new` guarantees that the output is writable. `write` does not read the previous value,
+        // which may be uninitialised.
         unsafe { self.0.write(object) }
     }
 }
@@ -197,7 +207,7 @@ impl<T: Object> Out<T> {
 /// `place` is NULL or writable.
 pub(super) unsafe fn put_number<N: Copy>(place: *mut N, number: N) {
     if let Some(place) = NonNull::new(place) {
-        // SAFETY: the caller guarantees it.
+        // SAFETY: the caller guarantees that `place` is writable.
         unsafe { place.write(number) }
     }
 }
@@ -219,7 +229,7 @@ pub(super) unsafe fn put_text(place: *mut c_char, capacity: usize, text: &str, n
     Ok(())
 }
 
-/// An array for several new objects.
+/// An output array of the caller, which receives pointers to new objects.
 pub(super) struct Places<T> {
     first: *mut *mut T,
     capacity: usize,
@@ -243,7 +253,7 @@ impl<T: Object> Places<T> {
     /// Writes a pointer from [`give`] to the next free element. Panics if there is none.
     pub(super) fn put(&mut self, object: *mut T) {
         assert!(!self.is_full(), "the caller has asked");
-        // SAFETY: it is one of the elements guaranteed to `new`.
+        // SAFETY: `count` is below `capacity`, so the element is within the array that was passed to `new`.
         unsafe { self.first.add(self.count).write(object) }
         self.count += 1;
     }
@@ -275,7 +285,7 @@ impl Terminated {
     /// # Safety
     /// `length` is NULL or writable.
     pub(super) unsafe fn with_length(&self, length: *mut usize) -> *const c_char {
-        // SAFETY: the caller guarantees it.
+        // SAFETY: `length` is NULL or writable.
         unsafe { put_number(length, self.0.len() - 1) };
         self.as_ptr()
     }
@@ -311,7 +321,7 @@ mod tests {
     #[test]
     fn an_object_comes_back_from_c_as_it_was_given() {
         let pointer = give(Boxed(7));
-        // SAFETY: it was given just now, and is taken back once, after the borrows.
+        // SAFETY: `pointer` comes from `give`, and is taken back once, after the borrows.
         unsafe {
             borrow_mut(pointer, "object").expect("not NULL").0 += 1;
             assert_eq!(borrow(pointer, "object").expect("not NULL").0, 8);
@@ -324,9 +334,9 @@ mod tests {
     #[test]
     fn a_shared_object_outlives_the_reference_of_c_while_a_call_uses_it() {
         let pointer = give_shared(Arc::new(Shared(7)));
-        // SAFETY: it was given just now, and the reference of C is taken back once.
+        // SAFETY: `pointer` comes from `give_shared`, and has not been taken back yet.
         let in_call = unsafe { share(pointer, "rl") }.expect("not NULL");
-        // SAFETY: as above.
+        // SAFETY: `pointer` comes from `give_shared`, and is taken back only once.
         drop(unsafe { take_shared(pointer) });
         assert_eq!((in_call.0, Arc::strong_count(&in_call)), (7, 1));
     }
@@ -341,7 +351,9 @@ mod tests {
             assert_eq!(take(place.assume_init()).expect("written").0, 1);
             assert!(Out::<Boxed>::new(null_mut(), "out").is_err());
             let mut places = Places::new(array.as_mut_ptr().cast::<*mut Boxed>(), 2).expect("not NULL");
-            (0..2).for_each(|number| places.put(give(Boxed(number))));
+            for number in 0..2 {
+                places.put(give(Boxed(number)));
+            }
             assert!(places.is_full());
             assert_eq!(array.map(|place| take(place.assume_init()).expect("written").0), [0, 1]);
         }
@@ -350,8 +362,9 @@ mod tests {
     #[test]
     fn strings_and_lists_are_borrowed_as_long_as_c_says_they_are() {
         let terminated = Terminated::new("lock");
-        let (mut length, numbers) = (0, [1_u64, 2, 3]);
-        // SAFETY: the strings and lists are as long as it is said here.
+        let mut length = 0;
+        let numbers = [1_u64, 2, 3];
+        // SAFETY: each length is within its string or list, or is refused before any access.
         unsafe {
             assert_eq!(string(terminated.with_length(&raw mut length), "name").expect("not NULL"), b"lock");
             assert_eq!(length, 4);

@@ -1,4 +1,4 @@
-//! Functions that cannot fail, and constructors for errors; used by all files of the C API.
+//! The panic guard for exported functions that return no status, and constructors for errors.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -15,7 +15,7 @@ pub(super) fn invalid(detail: impl AsRef<str>) -> Error {
     failure(Status::Invalid, detail.as_ref())
 }
 
-/// An error that concerns no node.
+/// Creates an error without details about nodes.
 #[cold]
 pub(super) fn failure(status: Status, detail: &str) -> Error {
     ErrorDetails { status, message: format!("{}: {detail}", status.text()), nodes: Vec::new() }.into()

@@ -40,13 +40,14 @@ pub unsafe extern "C" fn redlock_stats(
     out: *mut *mut redlock_stats_t,
     error: *mut *mut redlock_error_t,
 ) -> redlock_status_t {
-    // SAFETY: NULL or room for one pointer.
+    // SAFETY: `error` is NULL or writable.
     let error = unsafe { ErrorOut::new(error) };
     guard(error, || {
-        // SAFETY: a live handle or NULL.
+        // SAFETY: `rl` is NULL or a live handle.
         let handle = unsafe { share(rl, "rl") }?;
-        // SAFETY: NULL or room for one pointer.
+        // SAFETY: `out` is NULL or writable.
         let out = unsafe { Out::new(out, "out") }?;
+
         let _inside = handle.enter()?;
         let stats = handle.engine.stats()?;
         let urls = (0..handle.engine.node_count()).filter_map(|node| handle.engine.node_url(node));
@@ -63,49 +64,49 @@ pub unsafe extern "C" fn redlock_stats(
 /// Frees a copy of the counters. Does nothing if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_free(stats: *mut redlock_stats_t) {
-    // SAFETY: counters that the caller owns and does not use again, or NULL.
+    // SAFETY: `stats` is NULL, or a snapshot that the caller owns and does not use again.
     read((), || drop(unsafe { take(stats) }));
 }
 
 /// Rounds of SET sent to the nodes, including retries. 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_attempts(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.attempts) }
 }
 
 /// Locks acquired. 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_acquired(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.acquired) }
 }
 
 /// Attempts that failed because another client held the lock. 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_contended(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.contended) }
 }
 
 /// Operations that failed because too few nodes answered. 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_no_quorum(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.no_quorum) }
 }
 
 /// Leases whose keys a quorum of nodes deleted on release. 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_released(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.released) }
 }
 
 /// Successful extensions. 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_extended(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.extended) }
 }
 
@@ -113,7 +114,7 @@ pub unsafe extern "C" fn redlock_stats_extended(stats: *const redlock_stats_t) -
 /// the latest when the lease is freed. 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_lost(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.lost) }
 }
 
@@ -121,14 +122,14 @@ pub unsafe extern "C" fn redlock_stats_lost(stats: *const redlock_stats_t) -> u6
 /// NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_acquire_ns_sum(stats: *const redlock_stats_t) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { total(stats, |stats| stats.acquire_ns_sum) }
 }
 
 /// Returns the number of nodes of the handle, or 0 if stats is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_count(stats: *const redlock_stats_t) -> usize {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     read(0, || unsafe { optional(stats) }.map_or(0, |stats| stats.urls.len()))
 }
 
@@ -137,7 +138,7 @@ pub unsafe extern "C" fn redlock_stats_node_count(stats: *const redlock_stats_t)
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_url(stats: *const redlock_stats_t, node: usize) -> *const c_char {
     read(ptr::null(), || {
-        // SAFETY: live counters or NULL.
+        // SAFETY: `stats` is NULL or a live snapshot.
         let stats = unsafe { optional(stats) };
         stats.and_then(|stats| stats.urls.get(node)).map_or(ptr::null(), Terminated::as_ptr)
     })
@@ -148,7 +149,7 @@ pub unsafe extern "C" fn redlock_stats_node_url(stats: *const redlock_stats_t, n
 /// node's note names that master. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_is_up(stats: *const redlock_stats_t, node: usize) -> i32 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     i32::from(unsafe { of_node(stats, node, |node| node.is_up) } != 0)
 }
 
@@ -160,7 +161,7 @@ pub unsafe extern "C" fn redlock_stats_node_is_up(stats: *const redlock_stats_t,
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_note(stats: *const redlock_stats_t, node: usize) -> *const c_char {
     read(ptr::null(), || {
-        // SAFETY: live counters or NULL.
+        // SAFETY: `stats` is NULL or a live snapshot.
         let stats = unsafe { optional(stats) };
         stats.and_then(|stats| stats.notes.get(node)).map_or(ptr::null(), Terminated::as_ptr)
     })
@@ -169,14 +170,14 @@ pub unsafe extern "C" fn redlock_stats_node_note(stats: *const redlock_stats_t, 
 /// Requests sent to a node. 0 if stats is NULL or has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_requests(stats: *const redlock_stats_t, node: usize) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { of_node(stats, node, |node| node.requests) }
 }
 
 /// Replies received from a node. 0 if stats is NULL or has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_replies(stats: *const redlock_stats_t, node: usize) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { of_node(stats, node, |node| node.replies) }
 }
 
@@ -184,14 +185,14 @@ pub unsafe extern "C" fn redlock_stats_node_replies(stats: *const redlock_stats_
 /// node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_timeouts(stats: *const redlock_stats_t, node: usize) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { of_node(stats, node, |node| node.timeouts) }
 }
 
 /// Error replies from a node. 0 if stats is NULL or has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_errors(stats: *const redlock_stats_t, node: usize) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { of_node(stats, node, |node| node.errors) }
 }
 
@@ -199,7 +200,7 @@ pub unsafe extern "C" fn redlock_stats_node_errors(stats: *const redlock_stats_t
 /// 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_reconnects(stats: *const redlock_stats_t, node: usize) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { of_node(stats, node, |node| node.reconnects) }
 }
 
@@ -208,7 +209,7 @@ pub unsafe extern "C" fn redlock_stats_node_reconnects(stats: *const redlock_sta
 /// such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_latency_ns_sum(stats: *const redlock_stats_t, node: usize) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { of_node(stats, node, |node| node.latency_ns_sum) }
 }
 
@@ -216,22 +217,22 @@ pub unsafe extern "C" fn redlock_stats_node_latency_ns_sum(stats: *const redlock
 /// has no such node. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_pending_releases(stats: *const redlock_stats_t, node: usize) -> u64 {
-    // SAFETY: live counters or NULL.
+    // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { of_node(stats, node, |node| node.pending_releases) }
 }
 
 /// # Safety
-/// As for [`optional`].
+/// `stats` is NULL or a live snapshot.
 unsafe fn total(stats: *const redlock_stats_t, counter: impl FnOnce(&Stats) -> u64) -> u64 {
-    // SAFETY: the caller guarantees it.
+    // SAFETY: `stats` is NULL or a live snapshot.
     read(0, || unsafe { optional(stats) }.map_or(0, |stats| counter(&stats.stats)))
 }
 
 /// # Safety
-/// As for [`optional`].
+/// `stats` is NULL or a live snapshot.
 unsafe fn of_node(stats: *const redlock_stats_t, node: usize, counter: impl FnOnce(&NodeStats) -> u64) -> u64 {
     read(0, || {
-        // SAFETY: the caller guarantees it.
+        // SAFETY: `stats` is NULL or a live snapshot.
         let stats = unsafe { optional(stats) }.filter(|stats| node < stats.urls.len());
         stats.and_then(|stats| stats.stats.nodes.get(node)).map_or(0, counter)
     })

@@ -28,10 +28,10 @@ pub unsafe extern "C" fn redlock_reset_memory(
     url: *const c_char,
     error: *mut *mut redlock_error_t,
 ) -> redlock_status_t {
-    // SAFETY: NULL or room for one pointer.
+    // SAFETY: `error` is NULL or writable.
     let error = unsafe { ErrorOut::new(error) };
     guard(error, || {
-        // SAFETY: NULL or a string.
+        // SAFETY: `url` is NULL or a C string.
         let url = unsafe { optional_string(url) }.map(|url| utf8(url, TEXT_BYTES_MAX, "url")).transpose()?;
         let _cancel_later = CancelLater::new();
         reset_memory(url)
