@@ -18,7 +18,7 @@ use crate::time::{ms, wait_ms};
 
 const DEFAULT_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The address of a handle that only checks arguments.
+/// The placeholder URL for the test mode, whose handle only validates arguments and never connects.
 const NOWHERE: &str = "unix:///dev/null";
 
 /// Creates a [`Client`] with options. Its methods never fail: [`ClientBuilder::build`] checks all values. `Debug` shows no
@@ -38,9 +38,9 @@ const NOWHERE: &str = "unix:///dev/null";
 #[derive(Debug, Clone, Default)]
 #[must_use = "no client exists until `build` is called"]
 pub struct ClientBuilder {
-    /// They may contain passwords.
+    /// The server URLs, stored as secrets because they may contain passwords.
     urls: Vec<Secret>,
-    /// The first mistake that a method could not return.
+    /// The first error of a builder method. Those methods cannot fail, so `build` returns the error.
     error: Option<Error>,
     options: Options,
     extra: ExtraOptions,
@@ -60,14 +60,15 @@ pub struct ClientBuilder {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RestartGuard {
-    /// With several nodes, this is `Seen`. With one, a restart delays only the locks that this client had seen held.
+    /// With several nodes, this is `Seen`. With one node, a restart delays only the locks that this client had seen
+    /// held.
     #[default]
     Auto,
-    /// None.
+    /// A restarted node counts toward the quorum at once.
     Off,
-    /// Those that this client saw restart.
+    /// Keeps out the nodes whose restart this client has observed.
     Seen,
-    /// All that may have been running for less than [`ClientBuilder::max_ttl`], which it requires.
+    /// Keeps out every node that may have been running for less than [`ClientBuilder::max_ttl`], which must be set.
     Strict,
 }
 
@@ -80,7 +81,7 @@ pub enum Protocol {
     Auto,
     /// RESP2, with which waiters poll instead of being notified.
     Resp2,
-    /// RESP3.
+    /// Always RESP3.
     Resp3,
 }
 
@@ -94,48 +95,67 @@ impl ClientBuilder {
         if let Some(mode) = self.test_mode {
             return self.build_without_servers(mode);
         }
-        self.error.map_or(Ok(()), Err)?;
+        if let Some(error) = self.error {
+            return Err(error);
+        }
+
         let mut variables = self.variables;
-        variables.min_replicas.take_if(|_| self.min_replicas.is_some());
-        variables.ttl.take_if(|_| self.default_ttl.is_some());
+        if self.min_replicas.is_some() {
+            variables.min_replicas = None;
+        }
+        if self.default_ttl.is_some() {
+            variables.ttl = None;
+        }
         let defaults = variables.parse().map_err(Error::of_engine)?;
-        defaults.warning.as_deref().into_iter().for_each(warn);
-        let (mut options, mut extra) = (Options { interruptible: false, ..self.options }, self.extra);
+        if let Some(warning) = &defaults.warning {
+            warn(warning);
+        }
+
+        let mut extra = self.extra;
         extra.provide_credentials = self.provider.is_some();
         extra.min_replicas = self.min_replicas.or(defaults.min_replicas).unwrap_or(0);
+
+        let mut options = Options { interruptible: false, ..self.options };
         options.restart_guard =
             variables.choose_restart_guard(self.restart_guard).map_err(Error::of_engine)?.unwrap_or_default();
         options.set_node_timeout_ms(options.node_timeout_ms);
-        options.stall_timeout_ms = self.stall_timeout.map_or(options.stall_timeout_ms, ms);
+        if let Some(stall_timeout) = self.stall_timeout {
+            options.stall_timeout_ms = ms(stall_timeout);
+        }
         if options.password_file.is_none() {
             options.password = options.password.or(self.password_from_env);
         }
+
         let urls: Vec<&str> = self.urls.iter().map(Secret::expose).collect();
         let handle = Redlock::with_extra(&urls, &options, &extra).map_err(Error::of_engine)?;
         let default_ttl_ms = default_ttl_ms(&handle, self.default_ttl, defaults.ttl_ms)?;
         let close_timeout_ms = wait_ms(self.close_timeout.unwrap_or(DEFAULT_CLOSE_TIMEOUT));
         let session = Session::new(handle, close_timeout_ms, default_ttl_ms, self.observers, None);
+
         if let Some(provider) = self.provider {
             provider.serve(session.handle.clone(), session.provider_error.clone())?;
         }
         Ok(Client::of(session))
     }
 
-    /// Keeps only the options that decide which requests are valid and how they look.
+    /// Builds a client in the test mode. It uses only the options that affect the validation of requests, the keys and
+    /// the owner tokens.
     fn build_without_servers(self, mode: TestMode) -> Result<Client, Error> {
         let Options { key_prefix, label, max_ttl_ms, drift_ppm, .. } = self.options;
         let fake = FakeServer::new(mode, label.clone());
         let options = Options { key_prefix, label, max_ttl_ms, drift_ppm, ..Options::default() };
-        // A handle does not connect while it waits for credentials.
+
+        // The handle waits for credentials that never arrive, which keeps it from connecting.
         let extra = ExtraOptions { provide_credentials: true, ..ExtraOptions::default() };
         let handle = Redlock::with_extra(&[NOWHERE], &options, &extra).map_err(Error::of_engine)?;
+
         let default_ttl_ms = default_ttl_ms(&handle, self.default_ttl, None)?;
         Ok(Client::of(Session::new(handle, 0, default_ttl_ms, self.observers, Some(fake))))
     }
 
-    /// Makes it a client for the tests of an application, which needs no server. It ignores servers, logins and variables, still refuses
-    /// invalid arguments, and calls its observers. Its counters stay at zero. Its locks do not exclude each other, so test that
-    /// on a real server.
+    /// Turns on the test mode, in which an application's tests need no server. The client ignores servers, logins and
+    /// environment variables, still refuses invalid arguments, and calls its observers. Its counters stay at zero. Its
+    /// locks do not exclude each other, so test mutual exclusion on a real server.
     ///
     /// ```
     /// use libredlock::{Client, ErrorKind, TestMode};
@@ -166,7 +186,7 @@ impl ClientBuilder {
     }
 
     /// Adds the servers in `REDLOCK_SERVERS`, or else the one in `REDIS_URL`. The URLs are separated by spaces or commas.
-    /// `REDLOCK_PASSWORD` is the password for those that get none from their URL or from this builder. It also calls
+    /// `REDLOCK_PASSWORD` is the password for servers that get none from their URL or from this builder. It also calls
     /// [`ClientBuilder::defaults_from_env`].
     pub fn servers_from_env(mut self) -> ClientBuilder {
         self = self.defaults_from_env();
@@ -193,7 +213,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the TTL of locks and leaders that have no [`ttl`](crate::Lock::ttl) of their own. They are extended as always.
+    /// Sets the TTL of locks and leaders that have no [`ttl`](crate::Lock::ttl) of their own. These locks are still
+    /// extended automatically.
     pub fn default_ttl(mut self, ttl: Duration) -> ClientBuilder {
         self.default_ttl = Some(ttl);
         self
@@ -236,6 +257,7 @@ impl ClientBuilder {
         let provider = Arc::new(provider);
         #[cfg(feature = "tokio")]
         let runtime = tokio::runtime::Handle::try_current();
+
         self.credential_provider(move || {
             let provider = Arc::clone(&provider);
             let fetch = async move { provider().await.map_err(Into::into) };
@@ -247,7 +269,7 @@ impl ClientBuilder {
         })
     }
 
-    /// Adds an observer, which is told of each acquisition, release and loss, and of each call that gets no lock.
+    /// Adds an observer, which is notified of each acquisition, release and loss, and of each call that gets no lock.
     pub fn observer(mut self, observer: impl Observer) -> ClientBuilder {
         self.observers.add(observer);
         self
@@ -290,7 +312,8 @@ impl ClientBuilder {
     }
 
     /// Sets how long a call waits for a node's reply. The default is 100 ms, or 1 s if the quorum needs the node. Setting it
-    /// makes both this and the connect timeout exact, so use at least four times the round trip to your servers.
+    /// makes both the node timeout and the connect timeout exact, so use at least four times the round trip to your
+    /// servers.
     pub fn node_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.options.node_timeout_ms = ms(timeout);
         self.extra.exact_node_timeout = true;
@@ -311,7 +334,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the longest random time that is added to that pause. The default is 100 ms.
+    /// Sets the longest random time that is added to the pause between attempts. The default is 100 ms.
     pub fn retry_jitter(mut self, jitter: Duration) -> ClientBuilder {
         self.options.retry_jitter_ms = ms(jitter);
         self
@@ -387,7 +410,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Reads that password from a file instead. The client follows changes of the file.
+    /// Reads the password for servers whose URL has none from a file. The client follows changes of the file.
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> ClientBuilder {
         self.options.password_file = Some(path.into());
         self
@@ -441,7 +464,8 @@ impl ClientBuilder {
     }
 }
 
-/// Chooses between the option and the variable, and checks that the handle accepts this TTL.
+/// Returns the default TTL from the builder's option, or else from `REDLOCK_TTL`. Fails if the handle would refuse that
+/// TTL.
 fn default_ttl_ms(handle: &Redlock, option: Option<Duration>, variable_ms: Option<u64>) -> Result<Option<u64>, Error> {
     let (ttl_ms, kind, source) = match (option, variable_ms) {
         (Some(ttl), _) => (ms(ttl), ErrorKind::Invalid, "default_ttl"),

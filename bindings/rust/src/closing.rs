@@ -1,4 +1,4 @@
-//! The last step of a client: it waits for pending releases and closes the connections.
+//! Closes a client: waits for its pending releases, and then closes the connections.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,7 +27,7 @@ impl Closer {
         closer
     }
 
-    /// Whether a process that has been exiting for this long should go on waiting for releases.
+    /// Whether a process that has been exiting for the time `waited` should keep waiting for this client's releases.
     pub(crate) fn delays_exit(&self, waited: Duration) -> bool {
         let has_time = u64::try_from(self.timeout_ms).map_or(true, |limit_ms| waited < Duration::from_millis(limit_ms));
         let is_any_left = || self.handle.pursue_releases().is_ok_and(|left| left.unconfirmed > 0 || left.needs_nodes);
@@ -39,23 +39,33 @@ impl Closer {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         // With no guard left, the only held leases are those that were granted to a future a moment ago.
         let closed = self.handle.close(true, self.timeout_ms);
-        // The library reports the locks that are left behind, in the same words for every package.
-        if let Some(error) = closed.as_ref().err().filter(|error| error.status != Status::Unknown) {
+
+        // `Status::Unknown` means that locks may stay taken. The library has a report for that, which is logged below.
+        if let Err(error) = &closed
+            && error.status != Status::Unknown
+        {
             log!(warn, "closing the client: {error}");
         }
         #[cfg(feature = "tracing")]
         crate::reporter::log_reports(&self.handle, |_| None);
+
         self.has_closed.store(true, Ordering::SeqCst);
         closed
     }
 
-    /// Starts to close without blocking. The future may be dropped.
+    /// Starts closing the handle in a new thread. The close continues if the returned future is dropped.
     pub(crate) fn start(self: &Arc<Closer>) -> impl Future<Output = Result<(), engine::Error>> + use<> {
         let closer = Arc::clone(self);
-        let closing = (!self.has_closed.load(Ordering::SeqCst)).then(|| {
-            // Without a thread, the releases are at least passed to the kernel.
-            in_thread("redlock-close", move || closer.close()).map_err(|_| self.handle.close(true, 0))
-        });
+        let closing = if self.has_closed.load(Ordering::SeqCst) {
+            None
+        } else {
+            match in_thread("redlock-close", move || closer.close()) {
+                Ok(thread) => Some(Ok(thread)),
+                // If no thread can be started, close without waiting, which still writes the releases to the sockets.
+                Err(_) => Some(Err(self.handle.close(true, 0))),
+            }
+        };
+
         async move {
             match closing {
                 None => Ok(()),

@@ -18,7 +18,7 @@ pub struct Credentials(pub(crate) engine::Credentials);
 
 impl Credentials {
     /// A password or token for the user in the URL or in [`ClientBuilder::username`](crate::ClientBuilder::username).
-    /// Unless you give its expiry, that is read from the token if it is a JWT.
+    /// If you set no expiry and the password is a JWT, the expiry is read from the JWT.
     pub fn new(password: impl Into<String>) -> Credentials {
         let password = Some(Secret::new(password));
         Credentials(engine::Credentials { username: None, password, lifetime: Lifetime::Unknown })
@@ -30,7 +30,7 @@ impl Credentials {
         self
     }
 
-    /// Says how long the password stays valid, counted from when the client receives it.
+    /// Sets how long the password stays valid, counted from when the client receives it.
     pub fn expires_in(mut self, lifetime: Duration) -> Credentials {
         self.0.lifetime = Lifetime::Remaining(lifetime);
         self
@@ -42,12 +42,12 @@ impl Credentials {
     }
 }
 
-/// The application's function.
+/// The application's credential provider: a function that returns fresh credentials.
 #[derive(Clone)]
 pub(crate) struct Provider(pub(crate) Arc<dyn Fn() -> Result<Credentials, Source> + Send + Sync>);
 
 impl Provider {
-    /// Starts the thread that answers the handle's requests until the handle is closed.
+    /// Starts the thread that answers the handle's requests for credentials until the handle is closed.
     pub(crate) fn serve(self, handle: Redlock, last_error: ProviderError) -> Result<(), Error> {
         let serve = move || {
             while handle.wait_credentials_wanted(NO_LIMIT, None).is_ok() {
@@ -55,11 +55,12 @@ impl Provider {
                 last_error.set(failed.clone());
                 if let Some(error) = failed {
                     log!(warn, "the credential provider failed: {error}");
-                    // If the handle is closed, the next wait says so.
+                    // This fails only if the handle is closed, and the next wait then ends the loop.
                     drop(handle.fail_credentials(None, &error.to_string()));
                 }
             }
         };
+
         match std::thread::Builder::new().name("redlock-login".to_owned()).spawn(serve) {
             Ok(_) => Ok(()),
             Err(error) => Err(Error::new(ErrorKind::Internal, &format!("cannot start a thread: {error}"))),
@@ -82,7 +83,7 @@ impl fmt::Debug for Provider {
     }
 }
 
-/// The error of the provider's last call, if that failed.
+/// The error of the credential provider's last call; `None` if that call succeeded.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ProviderError(Arc<Mutex<Option<Source>>>);
 

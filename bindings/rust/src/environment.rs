@@ -1,6 +1,7 @@
 //! Warns of an environment variable that is ignored.
 
-/// An operator relies on the variable for safety, so a program without a subscriber warns on its standard error stream.
+/// Logs that an environment variable is ignored. Without a `tracing` subscriber, the warning goes to standard error,
+/// because an operator may be relying on the variable for safety.
 pub(crate) fn warn(warning: &str) {
     #[cfg(feature = "tracing")]
     if tracing::dispatcher::get_default(|subscriber| !subscriber.is::<tracing::subscriber::NoSubscriber>()) {

@@ -1,4 +1,4 @@
-//! Why a call failed.
+//! The crate's error type, with the outcome of the failed call on each node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,13 +8,14 @@ use crate::core::report::{HeldBy, Outcome, Status};
 use crate::core::request::FaultKind;
 use crate::engine;
 
-/// An error of the application.
+/// An error that the application's credential provider has returned.
 pub(crate) type Source = Arc<dyn std::error::Error + Send + Sync>;
 
 /// Why a call failed. [`Error::kind`] is for your code, and `Display` gives one line for people, without any password:
 /// `not acquired: "report" is held by web-3:812 on nodes 1,2,3 (7.3 s left)`.
 ///
-/// If the nodes failed while the credential provider did, [`source`](std::error::Error::source) is the provider's error.
+/// If the nodes failed and the credential provider's last call failed too, [`source`](std::error::Error::source) is the
+/// provider's error.
 #[derive(Clone)]
 pub struct Error(Box<Details>);
 
@@ -69,7 +70,8 @@ impl Error {
         &self.0.nodes
     }
 
-    /// An error that concerns no node. Its message begins like those of the library.
+    /// Creates an error without details about nodes. Its message starts with the same status text as the engine's
+    /// errors.
     pub(crate) fn new(kind: ErrorKind, detail: &str) -> Error {
         let status = match kind {
             ErrorKind::NotAcquired => Status::NotAcquired,
@@ -86,7 +88,8 @@ impl Error {
         Error(Box::new(Details { kind: ErrorKind::Closed, message, nodes: Vec::new(), source: None }))
     }
 
-    /// Not `From`, which would make the library's type part of the API.
+    /// Converts an error of the engine. A `From` implementation would make the engine's error type part of the public
+    /// API.
     pub(crate) fn of_engine(mut error: engine::Error) -> Error {
         let kind = match error.status {
             Status::NotAcquired => ErrorKind::NotAcquired,
@@ -96,11 +99,12 @@ impl Error {
             Status::Config => ErrorKind::Config,
             Status::Unknown => ErrorKind::Unknown,
             Status::Forked => ErrorKind::Forked,
-            // Only a close cancels a call for which somebody still waits.
+            // A call whose future still exists is cancelled only when the client closes.
             Status::Closed | Status::Cancelled => return Error::closed(),
             // Signals do not interrupt the calls of this crate.
             Status::Internal | Status::Interrupted => ErrorKind::Internal,
         };
+
         let nodes = error.nodes.drain(..).map(|node| NodeReport { url: node.url, outcome: node.outcome }).collect();
         let message = match kind {
             ErrorKind::Invalid => with_rust_names(&error.message),
@@ -134,7 +138,8 @@ impl fmt::Display for Error {
 }
 
 impl fmt::Debug for Error {
-    /// Short, because this is what `main` and `unwrap` print. The message covers the nodes.
+    /// Omits the node reports, because `main` and `unwrap` print this output, and the message already describes the
+    /// nodes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Error").field("kind", &self.0.kind).field("message", &self.0.message).finish_non_exhaustive()
     }
@@ -159,9 +164,9 @@ pub struct NodeReport {
 pub enum NodeOutcome {
     /// The node did what was asked.
     Done,
-    /// Another owner holds the lock there.
+    /// Another owner holds the lock on this node.
     Held,
-    /// The key does not exist there, or has another owner token.
+    /// The key does not exist on this node, or has another owner token.
     NotMine,
     /// The call was decided before the node answered.
     NotAwaited,
@@ -186,7 +191,7 @@ impl NodeReport {
         &self.url
     }
 
-    /// The outcome.
+    /// How the node answered, or why it did not.
     #[must_use]
     pub fn outcome(&self) -> NodeOutcome {
         match &self.outcome {

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use crate::closing::Closer;
 
-/// How often the exiting thread checks a condition.
+/// The pause between two checks for pending releases, or between two attempts to lock [`CLIENTS`].
 const PERIOD: Duration = Duration::from_millis(1);
 
-/// How often a thread tries to lock [`CLIENTS`]. In a forked child, a thread of the parent may hold it forever.
+/// How many times a thread tries to lock [`CLIENTS`]. In a forked child, a thread of the parent may hold it forever.
 const TRIES_MAX: usize = 1_000;
 
-/// It is empty only until the exit handler is registered.
+/// The clients whose releases the exit handler waits for. An empty list means that the handler is not registered yet.
 static CLIENTS: Mutex<Vec<Weak<Closer>>> = Mutex::new(Vec::new());
 
 /// Makes the process wait for the releases of this client when it exits.
@@ -23,17 +23,19 @@ pub(crate) fn register(closer: &Arc<Closer>) {
     let Some(mut clients) = clients() else { return };
     if clients.is_empty() {
         #[allow(unsafe_code, reason = "the standard library has no exit handlers")]
-        // SAFETY: the handler does not unwind. If its shared library is unloaded, the C library runs it before that.
+        // SAFETY: the handler does not unwind. If its shared library is unloaded, the C library runs the handler first.
         unsafe {
             libc::atexit(await_releases)
         };
     }
+
     clients.retain(|client| client.strong_count() > 0);
     clients.push(Arc::downgrade(closer));
 }
 
-/// It neither closes a client nor releases a lock, because other threads work until the process ends. It does not log either,
-/// because the thread-local variables of a subscriber are already destroyed.
+/// The exit handler, which waits for pending releases. It neither closes a client nor releases a lock, because other
+/// threads work until the process ends. It does not log either, because the thread-local variables of a subscriber are
+/// already destroyed.
 extern "C" fn await_releases() {
     #[cfg(windows)]
     if crate::net::sys::are_other_threads_killed() {

@@ -1,4 +1,4 @@
-//! The lease behind a guard: one of the library, or one of the test mode.
+//! The lease behind a guard: either a real lease of the engine, or a fake lease of the test mode.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use crate::engine::{self, Call, Error, LeaseState};
 use crate::testing::{FakeLease, FakeWatch};
 
-/// Its methods are those of [`engine::Lease`].
+/// A real or a fake lease. Each method does the same as the method of [`engine::Lease`] with that name.
 #[derive(Debug)]
 pub(crate) enum Grant {
     Real(engine::Lease),
@@ -88,14 +88,20 @@ impl Grant {
     pub(crate) fn start_unlock(&self) -> Result<Started, Error> {
         match self {
             Grant::Real(lease) => lease.start_unlock().map(Started::Call),
-            Grant::Fake(lease) => lease.unlock().map(|()| Started::Done),
+            Grant::Fake(lease) => {
+                lease.unlock()?;
+                Ok(Started::Done)
+            }
         }
     }
 
     pub(crate) fn start_extend(&self, ttl_ms: u64) -> Result<Started, Error> {
         match self {
             Grant::Real(lease) => lease.start_extend(ttl_ms).map(Started::Call),
-            Grant::Fake(lease) => lease.extend(ttl_ms).map(|()| Started::Done),
+            Grant::Fake(lease) => {
+                lease.extend(ttl_ms)?;
+                Ok(Started::Done)
+            }
         }
     }
 
@@ -106,16 +112,17 @@ impl Grant {
         }
     }
 
-    /// The guard leaves the lock to its token.
+    /// Called when the guard is detached, after which only the owner token controls the lock.
     pub(crate) fn detach(&self) {
-        // Nothing else would wake the tasks that watch a fake lease. The library does that when a real one is dropped.
+        // End a fake lease, to wake the tasks that watch it. The engine wakes the watchers of a real lease when it is
+        // dropped.
         if let Grant::Fake(lease) = self {
             drop(lease.unlock());
         }
     }
 }
 
-/// A call of a [`Grant`] that has started.
+/// The future of a release, an extension or a watch of a [`Grant`].
 #[derive(Debug)]
 pub(crate) enum Started {
     Call(Call<()>),

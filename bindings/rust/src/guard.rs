@@ -1,4 +1,4 @@
-//! The owner of a held lock.
+//! The guard that owns a held lock, and releases it on drop.
 
 use std::fmt;
 use std::ops::Deref;
@@ -22,17 +22,26 @@ use crate::time::ms;
 pub struct Guard {
     pub(crate) held: Arc<Held>,
     lease: Lease,
-    /// Dropping it has nothing left to send.
+    /// Whether the lock was already released or detached, so that dropping the guard sends no release.
     has_let_go: bool,
 }
 
 impl Guard {
     /// Takes over a lease. If the client was closed in the meantime, the lease is released unused.
     pub(crate) fn new(lease: Grant, session: &Arc<Session>, reserve_ms: u64, waited: Duration) -> Result<Guard, Error> {
-        let release = |_: &Error| drop(lease.drop_min_hold().and_then(|()| lease.start_unlock()));
-        let counted = session.count_guard().inspect_err(release)?;
+        let counted = match session.count_guard() {
+            Ok(counted) => counted,
+            Err(closed) => {
+                if lease.drop_min_hold().is_ok() {
+                    drop(lease.start_unlock());
+                }
+                return Err(closed);
+            }
+        };
+
         let held = Arc::new(Held::new(lease, counted, reserve_ms));
         let guard = Guard { lease: Lease::new(&held), held, has_let_go: false };
+
         log!(debug, lock = guard.name(), "acquired the lock {} after {waited:?}", Quoted(guard.name()));
         session.observers.tell(guard.name(), |observer, name| observer.acquired(name, waited));
         Ok(guard)
@@ -44,7 +53,7 @@ impl Guard {
         self.held.lease.resource()
     }
 
-    /// The name as text, or `None` if it is not UTF-8.
+    /// The lock's name as text, or `None` if it is not UTF-8.
     #[must_use]
     pub fn name_str(&self) -> Option<&str> {
         str::from_utf8(self.name()).ok()
@@ -69,7 +78,8 @@ impl Guard {
         &self.lease
     }
 
-    /// Clones the lease. Without this method, `guard.clone()` would do the same without a warning.
+    /// Clones the lease. Without this method, `guard.clone()` would clone the lease through `Deref`, without the
+    /// deprecation warning.
     #[deprecated(
         note = "the clone does not hold the lock: write `guard.lease().clone()`, or share the guard in an `Arc`"
     )]
@@ -92,6 +102,7 @@ impl Guard {
     pub async fn unlock(mut self) -> Result<(), Error> {
         self.held.notice_loss();
         self.has_let_go = true;
+
         let released = match self.held.lease.start_unlock() {
             Ok(call) => call.await,
             Err(error) => Err(error),
@@ -105,7 +116,7 @@ impl Guard {
     /// Like [`Guard::unlock`], but it blocks the calling thread.
     ///
     /// # Errors
-    /// Those of [`Guard::unlock`].
+    /// The same errors as [`Guard::unlock`].
     pub fn blocking_unlock(self) -> Result<(), Error> {
         block_on(self.unlock())
     }
@@ -121,8 +132,10 @@ impl Guard {
     /// An extension that has started goes on if the future is dropped.
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
         let Held { lease, session, .. } = &*self.held;
-        let start =
-            || session.check_for_fake(self.name(), None, Some(ms(ttl))).and_then(|()| lease.start_extend(ms(ttl)));
+        let start = || {
+            session.check_for_fake(self.name(), None, Some(ms(ttl)))?;
+            lease.start_extend(ms(ttl))
+        };
         let extended = session.call(start).await;
         self.check().and(extended)
     }

@@ -1,4 +1,4 @@
-//! Who holds a lock.
+//! The result of asking the nodes who holds a lock.
 
 use std::fmt;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub struct Inspection {
     nodes: Vec<NodeReport>,
 }
 
-/// An owner that nodes know.
+/// A holder of a lock, as reported by at least one node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Holder(engine::Holder);
 
@@ -31,7 +31,7 @@ impl Inspection {
         }
     }
 
-    /// Whether a quorum of nodes has the lock for somebody.
+    /// Whether the lock is held, which means that a quorum of nodes reports the same holder.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.holder.is_some()
@@ -43,8 +43,8 @@ impl Inspection {
         self.holder.as_ref()
     }
 
-    /// Every owner that any node knows, such as each reader and each holder of a permit. Those whom most nodes know come
-    /// first.
+    /// Every holder that any node reports, including each reader and each holder of a permit. Holders that more nodes
+    /// report come first.
     #[must_use]
     pub fn holders(&self) -> &[Holder] {
         &self.holders
@@ -70,25 +70,25 @@ impl Holder {
         str::from_utf8(self.token()).ok()
     }
 
-    /// The [label](crate::ClientBuilder::label) of its client, if that has one.
+    /// The [label](crate::ClientBuilder::label) of the holder's client, if it has one.
     #[must_use]
     pub fn label(&self) -> Option<&str> {
         label_of(&self.0.token)
     }
 
-    /// How long it keeps the lock without another extension. `None` means that the key never expires.
+    /// How long the holder keeps the lock without another extension. `None` means that the key never expires.
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
         self.0.remaining_ms.map(Duration::from_millis)
     }
 
-    /// The number of nodes that know it.
+    /// The number of nodes that report this holder.
     #[must_use]
     pub fn node_count(&self) -> usize {
         self.0.node_count
     }
 
-    /// Whether it is a guard of the client that asked.
+    /// Whether the holder is a guard of the client that made the inspection.
     #[must_use]
     pub fn is_own(&self) -> bool {
         self.0.is_own

@@ -1,4 +1,4 @@
-//! The state of a held lock, as the work under it sees it.
+//! The lease, through which work under a lock checks whether the lock is still held.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -75,14 +75,15 @@ impl Lease {
     }
 
     /// The fencing token, if the lock was requested with [`Lock::fenced`](crate::Lock::fenced). It is larger than that of
-    /// every earlier holder, so the storage can reject the late writes of those. If a write depends on a read, store the
+    /// every earlier holder, so the storage can reject their late writes. If a write depends on a read, store the
     /// token before that read.
     #[must_use]
     pub fn fence(&self) -> Option<u64> {
         self.fence
     }
 
-    /// Why the last automatic extension failed, while the lock is still held. Extensions are retried until it expires.
+    /// Why the last automatic extension failed, while the lock is still held. Extensions are retried until the lock
+    /// expires.
     #[must_use]
     pub fn extension_error(&self) -> Option<Error> {
         let held = self.held.upgrade()?;
@@ -93,7 +94,7 @@ impl Lease {
     /// work has failed and another client should try.
     pub fn drop_min_hold(&self) {
         if let Some(held) = self.held.upgrade() {
-            // It fails only where the release fails too.
+            // The error can be ignored: it occurs only after a fork or a panic, when the release fails too.
             drop(held.lease.drop_min_hold());
         }
     }
@@ -109,24 +110,31 @@ impl fmt::Debug for Lease {
     }
 }
 
-/// What a guard owns.
+/// The state of a held lock. The guard owns it, and each [`Lease`] has a weak reference to it.
 pub(crate) struct Held {
     pub(crate) lease: Grant,
-    /// It is dropped after the lease, because a close would release a detached lease that the handle still knows.
+    /// This field must be dropped after `lease`. Dropping it may close the handle, which would release a detached lease
+    /// that still exists.
     pub(crate) session: Counted,
     /// The work must stop when only this many milliseconds are left. Only a leader has such a reserve.
     reserve_ms: u64,
     since: Instant,
     /// Why the lock is lost. A leader that was told to step down must not go on after a late extension.
     loss: OnceLock<Error>,
-    /// The observers have been told of its end.
+    /// Whether the observers have been notified of the lock's release or loss.
     is_reported: AtomicBool,
 }
 
 impl Held {
     pub(crate) fn new(lease: Grant, session: Counted, reserve_ms: u64) -> Held {
-        let (since, loss, is_reported) = (Instant::now(), OnceLock::new(), AtomicBool::new(false));
-        Held { lease, session, reserve_ms, since, loss, is_reported }
+        Held {
+            lease,
+            session,
+            reserve_ms,
+            since: Instant::now(),
+            loss: OnceLock::new(),
+            is_reported: AtomicBool::new(false),
+        }
     }
 
     fn check(&self) -> Result<(), Error> {
@@ -137,6 +145,7 @@ impl Held {
         if let Err(why) = self.lease.check().map_err(Error::of_engine) {
             return Err(if self.lease.state() == LeaseState::Released { why } else { self.lose(why) });
         }
+
         if self.reserve_ms > 0 && self.spare_ms() == 0 && self.lease.state() != LeaseState::Released {
             let why = self.lease.extension_error().map(|why| format!(": {why}")).unwrap_or_default();
             let detail = format!("{} was not extended in time{why}", Quoted(self.lease.resource()));
@@ -145,7 +154,7 @@ impl Held {
         Ok(())
     }
 
-    /// Starts a call that ends when [`Held::check`] may fail.
+    /// Returns a future that completes when the lease ends, or when a leader's lease is down to its reserve.
     fn watch(&self) -> Result<Started, Error> {
         self.check()?;
         let wait_ms = if self.reserve_ms > 0 { self.spare_ms().cast_signed() } else { NO_LIMIT };
@@ -165,24 +174,26 @@ impl Held {
         why.clone()
     }
 
-    /// Records the loss of a lock that has ended by itself. Unlike `check`, it leaves a lock alone whose deadline has only
-    /// just passed, because the nodes may still confirm it. Returns the reason if the holder has not been told of it.
+    /// Records the loss of a lock that the engine has marked as ended, and returns the reason if the loss is new.
+    /// Unlike `check`, this does not end a lease whose deadline has only just passed, because the nodes may still
+    /// confirm it.
     pub(crate) fn notice_loss(&self) -> Option<Error> {
         if self.loss.get().is_some() || self.lease.left_ms().is_some() {
             return None;
         }
-        Some(self.lose(Error::of_engine(self.lease.check().err()?)))
+        let why = self.lease.check().err()?;
+        Some(self.lose(Error::of_engine(why)))
     }
 
-    /// Logs a loss that has not been logged yet, within the library's limit for similar warnings. `topic` completes the words
-    /// "12 more" in their summary.
+    /// Logs the loss of the lock once, subject to the library's rate limit. `topic` is the text for the summary of
+    /// suppressed warnings, such as "locks were lost" in "12 more locks were lost".
     pub(crate) fn warn_of_loss(&self, topic: &str, message: fmt::Arguments<'_>) {
         if cfg!(feature = "tracing") && self.lease.take_loss_report() && self.session.handle.admit_report(topic) {
             log!(warn, lock = self.lease.resource(), "{message}");
         }
     }
 
-    /// Reports the release, unless a loss was reported.
+    /// Logs the release and notifies the observers, unless a loss was reported.
     pub(crate) fn report_release(&self) {
         if !self.is_reported.swap(true, Ordering::SeqCst) {
             let (name, held) = (self.lease.resource(), self.since.elapsed());

@@ -44,7 +44,8 @@ const DEFAULT_TTL_MS: u64 = 10_000;
 pub struct Lock {
     pub(crate) session: Arc<Session>,
     pub(crate) request: LockRequest,
-    /// Whether the caller or the client has chosen the TTL. A leader has another default.
+    /// Whether the TTL was set by the caller or by the client's `default_ttl`. If not, a leader gets a longer default
+    /// TTL.
     pub(crate) has_ttl: bool,
 }
 
@@ -65,7 +66,8 @@ impl Lock {
     /// Sets how long the lock outlives a crash of this process. The default is 10 seconds, and 15 for a leader, unless the
     /// client has a [`default_ttl`](crate::ClientBuilder::default_ttl). The TTL does not limit your work, because the lock is extended.
     pub fn ttl(mut self, ttl: Duration) -> Lock {
-        (self.request.ttl_ms, self.has_ttl) = (ms(ttl), true);
+        self.request.ttl_ms = ms(ttl);
+        self.has_ttl = true;
         self
     }
 
@@ -83,19 +85,20 @@ impl Lock {
         self
     }
 
-    /// Makes it a multi-lock, which gets this name too: either all names are locked or none.
+    /// Adds another name, which makes the lock a multi-lock: either all names are locked or none.
     pub fn and(mut self, name: impl AsRef<[u8]>) -> Lock {
         self.request.more_resources.push(name.as_ref().to_vec());
         self
     }
 
-    /// Makes it a read lock. Readers share the name with each other, and exclude those who lock it without this option.
+    /// Makes the lock a read lock. Readers share the name with each other, and exclude those who lock it without this
+    /// option.
     pub fn shared(mut self) -> Lock {
         self.request.shared = true;
         self
     }
 
-    /// Makes it a semaphore with 1 to 64 permits. All clients must use the same number.
+    /// Makes the lock a semaphore with 1 to 64 permits. All clients must use the same number.
     #[doc(alias = "permits", alias = "semaphore")]
     pub fn limit(mut self, permits: u64) -> Lock {
         self.request.limit = permits;
@@ -133,17 +136,18 @@ impl Lock {
         self
     }
 
-    /// Does not wait, and returns `None` if the lock is taken.
+    /// Tries to acquire the lock without waiting, and returns `None` if the lock is taken.
     ///
     /// # Errors
-    /// Those of awaiting the lock, except for [`ErrorKind::NotAcquired`]. Nodes that fail are an error, because skipping the
-    /// work would hide that nobody does it.
+    /// The same errors as awaiting the lock, except for [`ErrorKind::NotAcquired`]. Nodes that fail are an error,
+    /// because skipping the work would hide that nobody does it.
     ///
     /// # Cancel safety
     /// As for awaiting the lock.
     #[doc(alias = "try_lock")]
     pub async fn if_free(mut self) -> Result<Option<Guard>, Error> {
-        (self.request.wait_ms, self.request.report_remaining) = (0, false);
+        self.request.wait_ms = 0;
+        self.request.report_remaining = false;
         match self.acquire(0).await {
             Err(error) if error.kind() == ErrorKind::NotAcquired => Ok(None),
             acquired => acquired.map(Some),
@@ -163,7 +167,7 @@ impl Lock {
     /// ```
     ///
     /// # Errors
-    /// Those of awaiting the lock.
+    /// The same errors as awaiting the lock.
     pub fn blocking(self) -> Result<Guard, Error> {
         block_on(self.acquire(0))
     }
@@ -171,18 +175,21 @@ impl Lock {
     /// Like [`Lock::if_free`], but it blocks the calling thread.
     ///
     /// # Errors
-    /// Those of [`Lock::if_free`].
+    /// The same errors as [`Lock::if_free`].
     pub fn blocking_if_free(self) -> Result<Option<Guard>, Error> {
         block_on(self.if_free())
     }
 
-    /// `reserve_ms`: the guard reports a loss when only this much time is left.
+    /// Acquires the lock and returns its guard. The guard reports a loss as soon as only `reserve_ms` of the lease are
+    /// left.
     pub(crate) async fn acquire(&self, reserve_ms: u64) -> Result<Guard, Error> {
         let mut call = LockCall { lock: self, begun: Instant::now(), has_ended: false };
         let granted = self.grant().await;
         call.has_ended = true;
-        let grant = granted.inspect_err(|why| call.report_failure(why))?;
-        Guard::new(grant, &self.session, reserve_ms, call.begun.elapsed())
+        if let Err(why) = &granted {
+            call.report_failure(why);
+        }
+        Guard::new(granted?, &self.session, reserve_ms, call.begun.elapsed())
     }
 
     async fn grant(&self) -> Result<Grant, Error> {
@@ -190,20 +197,28 @@ impl Lock {
         #[cfg(feature = "tracing")]
         let locking = session.reporter.begin(&session.handle, &request.resource);
         if let Some(fake) = &session.fake {
-            return session.start(|| session.handle.check(request).and_then(|()| fake.lock(request))).map(Grant::Fake);
+            let lease = session.start(|| {
+                session.handle.check(request)?;
+                fake.lock(request)
+            })?;
+            return Ok(Grant::Fake(lease));
         }
+
         let lease = session.call(|| session.handle.start_lock(request)).await?;
         #[cfg(feature = "tracing")]
-        locking.into_iter().for_each(|locking| locking.acquired(&session.handle));
+        if let Some(locking) = locking {
+            locking.acquired(&session.handle);
+        }
         if cfg!(feature = "tracing") && !request.auto_extend {
-            // Work runs for as long as the guard exists, so its expiry is worth a warning. This fails only where all calls fail.
+            // Ask for a warning if the lease expires while its guard exists, because the work is then unprotected. The
+            // error can be ignored: it occurs only after a fork or a panic.
             drop(lease.report_loss(true));
         }
         Ok(Grant::Real(lease))
     }
 }
 
-/// Tells the observers of a call that ends without its lock, also if its future is dropped.
+/// A lock call in progress. It notifies the observers if the call fails, or if its future is dropped.
 struct LockCall<'a> {
     lock: &'a Lock,
     begun: Instant,

@@ -1,4 +1,4 @@
-//! Events for `tracing`.
+//! The macro that logs through `tracing`, if that feature is enabled.
 
 /// Emits an event at this level. `lock = NAME` before the message adds the lock name as a field. Without the feature
 /// `tracing`, the arguments are only type-checked.

@@ -8,21 +8,23 @@ use std::time::Duration;
 use crate::error::Error;
 use crate::log::log;
 
-/// Is told what happens to the locks of a client: see [`ClientBuilder::observer`](crate::ClientBuilder::observer).
+/// Receives a client's acquisitions, releases and losses: see
+/// [`ClientBuilder::observer`](crate::ClientBuilder::observer).
 ///
 /// Every `acquired` is followed by exactly one `released` or `lost`. The methods run in the task that uses the lock, so they
 /// must not block. A panic in one of them does not affect the lock. `name` is the first name of the lock, with U+FFFD in
 /// place of bytes that are not UTF-8.
 #[allow(unused_variables, reason = "the names document the parameters")]
 pub trait Observer: Send + Sync + 'static {
-    /// A lock was acquired after this wait.
+    /// Called when a lock was acquired. `waited` is how long the call took.
     fn acquired(&self, name: &str, waited: Duration) {}
 
-    /// A call has ended without its lock after this wait: the lock was busy, too few nodes answered or they refused this client,
-    /// or the future was dropped, as by a timeout around it. It is not called for an invalid argument or a closed client.
+    /// Called when a lock call has failed after the time `waited`: the lock was busy, too few nodes answered or they
+    /// refused this client, or the future was dropped, as by a timeout around it. It is not called for an invalid
+    /// argument or a closed client.
     fn not_acquired(&self, name: &str, waited: Duration, why: &Error) {}
 
-    /// A lock was released or detached after it had been held for this long.
+    /// Called when a lock was released or detached. `held` is how long it was held.
     fn released(&self, name: &str, held: Duration) {}
 
     /// A lock was lost. This is called when its holder first learns of the loss, and at the latest when the guard is

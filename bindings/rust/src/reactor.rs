@@ -12,7 +12,7 @@ use tokio::task::AbortHandle;
 
 use crate::engine::Redlock;
 
-/// The task that reads for one handle. Dropping this ends it.
+/// Owns the Tokio task that reads the replies for one handle. Dropping the reactor aborts the task.
 #[derive(Debug, Default)]
 pub(crate) struct Reactor {
     is_attached: Arc<AtomicBool>,
@@ -20,7 +20,7 @@ pub(crate) struct Reactor {
 }
 
 impl Reactor {
-    /// Spawns the task on the caller's runtime, if it has one and no runtime reads yet.
+    /// Spawns the reading task on the current Tokio runtime, unless there is no runtime or the task is already running.
     pub(crate) fn attach(&self, handle: &Redlock) {
         if self.is_attached.load(Ordering::Relaxed) {
             return;
@@ -41,7 +41,8 @@ impl Drop for Reactor {
     }
 }
 
-/// Lets another runtime take over when the task is dropped with its own.
+/// Clears the flag `is_attached` when the reading task is dropped with its runtime, so that another runtime can take
+/// over.
 struct Attached(Option<Arc<AtomicBool>>);
 
 impl Drop for Attached {
@@ -53,17 +54,20 @@ impl Drop for Attached {
 }
 
 async fn read(handle: Redlock, mut attached: Attached) -> Option<()> {
-    // If the descriptor cannot be registered, or Tokio panics because I/O is not enabled, nobody tries again.
+    // Disarm the guard during registration. If registering fails, or Tokio panics because I/O is not enabled, the flag
+    // then stays set, and no further task is spawned.
     let is_attached = attached.0.take();
     // The handle keeps the descriptor open, and is dropped after this variable.
     #[allow(deprecated, reason = "its replacement needs the latest Tokio")]
     let descriptor = AsyncFd::with_interest(handle.fd().ok()?, Interest::READABLE).ok()?;
     attached.0 = is_attached;
+
     loop {
-        // Tokio reports edges, so whatever arrives from here on must make the descriptor ready again.
+        // Tokio is edge-triggered, so clear the readiness before reading. Data that arrives later then sets it again.
         poll_fn(|context| descriptor.poll_read_ready(context)).await.ok()?.clear_ready();
         handle.process().ok()?;
-        // The results go to their futures. What is left is news about nodes, which `Client::stats` has too.
+        // Discard the queued events. Results go directly to their futures, so these are only events about nodes, whose
+        // state `Client::stats` reports too.
         while handle.next_event().ok()?.is_some() {}
     }
 }

@@ -17,15 +17,17 @@ impl ClientBuilder {
     pub fn server_of(mut self, client: &::redis::Client) -> ClientBuilder {
         let info = client.get_connection_info();
         let settings = info.redis_settings();
-        let [user, password] =
-            [settings.username(), settings.password()].map(|text| escaped(text.unwrap_or_default(), b""));
+        let user = escaped(settings.username().unwrap_or_default(), b"");
+        let password = escaped(settings.password().unwrap_or_default(), b"");
         let db = settings.db();
+
         let tcp = |scheme: &str, host: &str, port: u16, query: &str| {
             let login =
                 if user.is_empty() && password.is_empty() { String::new() } else { format!("{user}:{password}@") };
             let host = if host.contains(':') { format!("[{}]", escaped(host, b":")) } else { escaped(host, b"") };
             format!("{scheme}://{login}{host}:{port}/{db}{query}")
         };
+
         let url = match info.addr() {
             ConnectionAddr::Tcp(host, port) => tcp("redis", host, *port, ""),
             ConnectionAddr::TcpTls { host, port, insecure, tls_params: None } => {

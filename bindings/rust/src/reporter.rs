@@ -1,7 +1,7 @@
 //! Logs the library's reports: long waits, failing extensions and lost locks.
 //!
-//! The library decides what to report and how often. This is a thread, because futures have no timers without an executor,
-//! and because a slow subscriber must not run on the thread that extends locks.
+//! The library decides what to report and how often. A separate thread fetches the reports, because futures have no
+//! timers without an executor, and because a slow subscriber must not run on the thread that extends locks.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -14,10 +14,11 @@ use tracing::Span;
 use crate::engine::{Level, Redlock, Report, Subject};
 use crate::log::log;
 
-/// How often the thread asks for reports while there may be any.
+/// The interval at which the reporter thread polls for reports, as long as the library expects any.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// The thread of one client, which starts with the first lock call that a subscriber could hear of. Dropping this ends it.
+/// Owns a client's reporter thread. The thread starts with the first lock call during which `tracing` is enabled, and
+/// ends when the reporter is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Reporter {
     shared: Arc<Shared>,
@@ -28,7 +29,7 @@ pub(crate) struct Reporter {
 struct Shared {
     /// The number of lock calls in progress.
     calls: AtomicUsize,
-    /// The lock name and the span of each such call that has a span.
+    /// The lock name and the `tracing` span of each lock call in progress that has a span.
     spans: Mutex<SlotMap<DefaultKey, (Vec<u8>, Span)>>,
     has_ended: AtomicBool,
     has_acquired: AtomicBool,
@@ -45,29 +46,39 @@ impl Reporter {
         if !tracing::enabled!(target: "libredlock", tracing::Level::WARN) {
             return None;
         }
+
         let thread = self.thread.get_or_init(|| {
-            let (shared, handle) = (Arc::clone(&self.shared), handle.clone());
+            let shared = Arc::clone(&self.shared);
+            let handle = handle.clone();
             let subscriber = tracing::dispatcher::get_default(Clone::clone);
             let run = move || tracing::dispatcher::with_default(&subscriber, || shared.report(&handle));
-            Some(thread::Builder::new().name("redlock-reports".to_owned()).spawn(run).ok()?.thread().clone())
+            let spawned = thread::Builder::new().name("redlock-reports".to_owned()).spawn(run).ok()?;
+            Some(spawned.thread().clone())
         });
+
         self.shared.calls.fetch_add(1, Ordering::SeqCst);
-        thread.iter().for_each(Thread::unpark);
-        let span = Some(Span::current()).filter(|span| !span.is_none());
-        Some(Locking { shared: &self.shared, span: span.map(|span| self.shared.spans().insert((name.to_vec(), span))) })
+        if let Some(thread) = thread {
+            thread.unpark();
+        }
+
+        let current = Span::current();
+        let span = if current.is_none() { None } else { Some(self.shared.spans().insert((name.to_vec(), current))) };
+        Some(Locking { shared: &self.shared, span })
     }
 }
 
 impl Drop for Reporter {
     fn drop(&mut self) {
         self.shared.has_ended.store(true, Ordering::SeqCst);
-        self.thread.get().into_iter().flatten().for_each(Thread::unpark);
+        if let Some(Some(thread)) = self.thread.get() {
+            thread.unpark();
+        }
     }
 }
 
 impl Locking<'_> {
-    /// The call has acquired its lock. After a client's first one, the reports are logged at once, because the process may
-    /// end before the thread looks for the warning about locks in memory.
+    /// Records that the call has acquired its lock. After a client's first lock, pending reports are logged at once.
+    /// Otherwise a short process could exit before the reporter thread logs the warning about `memory://` locks.
     pub(crate) fn acquired(self, handle: &Redlock) {
         if !self.shared.has_acquired.swap(true, Ordering::Relaxed) {
             self.shared.log(handle);
@@ -78,15 +89,18 @@ impl Locking<'_> {
 impl Drop for Locking<'_> {
     fn drop(&mut self) {
         self.shared.calls.fetch_sub(1, Ordering::SeqCst);
-        // Dropping a span calls the subscriber, so the mutex is released first.
-        drop(self.span.and_then(|key| self.shared.spans().remove(key)));
+        if let Some(key) = self.span {
+            // Dropping a span calls the subscriber, so the mutex is released first.
+            let span = self.shared.spans().remove(key);
+            drop(span);
+        }
     }
 }
 
 impl Shared {
     fn report(&self, handle: &Redlock) {
         while !self.has_ended.load(Ordering::SeqCst) {
-            // Not `park_timeout`: every new call would wake the thread.
+            // Use `sleep` instead of `park_timeout`, which every new lock call would interrupt.
             thread::sleep(PERIOD);
             self.log(handle);
             if self.calls.load(Ordering::SeqCst) == 0 && !handle.expects_reports() {
@@ -104,11 +118,15 @@ impl Shared {
     }
 }
 
-/// Logs the reports that are due. That of a wait gets the span of a call that waits for the lock with this name.
+/// Logs the reports that are due. A report about a wait is logged in the span that `span_of` returns for the lock's
+/// name.
 pub(crate) fn log_reports(handle: &Redlock, span_of: impl Fn(&[u8]) -> Option<Span>) {
     while let Ok(Some(Report { level, message, resource, subject, .. })) = handle.next_report() {
         let Some(level) = level else { continue };
-        let _span = matches!(subject, Subject::Wait(_)).then(|| span_of(&resource)).flatten().map(Span::entered);
+        let _span = match subject {
+            Subject::Wait(_) => span_of(&resource).map(Span::entered),
+            _ => None,
+        };
         match (level, subject) {
             (Level::Info, Subject::Summary) => log!(info, "{message}"),
             (Level::Warning, Subject::Summary | Subject::LeftBehind | Subject::InMemory) => log!(warn, "{message}"),

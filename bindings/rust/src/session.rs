@@ -1,4 +1,4 @@
-//! What the clones of a client share with their locks and guards.
+//! The state that the clones of a client share with their locks and guards.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,24 +12,26 @@ use crate::error::Error;
 use crate::observer::Observers;
 use crate::testing::FakeServer;
 
-/// The tag of every wait, by which [`Session::close`] ends them all.
+/// The tag of every waiting call, by which [`Session::close`] ends them all.
 pub(crate) const WAIT_TAG: u64 = 1;
 
 /// The bit of [`Session::guards`] that says that the client is closed.
 const CLOSED: usize = 1 << (usize::BITS - 1);
 
-/// A handle of the library, and what this crate adds to it. Dropping it closes the handle without blocking.
+/// The engine's handle, with the client's observers, defaults and background tasks. Dropping the session closes the
+/// handle without blocking.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) handle: Redlock,
     pub(crate) closer: Arc<Closer>,
     pub(crate) observers: Observers,
-    /// The TTL of locks and leaders that have none of their own, if the client has replaced the usual ones.
+    /// The client's default TTL for locks and leaders. `None`: the built-in defaults apply.
     pub(crate) default_ttl_ms: Option<u64>,
     pub(crate) provider_error: ProviderError,
-    /// In the test mode, it answers the calls, and the handle only checks their arguments.
+    /// The fake server that answers all calls in the test mode. The handle then only validates their arguments.
     pub(crate) fake: Option<FakeServer>,
-    /// The number of guards, and [`CLOSED`]. One word decides who closes the handle: `close`, or the last guard.
+    /// The number of guards, combined with the bit [`CLOSED`]. Both are in one atomic word, so that exactly one of
+    /// `close` and the last guard closes the handle.
     guards: AtomicUsize,
     #[cfg(all(feature = "tokio", target_os = "linux"))]
     reactor: crate::reactor::Reactor,
@@ -67,8 +69,9 @@ impl Session {
         if self.fake.is_none() {
             self.reactor.attach(&self.handle);
         }
+
         let call = start().map_err(|error| self.error(error))?;
-        // A close in the meantime may have missed the call.
+        // Check again, because a concurrent close may have cancelled the waiting calls just before this one started.
         self.check_open()?;
         Ok(call)
     }
@@ -91,15 +94,20 @@ impl Session {
         if self.fake.is_none() {
             return Ok(());
         }
-        let (resource, token) = (name.to_vec(), token.map(<[u8]>::to_vec));
+        let resource = name.to_vec();
+        let token = token.map(<[u8]>::to_vec);
         let ttl_ms = ttl_ms.unwrap_or(*engine::TTL_MS_RANGE.start());
         self.handle.check(&LockRequest { resource, token, ttl_ms, ..LockRequest::default() })
     }
 
-    /// Converts an error of the library. If the nodes failed while the credential provider did, that is its source.
+    /// Converts an error of the engine. If the nodes have failed, the credential provider's last error becomes the
+    /// source.
     pub(crate) fn error(&self, error: engine::Error) -> Error {
-        let source = matches!(error.status, Status::NoQuorum | Status::Config).then(|| self.provider_error.get());
-        Error::of_engine(error).with_source(source.flatten())
+        let source = match error.status {
+            Status::NoQuorum | Status::Config => self.provider_error.get(),
+            _ => None,
+        };
+        Error::of_engine(error).with_source(source)
     }
 
     pub(crate) fn check_open(&self) -> Result<(), Error> {
@@ -121,11 +129,16 @@ impl Session {
         Err(Error::closed())
     }
 
-    /// Ends the waits and the extensions. Closes the handle too, unless guards still need it for their releases.
+    /// Cancels the waiting calls and stops auto-extension. Closes the handle too, unless guards still need it for their
+    /// releases.
     pub(crate) async fn close(&self) -> Result<(), Error> {
         let guards = self.guards.fetch_or(CLOSED, Ordering::SeqCst) & !CLOSED;
-        self.handle.cancel(WAIT_TAG).and_then(|_| self.handle.stop_extending()).map_err(Error::of_engine)?;
-        self.fake.iter().for_each(FakeServer::close);
+        self.handle.cancel(WAIT_TAG).map_err(Error::of_engine)?;
+        self.handle.stop_extending().map_err(Error::of_engine)?;
+        if let Some(fake) = &self.fake {
+            fake.close();
+        }
+
         match guards {
             0 => self.closer.start().await.map_err(Error::of_engine),
             _ => Ok(()),
@@ -139,7 +152,8 @@ impl Drop for Session {
     }
 }
 
-/// The session of a guard. The last one of a closed client closes the handle.
+/// A guard's counted reference to the session. If the client is closed, dropping the last such reference closes the
+/// handle.
 pub(crate) struct Counted(Arc<Session>);
 
 impl Deref for Counted {

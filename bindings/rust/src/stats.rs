@@ -94,7 +94,7 @@ impl NodeStats {
     /// locks. A healthy node has no note.
     #[must_use]
     pub fn note(&self) -> Option<&str> {
-        Some(&*self.note).filter(|note| !note.is_empty())
+        if self.note.is_empty() { None } else { Some(&self.note) }
     }
 
     counters! {
