@@ -47,26 +47,27 @@ impl Defaults {
         check_length(Defaults::TTL, ttl)?;
 
         let mut defaults = Defaults::default();
-        if let Some(text) = trimmed(min_replicas) {
+        if let Some(text) = trimmed_value(min_replicas) {
             let replicas = text.parse().ok().filter(|replicas| MIN_REPLICAS_RANGE.contains(replicas));
             let wanted = format!("a number from 0 to {}", MIN_REPLICAS_RANGE.end());
-            defaults.min_replicas = Some(replicas.ok_or_else(|| wrong(Defaults::MIN_REPLICAS, &text, &wanted))?);
+            defaults.min_replicas =
+                Some(replicas.ok_or_else(|| invalid_value_error(Defaults::MIN_REPLICAS, &text, &wanted))?);
         }
 
-        match trimmed(ttl) {
+        match trimmed_value(ttl) {
             None => {}
-            Some(text) if decimal(text.strip_prefix(['-', '+']).unwrap_or(&text)).is_some() => {
+            Some(text) if parse_decimal(text.strip_prefix(['-', '+']).unwrap_or(&text)).is_some() => {
                 let name = Defaults::TTL;
                 let value = Quoted(text.as_bytes());
                 defaults.warning = Some(format!("{name} is ignored, because {value} has no unit, as in 30s or 2m"));
             }
             Some(text) => {
-                let wrong = |wanted| wrong(Defaults::TTL, &text, wanted);
-                let seconds =
-                    parse_seconds(&text, false).ok_or_else(|| wrong("a time with a unit, such as 30s or 2m"))?;
+                let invalid_value_error = |wanted| invalid_value_error(Defaults::TTL, &text, wanted);
+                let seconds = parse_seconds(&text, false)
+                    .ok_or_else(|| invalid_value_error("a time with a unit, such as 30s or 2m"))?;
                 let ttl_ms = Duration::try_from_secs_f64(seconds).ok().and_then(|ttl| ttl.as_millis().try_into().ok());
                 let ttl_ms = ttl_ms.filter(|ttl_ms| TTL_MS_RANGE.contains(ttl_ms));
-                defaults.ttl_ms = Some(ttl_ms.ok_or_else(|| wrong("between 1ms and ten years"))?);
+                defaults.ttl_ms = Some(ttl_ms.ok_or_else(|| invalid_value_error("between 1ms and ten years"))?);
             }
         }
 
@@ -79,15 +80,15 @@ impl Defaults {
     /// [`Status::Config`], with the name of the variable, for any other value.
     pub fn parse_restart_guard(value: Option<&[u8]>) -> Result<Option<RestartGuard>, Error> {
         check_length(Defaults::RESTART_GUARD, value)?;
-        match trimmed(value).as_deref() {
+        match trimmed_value(value).as_deref() {
             None => Ok(None),
             Some("off") => Ok(Some(RestartGuard::Off)),
             Some("seen") => Ok(Some(RestartGuard::Seen)),
             Some(text @ "strict") => {
                 let wanted = "off or seen. For the strict guard, use the option restart_guard, which needs max_ttl_ms";
-                Err(wrong(Defaults::RESTART_GUARD, text, wanted))
+                Err(invalid_value_error(Defaults::RESTART_GUARD, text, wanted))
             }
-            Some(text) => Err(wrong(Defaults::RESTART_GUARD, text, "off or seen")),
+            Some(text) => Err(invalid_value_error(Defaults::RESTART_GUARD, text, "off or seen")),
         }
     }
 }
@@ -101,22 +102,22 @@ fn check_length(name: &str, value: Option<&[u8]>) -> Result<(), Error> {
 
 /// Removes white space and quotes from around a variable's value. Quotes occur because Docker's `--env-file` does not
 /// strip them. Returns `None` if the variable is unset or nothing is left.
-fn trimmed(value: Option<&[u8]>) -> Option<String> {
+fn trimmed_value(value: Option<&[u8]>) -> Option<String> {
     let text = unquoted(String::from_utf8_lossy(value?).trim()).trim().to_owned();
     if text.is_empty() { None } else { Some(text) }
 }
 
-fn wrong(name: &str, text: &str, wanted: &str) -> Error {
+fn invalid_value_error(name: &str, text: &str, wanted: &str) -> Error {
     Error::plain(Status::Config, format!("{name} is {}; it must be {wanted}", Quoted(text.as_bytes())))
 }
 
-fn is_in_number(character: char) -> bool {
+fn is_digit_or_point(character: char) -> bool {
     character.is_ascii_digit() || character == '.'
 }
 
 /// Parses a decimal number. Unlike `str::parse`, it refuses signs, exponents, `inf` and `NaN`.
-fn decimal(text: &str) -> Option<f64> {
-    if text.chars().all(is_in_number) { text.parse().ok() } else { None }
+fn parse_decimal(text: &str) -> Option<f64> {
+    if text.chars().all(is_digit_or_point) { text.parse().ok() } else { None }
 }
 
 /// Parses a duration such as `2.5s` or `1h 30m` into seconds; `None` if it is malformed. The units are `ms`, `s`, `m`,
@@ -126,8 +127,8 @@ fn decimal(text: &str) -> Option<f64> {
 pub fn parse_seconds(mut text: &str, mut may_omit_unit: bool) -> Option<f64> {
     let mut sum = 0.0;
     loop {
-        let (number, rest) = text.split_at(text.find(|character| !is_in_number(character)).unwrap_or(text.len()));
-        let (unit, rest) = rest.split_at(rest.find(is_in_number).unwrap_or(rest.len()));
+        let (number, rest) = text.split_at(text.find(|character| !is_digit_or_point(character)).unwrap_or(text.len()));
+        let (unit, rest) = rest.split_at(rest.find(is_digit_or_point).unwrap_or(rest.len()));
         let unit_seconds = match unit.trim() {
             "" if may_omit_unit => 1.0,
             "ms" => 0.001,
@@ -137,7 +138,7 @@ pub fn parse_seconds(mut text: &str, mut may_omit_unit: bool) -> Option<f64> {
             "d" => 86_400.0,
             _ => return None,
         };
-        sum += decimal(number)? * unit_seconds;
+        sum += parse_decimal(number)? * unit_seconds;
 
         if rest.is_empty() {
             return Some(sum);
@@ -151,7 +152,7 @@ pub fn parse_seconds(mut text: &str, mut may_omit_unit: bool) -> Option<f64> {
 mod tests {
     use super::*;
 
-    fn ttl(text: &str) -> Result<Defaults, Error> {
+    fn parse_ttl(text: &str) -> Result<Defaults, Error> {
         Defaults::parse(None, Some(text.as_bytes()))
     }
 
@@ -167,7 +168,7 @@ mod tests {
     fn a_ttl_with_a_unit_is_exact() {
         let times = [("1ms", 1), ("2.3s", 2_300), ("'30s'", 30_000), ("2 min\r", 120_000), ("1h 30m", 5_400_000)];
         for (text, ttl_ms) in times.into_iter().chain([("3650d", *TTL_MS_RANGE.end())]) {
-            assert_eq!(ttl(text), Ok(Defaults { ttl_ms: Some(ttl_ms), ..Defaults::default() }), "{text}");
+            assert_eq!(parse_ttl(text), Ok(Defaults { ttl_ms: Some(ttl_ms), ..Defaults::default() }), "{text}");
         }
     }
 
@@ -175,7 +176,7 @@ mod tests {
     fn a_ttl_without_a_unit_is_ignored_with_a_warning() {
         for text in ["5000", "2.5", "0", "-1"] {
             let warning = format!("REDLOCK_TTL is ignored, because \"{text}\" has no unit, as in 30s or 2m");
-            assert_eq!(ttl(text), Ok(Defaults { warning: Some(warning), ..Defaults::default() }));
+            assert_eq!(parse_ttl(text), Ok(Defaults { warning: Some(warning), ..Defaults::default() }));
         }
     }
 
@@ -184,7 +185,7 @@ mod tests {
         let huge = "9".repeat(400) + "s";
         for text in ["soon", "s", "0s", "0.1ms", "-5s", "1h30", "1e3s", "inf", "1.2.3s", "5M", "3651d", "3\ns;", &huge]
         {
-            let error = ttl(text).expect_err(text);
+            let error = parse_ttl(text).expect_err(text);
             assert_eq!(error.status, Status::Config);
             assert!(error.message.contains("REDLOCK_TTL is \"") && !error.message.contains('\n'), "{error}");
         }

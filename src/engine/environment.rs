@@ -33,16 +33,16 @@ pub fn servers() -> Result<Option<Vec<String>>, Error> {
 /// Returns the URLs in the environment variable `name`, or `None` if the variable is unset or empty. A value without
 /// URLs, such as `""`, gives an empty list.
 pub fn servers_in(name: &str) -> Result<Option<Vec<String>>, Error> {
-    Ok(variable(name)?.map(|list| split_servers(list.expose())))
+    Ok(read_variable(name)?.map(|list| split_servers(list.expose())))
 }
 
 /// Returns `REDLOCK_PASSWORD`, or `None` if it is empty. A value that is only a line break gives an empty password.
 pub fn password() -> Result<Option<Secret>, Error> {
     // A value that comes from a file, such as a Kubernetes secret, often ends with a line break.
-    Ok(variable("REDLOCK_PASSWORD")?.map(|value| value.expose().trim_end_matches(['\r', '\n']).into()))
+    Ok(read_variable("REDLOCK_PASSWORD")?.map(|value| value.expose().trim_end_matches(['\r', '\n']).into()))
 }
 
-fn variable(name: &str) -> Result<Option<Secret>, Error> {
+fn read_variable(name: &str) -> Result<Option<Secret>, Error> {
     match env::var(name) {
         Err(VarError::NotUnicode(_)) => Err(Error::plain(Status::Config, format!("{name} is not UTF-8"))),
         value => Ok(value.ok().filter(|value| !value.is_empty()).map(Secret::new)),

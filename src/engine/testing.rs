@@ -12,13 +12,13 @@ use crate::redis::url::{self, Address, PER_PROCESS};
 /// # Errors
 /// [`Status::Invalid`] unless the URL is a valid `memory://per-process` URL. Its node need not exist.
 pub fn reset_memory(url: Option<&str>) -> Result<(), Error> {
-    let url = url.map(node_in_memory).transpose()?;
+    let url = url.map(canonical_memory_url).transpose()?;
     memory::reset(url.as_deref());
     Ok(())
 }
 
 /// Validates a `memory://` URL, and returns the canonical form that identifies its node.
-fn node_in_memory(url: &str) -> Result<String, Error> {
+fn canonical_memory_url(url: &str) -> Result<String, Error> {
     let reason = match url::parse(url).map(|node| node.address) {
         Ok(Address::Memory(url)) => return Ok(url),
         Err(reason) if url.starts_with(PER_PROCESS) => reason,

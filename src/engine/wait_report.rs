@@ -72,7 +72,7 @@ impl WaitReport {
         }
     }
 
-    pub(super) fn own(name: &[u8], tokens: &[Bytes], left_ms: u64) -> WaitReport {
+    pub(super) fn held_by_this_handle(name: &[u8], tokens: &[Bytes], left_ms: u64) -> WaitReport {
         WaitReport {
             holder: tokens.first().and_then(|token| label_of(token)).map(Into::into),
             own_tokens: tokens.iter().map(|token| token.to_vec()).collect(),
@@ -80,14 +80,14 @@ impl WaitReport {
         }
     }
 
-    pub(super) fn nodes(name: &[u8], failure: &Failure) -> WaitReport {
+    pub(super) fn blocked_by_nodes(name: &[u8], failure: &Failure) -> WaitReport {
         WaitReport::new(name, WaitReason::Nodes, &format!("but the nodes do not grant it: {failure}"), None)
     }
 
     /// Creates the report for a call that waits because of other clients. `holders` lists who holds the lock, starting
     /// with the holder that the most nodes reported. If the list is empty, the report says that other callers are ahead
     /// in the lock's queue.
-    pub(super) fn others(name: &[u8], holders: &[Holder]) -> WaitReport {
+    pub(super) fn held_by_others(name: &[u8], holders: &[Holder]) -> WaitReport {
         let Some(first) = holders.iter().find(|holder| !holder.is_own).or(holders.first()) else {
             return WaitReport::new(name, WaitReason::Queued, "for which other callers are ahead in the queue", None);
         };

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use crate::core::request::Fault;
 
-use super::{reason, unreachable_fault};
+use super::{os_error_text, unreachable_fault};
 
 /// Maximum number of addresses tried for one name.
 pub(super) const ADDRESSES_MAX: usize = 16;
@@ -19,13 +19,13 @@ pub(super) struct Unresolved {
     pub(super) is_certain: bool,
 }
 
-pub(super) fn unresolvable(host: &str, error: &io::Error) -> Fault {
-    unreachable_fault(&format!("cannot resolve host: {} ({host})", reason(error)))
+pub(super) fn resolution_fault(host: &str, error: &io::Error) -> Fault {
+    unreachable_fault(&format!("cannot resolve host: {} ({host})", os_error_text(error)))
 }
 
 /// Alternates between address families, starting with the first one in the resolver's answer (RFC 8305 §4). If the
 /// machine has no route for one family, every second address still works.
-pub(super) fn interleave(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+pub(super) fn interleave_families(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
     let mut all: Vec<SocketAddr> = Vec::new();
     for address in addresses {
         if !all.contains(&address) && all.len() < ADDRESSES_MAX {

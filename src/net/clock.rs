@@ -8,7 +8,7 @@ use crate::core::time::Now;
 use super::sys;
 
 /// The wall clock counts as set back only if it falls back by more than this time, so that tiny corrections do not
-/// change the reference offset. [`Reference::observe`] deals with measurement noise separately.
+/// change the reference offset. [`Reference::record_reading`] deals with measurement noise separately.
 const BACKWARD_NS: i64 = 1_000_000;
 
 /// Forward steps of the wall clock up to this size are ignored as noise. They cannot add up unnoticed, because each
@@ -53,7 +53,7 @@ impl LeaseClock {
     /// Creates a clock that counts the wall clock's forward steps from now on.
     #[must_use]
     pub fn new() -> LeaseClock {
-        let Reference { reference_ns, steps_ns } = Reference::new(read());
+        let Reference { reference_ns, steps_ns } = Reference::new(read_clocks());
         LeaseClock { reference_ns: reference_ns.into(), steps_ns: steps_ns.into(), changing: Mutex::new(()) }
     }
 
@@ -61,32 +61,36 @@ impl LeaseClock {
     pub fn now(&self) -> Now {
         let real_ns = sys::realtime_ns();
         let boot_ns = sys::boottime_ns();
-        let reference = self.reference();
-        // Wrapping is cheaper than the saturating arithmetic of `difference`. The results differ only after the year
-        // 2262, and `follow_step` handles that case.
+        let reference = self.load_reference();
+        // Wrapping is cheaper than the saturating arithmetic of `wall_clock_offset`. The results differ only after the year
+        // 2262, and `now_after_possible_step` handles that case.
         let difference_ns = real_ns.wrapping_sub(boot_ns) as i64;
-        if reference.is_confirmed_by(difference_ns) { reference.at(boot_ns) } else { self.follow_step() }
+        if reference.matches_offset(difference_ns) {
+            reference.clocks_at(boot_ns)
+        } else {
+            self.now_after_possible_step()
+        }
     }
 
     /// The slow path of [`LeaseClock::now`]: reads the clocks again, and records a step of the wall clock if there was
     /// one. The offset between the clocks also seems to change if the thread is preempted between two readings.
     #[cold]
-    fn follow_step(&self) -> Now {
+    fn now_after_possible_step(&self) -> Now {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut reference = self.reference();
-        let reading = read();
-        reference.observe(reading);
+        let mut reference = self.load_reference();
+        let reading = read_clocks();
+        reference.record_reading(reading);
         self.steps_ns.store(reference.steps_ns, Ordering::Release);
         self.reference_ns.store(reference.reference_ns, Ordering::Release);
-        reference.at(reading.boot_after_ns)
+        reference.clocks_at(reading.boot_after_ns)
     }
 
     /// Converts lease time to `CLOCK_BOOTTIME`, using the wall clock's steps known so far.
     pub fn boottime_of_lease(&self, lease_ns: u64) -> u64 {
-        lease_ns.saturating_sub(self.reference().steps_ns)
+        lease_ns.saturating_sub(self.load_reference().steps_ns)
     }
 
-    fn reference(&self) -> Reference {
+    fn load_reference(&self) -> Reference {
         let reference_ns = self.reference_ns.load(Ordering::Acquire);
         Reference { reference_ns, steps_ns: self.steps_ns.load(Ordering::Acquire) }
     }
@@ -98,23 +102,23 @@ impl Default for LeaseClock {
     }
 }
 
-fn read() -> Reading {
+fn read_clocks() -> Reading {
     Reading { boot_before_ns: sys::boottime_ns(), real_ns: sys::realtime_ns(), boot_after_ns: sys::boottime_ns() }
 }
 
 impl Reference {
     fn new(reading: Reading) -> Reference {
-        Reference { reference_ns: difference(reading.real_ns, reading.boot_after_ns), steps_ns: 0 }
+        Reference { reference_ns: wall_clock_offset(reading.real_ns, reading.boot_after_ns), steps_ns: 0 }
     }
 
     /// Whether `difference_ns`, a new reading of realtime − boottime, is close to the reference offset.
-    fn is_confirmed_by(self, difference_ns: i64) -> bool {
+    fn matches_offset(self, difference_ns: i64) -> bool {
         let above_ns = difference_ns.wrapping_sub(self.reference_ns);
         (-BACKWARD_NS..=NOISE_NS).contains(&above_ns)
     }
 
     /// Returns the wait clock and the lease clock at this boot time.
-    fn at(self, boot_ns: u64) -> Now {
+    fn clocks_at(self, boot_ns: u64) -> Now {
         Now { mono_ns: boot_ns, lease_ns: boot_ns.saturating_add(self.steps_ns) }
     }
 
@@ -123,9 +127,9 @@ impl Reference {
     /// A thread may be preempted for milliseconds between two readings, so that realtime − boottime is known only as an
     /// interval. A forward step counts only as far as the whole interval is above the reference, and a backward step
     /// only if the whole interval is below it. Noise therefore never accumulates, however busy the machine is.
-    fn observe(&mut self, reading: Reading) {
-        let at_least = difference(reading.real_ns, reading.boot_after_ns);
-        let at_most = difference(reading.real_ns, reading.boot_before_ns);
+    fn record_reading(&mut self, reading: Reading) {
+        let at_least = wall_clock_offset(reading.real_ns, reading.boot_after_ns);
+        let at_most = wall_clock_offset(reading.real_ns, reading.boot_before_ns);
         if at_least > self.reference_ns {
             self.steps_ns = self.steps_ns.saturating_add(at_least.abs_diff(self.reference_ns));
             self.reference_ns = at_least;
@@ -137,7 +141,7 @@ impl Reference {
     }
 }
 
-fn difference(real_ns: u64, boot_ns: u64) -> i64 {
+fn wall_clock_offset(real_ns: u64, boot_ns: u64) -> i64 {
     let signed = |ns: u64| i64::try_from(ns).unwrap_or(i64::MAX);
     signed(real_ns).saturating_sub(signed(boot_ns))
 }
@@ -151,38 +155,38 @@ mod tests {
     const EPOCH: u64 = 1_800_000_000 * S;
 
     /// Returns a noise-free reading in which the wall clock is `offset_ns` ahead of boot time.
-    fn at(boot_ns: u64, offset_ns: u64) -> Reading {
+    fn reading_at(boot_ns: u64, offset_ns: u64) -> Reading {
         Reading { boot_before_ns: boot_ns, real_ns: boot_ns + offset_ns, boot_after_ns: boot_ns }
     }
 
     #[test]
     fn a_forward_step_of_the_wall_clock_counts_once() {
-        let mut reference = Reference::new(at(S, EPOCH));
-        reference.observe(at(2 * S, EPOCH + 5 * S));
-        reference.observe(at(3 * S, EPOCH + 5 * S));
+        let mut reference = Reference::new(reading_at(S, EPOCH));
+        reference.record_reading(reading_at(2 * S, EPOCH + 5 * S));
+        reference.record_reading(reading_at(3 * S, EPOCH + 5 * S));
         assert_eq!(reference.steps_ns, 5 * S);
     }
 
     #[test]
     fn a_backward_step_takes_nothing_back_and_hides_no_later_pause() {
-        let mut reference = Reference::new(at(S, EPOCH));
-        reference.observe(at(2 * S, EPOCH + 5 * S));
-        reference.observe(at(3 * S, EPOCH - 3_600 * S));
+        let mut reference = Reference::new(reading_at(S, EPOCH));
+        reference.record_reading(reading_at(2 * S, EPOCH + 5 * S));
+        reference.record_reading(reading_at(3 * S, EPOCH - 3_600 * S));
         assert_eq!(reference.steps_ns, 5 * S);
-        reference.observe(at(4 * S, EPOCH - 3_600 * S + 7 * S));
+        reference.record_reading(reading_at(4 * S, EPOCH - 3_600 * S + 7 * S));
         assert_eq!(reference.steps_ns, 12 * S);
     }
 
     #[test]
     fn losing_the_processor_between_two_readings_never_accumulates() {
-        let mut reference = Reference::new(at(S, EPOCH));
+        let mut reference = Reference::new(reading_at(S, EPOCH));
         for round in 0..1_000 {
             let boot_ns = S + round * 100 * MS;
             let early = boot_ns + 30 * MS;
             let late = boot_ns + 60 * MS;
             let preempted_first = Reading { boot_before_ns: boot_ns, real_ns: late + EPOCH, boot_after_ns: late + 1 };
             let preempted_last = Reading { boot_before_ns: early - 1, real_ns: early + EPOCH, boot_after_ns: late };
-            reference.observe(if round % 2 == 0 { preempted_first } else { preempted_last });
+            reference.record_reading(if round % 2 == 0 { preempted_first } else { preempted_last });
             assert_eq!(reference.steps_ns, 0);
         }
     }

@@ -29,7 +29,7 @@ pub(super) fn unreachable_fault(text: &str) -> Fault {
 
 /// Returns the operating system's message for an error, such as `connection refused`, without the error number and
 /// other text that std adds.
-pub(super) fn reason(error: &io::Error) -> String {
+pub(super) fn os_error_text(error: &io::Error) -> String {
     // On Windows, use std's description of common errors, because the system's messages are whole sentences in the
     // user's language.
     let text = match error.kind() {
@@ -55,9 +55,12 @@ mod tests {
 
     #[test]
     fn a_reason_reads_like_prose() {
-        assert_eq!(reason(&io::Error::from_raw_os_error(111)), "connection refused");
-        assert_eq!(reason(&io::Error::from_raw_os_error(24)), "too many open files");
-        assert_eq!(reason(&io::Error::other("No such host is known. (os error 11001)")), "no such host is known");
+        assert_eq!(os_error_text(&io::Error::from_raw_os_error(111)), "connection refused");
+        assert_eq!(os_error_text(&io::Error::from_raw_os_error(24)), "too many open files");
+        assert_eq!(
+            os_error_text(&io::Error::other("No such host is known. (os error 11001)")),
+            "no such host is known"
+        );
     }
 
     #[test]

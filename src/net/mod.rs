@@ -24,7 +24,7 @@ pub mod sys;
 pub mod tls;
 pub mod tls_options;
 
-use faults::{fault, reason, unreachable_fault};
+use faults::{fault, os_error_text, unreachable_fault};
 
 /// A file descriptor. On Unix, this is the same type as `RawFd`.
 pub type Fd = i32;

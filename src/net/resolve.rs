@@ -12,7 +12,7 @@ use std::thread;
 use crate::core::request::Fault;
 
 pub(super) use super::addresses::Unresolved;
-use super::addresses::{interleave, unresolvable};
+use super::addresses::{interleave_families, resolution_fault};
 use super::sys::{self, EventFd, SignalsBlocked};
 
 /// How long the result of a lookup stays usable for the next connection attempt, if the attempt that started the lookup
@@ -66,7 +66,7 @@ impl Resolver {
     }
 
     /// Returns the addresses if they are known, or else the resolution to wait for.
-    pub(super) fn begin(&self) -> Result<Resolved, Fault> {
+    pub(super) fn begin_lookup(&self) -> Result<Resolved, Fault> {
         if let Some(literal) = self.literal {
             return Ok(Resolved::Now(vec![literal]));
         }
@@ -82,9 +82,9 @@ impl Resolver {
             }
         }
 
-        let resolution = match Resolution::in_progress(&self.host) {
+        let resolution = match Resolution::find_in_progress(&self.host) {
             Some(shared) => shared,
-            None => Resolution::start(&self.host).map_err(|error| unresolvable(&self.host, &error))?,
+            None => Resolution::start(&self.host).map_err(|error| resolution_fault(&self.host, &error))?,
         };
         *current = Some(Arc::clone(&resolution));
         Ok(Resolved::Later(resolution))
@@ -111,7 +111,7 @@ impl Resolver {
 
 impl Resolution {
     /// Returns a running lookup of `host` that another endpoint has started, if there is one.
-    fn in_progress(host: &str) -> Option<Arc<Resolution>> {
+    fn find_in_progress(host: &str) -> Option<Arc<Resolution>> {
         let all = IN_PROGRESS.try_lock().ok()?;
         all.iter().filter_map(Weak::upgrade).find(|resolution| {
             let is_ours = resolution.fork_generation == sys::fork_generation();
@@ -131,9 +131,9 @@ impl Resolution {
         let _blocked = SignalsBlocked::new();
         thread::Builder::new().name("redlock-resolve".into()).spawn(move || {
             let addresses = match sys::addresses_of(&theirs.host) {
-                Ok(addresses) => Ok(interleave(addresses.into_iter())),
+                Ok(addresses) => Ok(interleave_families(addresses.into_iter())),
                 Err(error) => {
-                    let fault = unresolvable(&theirs.host, &error);
+                    let fault = resolution_fault(&theirs.host, &error);
                     let is_certain = sys::is_unknown_name(&error);
                     Err(Unresolved { fault, is_certain })
                 }
@@ -162,7 +162,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Registers a lookup of `host` that never ends.
 #[cfg(test)]
-pub(super) fn hanging(host: &str) -> Arc<Resolution> {
+pub(super) fn hanging_lookup(host: &str) -> Arc<Resolution> {
     let host = host.to_owned();
     let fork_generation = sys::fork_generation();
     let answered = EventFd::new().unwrap();
@@ -176,14 +176,14 @@ mod tests {
     use super::sys::{Interest, PollFd, poll};
     use super::*;
 
-    fn started(resolver: &Resolver) -> Arc<Resolution> {
-        match resolver.begin().unwrap() {
+    fn start_lookup(resolver: &Resolver) -> Arc<Resolution> {
+        match resolver.begin_lookup().unwrap() {
             Resolved::Later(resolution) => resolution,
             Resolved::Now(addresses) => panic!("{addresses:?} needed no resolution"),
         }
     }
 
-    fn wait(resolution: &Resolution) {
+    fn wait_for_answer(resolution: &Resolution) {
         poll(&mut [PollFd::new(resolution.fd(), Interest::READ)], Some(20_000_000_000)).unwrap();
         assert!(lock(&resolution.answer).is_some(), "an answer within 20 s");
     }
@@ -191,7 +191,7 @@ mod tests {
     #[test]
     fn literal_addresses_start_no_thread() {
         for (host, printed) in [("127.0.0.1", "127.0.0.1:6379"), ("::1", "[::1]:6379")] {
-            match Resolver::new(host, 6379).begin().unwrap() {
+            match Resolver::new(host, 6379).begin_lookup().unwrap() {
                 Resolved::Now(addresses) => assert_eq!(addresses[0].to_string(), printed),
                 Resolved::Later(_) => panic!("{host} is literal"),
             }
@@ -201,47 +201,47 @@ mod tests {
     #[test]
     fn a_dial_joins_the_resolution_that_an_abandoned_one_left_behind() {
         let resolver = Resolver::new("localhost", 6379);
-        let first = started(&resolver);
-        let second = started(&resolver);
+        let first = start_lookup(&resolver);
+        let second = start_lookup(&resolver);
         assert!(Arc::ptr_eq(&first, &second));
         drop(first);
-        wait(&second);
-        assert!(Arc::ptr_eq(&second, &started(&resolver)), "an answer nobody used is used");
+        wait_for_answer(&second);
+        assert!(Arc::ptr_eq(&second, &start_lookup(&resolver)), "an answer nobody used is used");
         let addresses = resolver.take_answer(&second).unwrap().unwrap();
         assert!(addresses.iter().all(|address| address.ip().is_loopback() && address.port() == 6379));
-        assert!(!Arc::ptr_eq(&second, &started(&resolver)), "a used answer is not used again");
+        assert!(!Arc::ptr_eq(&second, &start_lookup(&resolver)), "a used answer is not used again");
     }
 
     #[test]
     fn all_endpoints_wait_for_the_same_query_while_the_name_service_hangs() {
-        let hanging = hanging("shared.example");
+        let hanging = hanging_lookup("shared.example");
         for port in 1..10 {
-            assert!(Arc::ptr_eq(&hanging, &started(&Resolver::new("shared.example", port))));
+            assert!(Arc::ptr_eq(&hanging, &start_lookup(&Resolver::new("shared.example", port))));
         }
         *lock(&hanging.answer) = Some(LookupResult { at_ns: 0, addresses: Ok(Vec::new()) });
-        assert!(Resolution::in_progress("shared.example").is_none());
+        assert!(Resolution::find_in_progress("shared.example").is_none());
     }
 
     #[test]
     fn a_stale_or_failed_answer_is_not_joined() {
         // The upper-case name gives this test its own lookup, so that changing the result does not affect other tests.
         let resolver = Resolver::new("LOCALHOST", 6379);
-        let first = started(&resolver);
-        wait(&first);
+        let first = start_lookup(&resolver);
+        wait_for_answer(&first);
         lock(&first.answer).as_mut().unwrap().addresses =
             Err(Unresolved { fault: crate::net::unreachable_fault("cannot resolve host"), is_certain: false });
-        let second = started(&resolver);
+        let second = start_lookup(&resolver);
         assert!(!Arc::ptr_eq(&first, &second));
-        wait(&second);
+        wait_for_answer(&second);
         lock(&second.answer).as_mut().unwrap().at_ns = 0;
         // This assumes that the machine was booted more than FRESH_NS ago.
-        assert!(!Arc::ptr_eq(&second, &started(&resolver)));
+        assert!(!Arc::ptr_eq(&second, &start_lookup(&resolver)));
     }
 
     #[test]
     fn the_thread_has_all_signals_blocked() {
         for _ in 0..10_000 {
-            let resolution = started(&Resolver::new("name..invalid", 6379));
+            let resolution = start_lookup(&Resolver::new("name..invalid", 6379));
             if let Some(mask) = blocked_signals_of_a_resolver() {
                 // All signals except SIGKILL and SIGSTOP, which cannot be blocked, and the two that glibc reserves.
                 assert_eq!(mask | 1 << (libc::SIGKILL - 1) | 1 << (libc::SIGSTOP - 1) | 3 << 31, u64::MAX);
@@ -273,7 +273,7 @@ mod tests {
     fn families_take_turns_and_repetitions_are_dropped() {
         let parse = |text: &str| text.parse::<SocketAddr>().unwrap();
         let given = ["[::1]:1", "[::2]:1", "[::2]:1", "[::3]:1", "10.0.0.1:1"];
-        let mixed = interleave(given.into_iter().map(parse));
+        let mixed = interleave_families(given.into_iter().map(parse));
         let expected: Vec<_> = ["[::1]:1", "10.0.0.1:1", "[::2]:1", "[::3]:1"].into_iter().map(parse).collect();
         assert_eq!(mixed, expected);
     }

@@ -37,7 +37,7 @@ pub struct SystemEntropy {
     bytes: [u8; TOKENS_PER_CALL * TOKEN_BYTES],
     /// How many of the random bytes that were fetched in advance are still unused. They are `bytes[..left]`.
     left: usize,
-    bought_mono_ns: u64,
+    fetched_mono_ns: u64,
     now_mono_ns: u64,
 }
 
@@ -55,7 +55,7 @@ impl SystemEntropy {
             format,
             bytes: [0; TOKENS_PER_CALL * TOKEN_BYTES],
             left: 0,
-            bought_mono_ns: 0,
+            fetched_mono_ns: 0,
             now_mono_ns: 0,
         }
     }
@@ -69,11 +69,11 @@ impl SystemEntropy {
     }
 
     /// Returns the random bytes for one owner token. The same bytes are never handed out twice.
-    fn fresh(&mut self) -> uuid::Bytes {
-        if self.left == 0 || self.now_mono_ns.saturating_sub(self.bought_mono_ns) > KEPT_NS {
+    fn take_random_bytes(&mut self) -> uuid::Bytes {
+        if self.left == 0 || self.now_mono_ns.saturating_sub(self.fetched_mono_ns) > KEPT_NS {
             sys::random(&mut self.bytes);
             self.left = self.bytes.len();
-            self.bought_mono_ns = self.now_mono_ns;
+            self.fetched_mono_ns = self.now_mono_ns;
         }
 
         self.left -= TOKEN_BYTES;
@@ -85,19 +85,19 @@ impl SystemEntropy {
 
 impl Entropy for SystemEntropy {
     fn token(&mut self) -> Bytes {
-        let random = self.fresh();
+        let random = self.take_random_bytes();
         let mut text = uuid::Uuid::encode_buffer();
         match &self.format {
-            TokenFormat::Hex => hex(random, &mut text).into(),
-            TokenFormat::Labelled(label) => [hex(random, &mut text), b"@", label.as_bytes()].concat().into(),
-            TokenFormat::Base64 => base64(random)[..].into(),
+            TokenFormat::Hex => encode_hex(random, &mut text).into(),
+            TokenFormat::Labelled(label) => [encode_hex(random, &mut text), b"@", label.as_bytes()].concat().into(),
+            TokenFormat::Base64 => encode_base64(random)[..].into(),
         }
     }
 
     /// Returns a new queue ticket. Tickets are hexadecimal in every token format, because all clients recognise the
     /// keys of waiters by that.
     fn ticket(&mut self) -> Bytes {
-        hex(self.fresh(), &mut uuid::Uuid::encode_buffer())[..TICKET_BYTES].into()
+        encode_hex(self.take_random_bytes(), &mut uuid::Uuid::encode_buffer())[..TICKET_BYTES].into()
     }
 
     fn up_to(&mut self, most: u64) -> u64 {
@@ -107,13 +107,13 @@ impl Entropy for SystemEntropy {
 
 /// Writes the digits of a version 4 UUID into `text`, and returns them.
 #[inline]
-fn hex(random: uuid::Bytes, text: &mut [u8]) -> &[u8] {
+fn encode_hex(random: uuid::Bytes, text: &mut [u8]) -> &[u8] {
     uuid::Builder::from_random_bytes(random).into_uuid().simple().encode_lower(text).as_bytes()
 }
 
 /// Encodes the bytes in Base64, with the standard alphabet and padding (RFC 4648, section 4).
 #[inline(never)]
-fn base64(random: uuid::Bytes) -> [u8; 24] {
+fn encode_base64(random: uuid::Bytes) -> [u8; 24] {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut bits = u128::from_be_bytes(random);
     let mut text = [b'='; 24];
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn base64_has_the_standard_alphabet_and_padding() {
-        assert_eq!(&base64(*b"0123456789abcdef"), b"MDEyMzQ1Njc4OWFiY2RlZg==");
-        assert_eq!(&base64([0xfb; 16]), b"+/v7+/v7+/v7+/v7+/v7+w==");
+        assert_eq!(&encode_base64(*b"0123456789abcdef"), b"MDEyMzQ1Njc4OWFiY2RlZg==");
+        assert_eq!(&encode_base64([0xfb; 16]), b"+/v7+/v7+/v7+/v7+/v7+w==");
     }
 }

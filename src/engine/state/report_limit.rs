@@ -22,17 +22,24 @@ struct Topic {
     level: Level,
     period_end_mono_ns: u64,
     admitted: u32,
-    left_out: u64,
+    suppressed: u64,
     summary_due_mono_ns: u64,
 }
 
 impl ReportLimit {
     /// Counts a report on the topic `text` toward the rate limit, and returns whether the report may be logged.
     pub(super) fn admit(&mut self, now: Now, level: Level, text: &str) -> bool {
-        self.0.retain(|topic| topic.left_out > 0 || topic.period_end_mono_ns > now.mono_ns);
+        self.0.retain(|topic| topic.suppressed > 0 || topic.period_end_mono_ns > now.mono_ns);
         if self.0.len() < TOPICS_MAX && self.0.iter().all(|topic| &*topic.text != text) {
             let text = text.into();
-            self.0.push(Topic { text, level, period_end_mono_ns: 0, admitted: 0, left_out: 0, summary_due_mono_ns: 0 });
+            self.0.push(Topic {
+                text,
+                level,
+                period_end_mono_ns: 0,
+                admitted: 0,
+                suppressed: 0,
+                summary_due_mono_ns: 0,
+            });
         }
 
         match self.0.iter_mut().find(|topic| &*topic.text == text) {
@@ -43,13 +50,13 @@ impl ReportLimit {
 
     /// Whether a summary ("12 more locks were lost") is pending for reports that the rate limit has suppressed.
     pub(super) fn has_summaries(&self) -> bool {
-        self.0.iter().any(|topic| topic.left_out > 0)
+        self.0.iter().any(|topic| topic.suppressed > 0)
     }
 
     /// Returns a summary of suppressed reports, if one is due by the time `mono_ns` on the wait clock.
     pub(super) fn next_summary(&mut self, mono_ns: u64) -> Option<Report> {
-        let topic = self.0.iter_mut().find(|topic| topic.left_out > 0 && topic.summary_due_mono_ns <= mono_ns)?;
-        let count = std::mem::take(&mut topic.left_out);
+        let topic = self.0.iter_mut().find(|topic| topic.suppressed > 0 && topic.summary_due_mono_ns <= mono_ns)?;
+        let count = std::mem::take(&mut topic.suppressed);
         let message = format!("{count} more {} in the last {PERIOD_S} s", topic.text);
         Some(Report { level: Some(topic.level), message, resource: Vec::new(), subject: Subject::Summary })
     }
@@ -67,10 +74,10 @@ impl Topic {
             return true;
         }
 
-        if self.left_out == 0 {
+        if self.suppressed == 0 {
             self.summary_due_mono_ns = self.period_end_mono_ns;
         }
-        self.left_out += 1;
+        self.suppressed += 1;
         false
     }
 }

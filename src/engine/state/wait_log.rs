@@ -29,11 +29,11 @@ use crate::engine::wait_report::WaitReport;
 const REPEAT_NS: u64 = 60_000 * NS_PER_MS;
 
 /// How long the result of looking up a lock's holders is cached.
-const SIGHTING_NS: u64 = 3_000 * NS_PER_MS;
+const LOOKUP_CACHE_NS: u64 = 3_000 * NS_PER_MS;
 
 /// Maximum number of lookups of a lock's holders that are in progress or cached. A report that needs a further lookup
 /// is delayed until there is room.
-const SIGHTINGS_MAX: usize = 256;
+const LOOKUPS_MAX: usize = 256;
 
 /// Records which waiting calls have been reported, and caches who holds their locks according to the nodes.
 #[derive(Default)]
@@ -43,15 +43,15 @@ pub(super) struct WaitLog {
     reported: SecondaryMap<CallId, Discriminant<Obstacle>>,
     /// For each pair of a lock and a reason for waiting, the time on the wait clock at which such a wait was last
     /// reported. It is used to suppress repeated reports when many calls wait for one lock.
-    told: HashMap<(Claim, Discriminant<Obstacle>), u64, RandomState>,
+    last_reported: HashMap<(Claim, Discriminant<Obstacle>), u64, RandomState>,
     /// For each key, the cached result of looking up its holders; `None` while the lookup is in progress.
-    sightings: HashMap<Bytes, Option<Sighting>, RandomState>,
+    lookups: HashMap<Bytes, Option<HolderLookup>, RandomState>,
     /// Reports that have been built but not fetched yet. One pass over the waiting calls builds all reports that are
     /// due, so that fetching n reports does not take n passes.
     ready: VecDeque<(CallId, WaitReport)>,
 }
 
-struct Sighting {
+struct HolderLookup {
     at_mono_ns: u64,
     holders: Result<Vec<Holder>, Failure>,
 }
@@ -60,13 +60,13 @@ impl WaitLog {
     /// Caches the result of looking up the holders of `key` for a report about a long wait.
     pub(super) fn inspected(&mut self, now: Now, key: Bytes, finished: Finished) {
         let found = |success| if let Success::Inspected(views) = success { holders(&views) } else { Vec::new() };
-        self.sightings.insert(key, Some(Sighting { at_mono_ns: now.mono_ns, holders: finished.map(found) }));
+        self.lookups.insert(key, Some(HolderLookup { at_mono_ns: now.mono_ns, holders: finished.map(found) }));
     }
 
-    fn forget_old(&mut self, now: Now) {
+    fn remove_expired(&mut self, now: Now) {
         let age_ns = |since_ns: u64| now.mono_ns.saturating_sub(since_ns);
-        self.told.retain(|_, told_ns| age_ns(*told_ns) < REPEAT_NS);
-        self.sightings.retain(|_, seen| seen.as_ref().is_none_or(|seen| age_ns(seen.at_mono_ns) < SIGHTING_NS));
+        self.last_reported.retain(|_, reported_ns| age_ns(*reported_ns) < REPEAT_NS);
+        self.lookups.retain(|_, seen| seen.as_ref().is_none_or(|seen| age_ns(seen.at_mono_ns) < LOOKUP_CACHE_NS));
     }
 }
 
@@ -83,7 +83,7 @@ impl State {
         for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
             let log = &self.wait_log;
             let kind = discriminant(&obstacle);
-            let is_repeat = log.told.contains_key(&(claim.clone(), kind));
+            let is_repeat = log.last_reported.contains_key(&(claim.clone(), kind));
             // If this handle itself holds the lock, every waiting call is reported, even if another call was just
             // reported for the same lock. Any of the callers may be the holder, and would then be deadlocked.
             if log.reported.get(op) == Some(&kind) || is_repeat && !matches!(obstacle, Obstacle::Own { .. }) {
@@ -91,10 +91,10 @@ impl State {
             }
 
             // Building the report starts the lookup of the lock's holders, so it is done before the report is due.
-            let Some(report) = self.describe(now, op, &claim, &obstacle, prefix_bytes) else { continue };
+            let Some(report) = self.build_wait_report(now, op, &claim, &obstacle, prefix_bytes) else { continue };
             if is_due {
                 self.wait_log.reported.insert(op, kind);
-                self.wait_log.told.entry((claim, kind)).or_insert(now.mono_ns);
+                self.wait_log.last_reported.entry((claim, kind)).or_insert(now.mono_ns);
                 self.wait_log.ready.push_back((op, WaitReport { is_repeat, ..report }));
             }
         }
@@ -107,7 +107,7 @@ impl State {
         let mut reports = Vec::new();
         for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
             // Building the report starts the lookup of the lock's holders, so it is done before the report is due.
-            let report = self.describe(now, op, &claim, &obstacle, prefix_bytes);
+            let report = self.build_wait_report(now, op, &claim, &obstacle, prefix_bytes);
             if is_due {
                 reports.extend(report);
             }
@@ -119,7 +119,7 @@ impl State {
     /// included after five eighths of that time, so that the lock's holder can be looked up before the report is due.
     /// The flag in each entry says whether the full `after_ms` has passed.
     fn long_waits(&mut self, now: Now, after_ms: u64) -> Vec<(CallId, Claim, Obstacle, bool)> {
-        self.wait_log.forget_old(now);
+        self.wait_log.remove_expired(now);
         let after_ns = after_ms.saturating_mul(NS_PER_MS);
         let Some(until_ns) = now.mono_ns.checked_sub(after_ns / 8 * 5) else { return Vec::new() };
         let wait = |(op, claim, since_ns): (CallId, &Claim, u64)| {
@@ -129,7 +129,7 @@ impl State {
     }
 
     /// Builds the report for a waiting call. `None`: the nodes have not said yet who holds the lock.
-    fn describe(
+    fn build_wait_report(
         &mut self,
         now: Now,
         op: CallId,
@@ -138,14 +138,16 @@ impl State {
         prefix_bytes: usize,
     ) -> Option<WaitReport> {
         let report = match obstacle {
-            Obstacle::Own { key, tokens, left_ms } => WaitReport::own(&key[prefix_bytes..], tokens, *left_ms),
-            Obstacle::Nodes(failure) => WaitReport::nodes(&claim.key()[prefix_bytes..], failure),
+            Obstacle::Own { key, tokens, left_ms } => {
+                WaitReport::held_by_this_handle(&key[prefix_bytes..], tokens, *left_ms)
+            }
+            Obstacle::Nodes(failure) => WaitReport::blocked_by_nodes(&claim.key()[prefix_bytes..], failure),
             Obstacle::Others(refused) => {
                 let mut keys: Vec<&Bytes> = claim.names().collect();
                 if let Some(place) = keys.iter().position(|key| refused.as_deref() == Some(&key[prefix_bytes..])) {
                     keys.swap(0, place);
                 }
-                self.describe_holder(now, &keys, prefix_bytes)?
+                self.build_holder_report(now, &keys, prefix_bytes)?
             }
         };
 
@@ -154,10 +156,10 @@ impl State {
 
     /// Builds the report about the first of `keys` that has a holder. Starts a lookup of the holders for each key that
     /// has no cached result. Returns `None` if a lookup that the report needs has not finished yet.
-    fn describe_holder(&mut self, now: Now, keys: &[&Bytes], prefix_bytes: usize) -> Option<WaitReport> {
+    fn build_holder_report(&mut self, now: Now, keys: &[&Bytes], prefix_bytes: usize) -> Option<WaitReport> {
         for &key in keys {
-            if !self.wait_log.sightings.contains_key(key) && self.wait_log.sightings.len() < SIGHTINGS_MAX {
-                self.wait_log.sightings.insert(key.clone(), None);
+            if !self.wait_log.lookups.contains_key(key) && self.wait_log.lookups.len() < LOOKUPS_MAX {
+                self.wait_log.lookups.insert(key.clone(), None);
                 let op = self.begin(now, Call::Inspect { key: key.clone() }, None);
                 self.waiters.insert(op, Waiter::WaitLog(key.clone()));
                 self.settle(now);
@@ -165,12 +167,12 @@ impl State {
         }
 
         for &key in keys {
-            match &self.wait_log.sightings.get(key)?.as_ref()?.holders {
+            match &self.wait_log.lookups.get(key)?.as_ref()?.holders {
                 Ok(holders) if holders.is_empty() => {}
-                Ok(holders) => return Some(WaitReport::others(&key[prefix_bytes..], holders)),
-                Err(failure) => return Some(WaitReport::nodes(&key[prefix_bytes..], failure)),
+                Ok(holders) => return Some(WaitReport::held_by_others(&key[prefix_bytes..], holders)),
+                Err(failure) => return Some(WaitReport::blocked_by_nodes(&key[prefix_bytes..], failure)),
             }
         }
-        Some(WaitReport::others(&keys.first()?[prefix_bytes..], &[]))
+        Some(WaitReport::held_by_others(&keys.first()?[prefix_bytes..], &[]))
     }
 }

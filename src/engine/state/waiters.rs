@@ -61,7 +61,7 @@ impl Waiters {
         self.begun += 1;
         let place = Recipient { waiter, number: self.begun };
         if let Some(by_tag) = &mut self.by_tag {
-            by_tag.insert(place.position(), op);
+            by_tag.insert(place.tag_index_key(), op);
         }
         self.of_ops.insert(op, place);
     }
@@ -73,7 +73,7 @@ impl Waiters {
     pub(super) fn remove(&mut self, op: CallId) -> Option<Waiter> {
         let place = self.of_ops.remove(op)?;
         if let Some(by_tag) = &mut self.by_tag {
-            by_tag.remove(&place.position());
+            by_tag.remove(&place.tag_index_key());
         }
         Some(place.waiter)
     }
@@ -98,7 +98,7 @@ impl Waiters {
             let mut all = BTreeMap::new();
             // Collecting into a `BTreeMap` sorts the entries first, and that sort would add 6 kB of machine code.
             // `extend` does not sort.
-            all.extend(self.of_ops.iter().map(|(op, place)| (place.position(), op)));
+            all.extend(self.of_ops.iter().map(|(op, place)| (place.tag_index_key(), op)));
             all
         });
         by_tag.range((tag, 0)..=(tag, u64::MAX)).map(|(_, &op)| op).collect()
@@ -107,7 +107,7 @@ impl Waiters {
 
 impl Recipient {
     /// Returns the operation's tag and sequence number, which together are its key in the index [`Waiters::by_tag`].
-    fn position(&self) -> (u64, u64) {
+    fn tag_index_key(&self) -> (u64, u64) {
         (self.waiter.tag(), self.number)
     }
 }

@@ -9,7 +9,7 @@ use super::os::{EAI_NODATA, is_fragile_child};
 
 /// Returns the addresses of a host, with port 0. It blocks for as long as the name service takes.
 pub fn addresses_of(host: &str) -> io::Result<Vec<SocketAddr>> {
-    if is_fragile_child() { one_family_at_a_time(host) } else { Ok((host, 0).to_socket_addrs()?.collect()) }
+    if is_fragile_child() { resolve_ipv4_then_ipv6(host) } else { Ok((host, 0).to_socket_addrs()?.collect()) }
 }
 
 /// Looks up the host's IPv4 addresses, or its IPv6 addresses if there are none.
@@ -17,15 +17,15 @@ pub fn addresses_of(host: &str) -> io::Result<Vec<SocketAddr>> {
 /// If a query for both families finds only IPv4 addresses, macOS tries to synthesize NAT64 addresses with Network.framework,
 /// which crashes in a forked child (<https://github.com/resque/resque/issues/1939>). A query for IPv4 skips that step
 /// (`_gai_nat64_second_pass` in Libinfo), and so does one that finds IPv6 addresses or none.
-fn one_family_at_a_time(host: &str) -> io::Result<Vec<SocketAddr>> {
+fn resolve_ipv4_then_ipv6(host: &str) -> io::Result<Vec<SocketAddr>> {
     let host = CString::new(host)?;
-    match of_family(&host, libc::AF_INET) {
-        Err(error) if is_unknown_name(&error) => of_family(&host, libc::AF_INET6),
+    match resolve_family(&host, libc::AF_INET) {
+        Err(error) if is_unknown_name(&error) => resolve_family(&host, libc::AF_INET6),
         result => result,
     }
 }
 
-fn of_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
+fn resolve_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
     // SAFETY: the structure consists of numbers and pointers, for which zero is valid.
     let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
     hints.ai_family = family;
@@ -36,13 +36,13 @@ fn of_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
     match unsafe { libc::getaddrinfo(host.as_ptr(), ptr::null(), &raw const hints, &raw mut first) } {
         0 => {}
         libc::EAI_SYSTEM => return Err(io::Error::last_os_error()),
-        code => return Err(io::Error::other(text_of(code))),
+        code => return Err(io::Error::other(gai_error_text(code))),
     }
 
     // SAFETY: the entries come from `getaddrinfo`, and are freed once, after their last use.
     unsafe {
         let entries = std::iter::successors(first.as_ref(), |entry| entry.ai_next.as_ref());
-        let found = entries.filter_map(|entry| address_in(entry)).collect();
+        let found = entries.filter_map(|entry| socket_address_of(entry)).collect();
         libc::freeaddrinfo(first);
         Ok(found)
     }
@@ -50,7 +50,7 @@ fn of_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
 
 /// # Safety
 /// The entry comes from `getaddrinfo` and has not been freed.
-unsafe fn address_in(entry: &libc::addrinfo) -> Option<SocketAddr> {
+unsafe fn socket_address_of(entry: &libc::addrinfo) -> Option<SocketAddr> {
     match entry.ai_family {
         libc::AF_INET => {
             // SAFETY: an `AF_INET` entry points to a `sockaddr_in`.
@@ -71,10 +71,10 @@ unsafe fn address_in(entry: &libc::addrinfo) -> Option<SocketAddr> {
 #[must_use]
 pub fn is_unknown_name(error: &io::Error) -> bool {
     let text = error.to_string();
-    [libc::EAI_NONAME, EAI_NODATA].into_iter().any(|code| text.ends_with(&text_of(code)))
+    [libc::EAI_NONAME, EAI_NODATA].into_iter().any(|code| text.ends_with(&gai_error_text(code)))
 }
 
-fn text_of(code: libc::c_int) -> String {
+fn gai_error_text(code: libc::c_int) -> String {
     // SAFETY: `gai_strerror` returns a static string for every error code.
     unsafe { CStr::from_ptr(libc::gai_strerror(code)) }.to_string_lossy().into_owned()
 }
@@ -97,9 +97,9 @@ mod tests {
     #[test]
     fn asking_for_one_family_finds_the_same_addresses() {
         let both = addresses_of("localhost").unwrap();
-        let found = one_family_at_a_time("localhost").unwrap();
+        let found = resolve_ipv4_then_ipv6("localhost").unwrap();
         assert!(!found.is_empty() && found.iter().all(|address| address.is_ipv4() && both.contains(address)));
-        assert_eq!(of_family(c"::1", libc::AF_INET6).unwrap(), ["[::1]:0".parse().unwrap()]);
-        assert!(of_family(c"::1", libc::AF_INET).is_err());
+        assert_eq!(resolve_family(c"::1", libc::AF_INET6).unwrap(), ["[::1]:0".parse().unwrap()]);
+        assert!(resolve_family(c"::1", libc::AF_INET).is_err());
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
 }
 
 /// Resets a TCP connection: `connect(AF_UNSPEC)` (connect(2)).
-pub(super) fn reset(fd: RawFd) {
+pub(super) fn reset_connection(fd: RawFd) {
     let nobody = libc::sockaddr { sa_family: libc::AF_UNSPEC as libc::sa_family_t, sa_data: [0; 14] };
     // SAFETY: a valid address of the given length, only read.
     unsafe { libc::connect(fd, &nobody, size_of_socklen::<libc::sockaddr>()) };

@@ -53,7 +53,7 @@ pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
 }
 
 /// Resets a TCP connection, by setting a linger time of 0 and calling disconnectx(2).
-pub(super) fn reset(fd: RawFd) {
+pub(super) fn reset_connection(fd: RawFd) {
     let at_once = libc::linger { l_onoff: 1, l_linger: 0 };
     let value = ptr::from_ref(&at_once).cast();
     // SAFETY: the option's value is a linger, valid and only read. disconnectx has no pointers.

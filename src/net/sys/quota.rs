@@ -20,15 +20,15 @@ pub(super) struct Quota {
 impl Quota {
     /// Whether [`Quota::take`] would succeed now.
     pub(super) fn has_room() -> bool {
-        admits(count(SLEEPERS.load(Relaxed), fork_generation()))
+        has_room_for_caller(sleeper_count(SLEEPERS.load(Relaxed), fork_generation()))
     }
 
     /// Returns `None` if too many threads have a descriptor.
     pub(super) fn take() -> Option<Quota> {
         let generation = fork_generation();
         let add = |sleepers| {
-            let count = count(sleepers, generation);
-            if admits(count) { Some(u64::from(generation) << 32 | u64::from(count + 1)) } else { None }
+            let count = sleeper_count(sleepers, generation);
+            if has_room_for_caller(count) { Some(u64::from(generation) << 32 | u64::from(count + 1)) } else { None }
         };
         SLEEPERS.fetch_update(Relaxed, Relaxed, add).ok()?;
         Some(Quota { generation })
@@ -44,14 +44,14 @@ impl Drop for Quota {
     }
 }
 
-fn count(sleepers: u64, generation: u32) -> u32 {
+fn sleeper_count(sleepers: u64, generation: u32) -> u32 {
     if sleepers >> 32 == u64::from(generation) { sleepers as u32 } else { 0 }
 }
 
 /// Whether the calling thread may have a descriptor while `count` others have one. The main thread always may. Without
 /// a descriptor it would sleep with signals blocked, so the kernel would give a signal for the process, such as Ctrl-C,
 /// to another thread, and the main thread would go on waiting.
-fn admits(count: u32) -> bool {
+fn has_room_for_caller(count: u32) -> bool {
     count < SLEEPERS_MAX || is_main_thread()
 }
 
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_forked_child_counts_only_its_own_sleepers_and_admits_its_main_thread() {
-        let sleepers = || count(SLEEPERS.load(Relaxed), fork_generation());
+        let sleepers = || sleeper_count(SLEEPERS.load(Relaxed), fork_generation());
         let mut inherited: Vec<Quota> = (0..SLEEPERS_MAX).filter_map(|_| Quota::take()).collect();
         assert!(!inherited.is_empty());
 
@@ -74,7 +74,7 @@ mod tests {
             let with_own = sleepers();
             drop(own);
             // The thread that has forked is the child's main thread.
-            let is_right = [at_first, with_own, sleepers()] == [0, 1, 0] && admits(SLEEPERS_MAX);
+            let is_right = [at_first, with_own, sleepers()] == [0, 1, 0] && has_room_for_caller(SLEEPERS_MAX);
             // SAFETY: ends the child at once, without running any code of the test harness.
             unsafe { libc::_exit(i32::from(!is_right)) };
         }

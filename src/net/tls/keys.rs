@@ -21,13 +21,14 @@ const RSA_PSS_KEYS: [(SignatureScheme, SignatureScheme); 3] = [
 const P521: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
 /// The signature schemes to offer, in order of preference: the provider's schemes, then RSA-PSS keys and P-521.
-pub(super) fn schemes(known: &WebPkiSupportedAlgorithms) -> Vec<SignatureScheme> {
-    let pss = RSA_PSS_KEYS.iter().filter(|(_, usual)| algorithm(known, *usual).is_some()).map(|(scheme, _)| *scheme);
-    let p521 = algorithm(known, P521).is_none().then_some(P521);
+pub(super) fn offered_schemes(known: &WebPkiSupportedAlgorithms) -> Vec<SignatureScheme> {
+    let pss =
+        RSA_PSS_KEYS.iter().filter(|(_, usual)| find_algorithm(known, *usual).is_some()).map(|(scheme, _)| *scheme);
+    let p521 = find_algorithm(known, P521).is_none().then_some(P521);
     known.supported_schemes().into_iter().chain(pss).chain(p521).collect()
 }
 
-fn algorithm(
+fn find_algorithm(
     known: &WebPkiSupportedAlgorithms,
     wanted: SignatureScheme,
 ) -> Option<&'static dyn SignatureVerificationAlgorithm> {
@@ -36,29 +37,29 @@ fn algorithm(
 
 /// Verifies a handshake signature whose scheme the provider lacks. Returns `None` for other schemes, which the caller
 /// passes to webpki.
-pub(super) fn verify(
+pub(super) fn verify_extra_scheme(
     known: &WebPkiSupportedAlgorithms,
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
 ) -> Option<Result<HandshakeSignatureValid, Error>> {
-    if signature.scheme == P521 && algorithm(known, P521).is_none() {
-        return Some(Err(refused("ECDSA P-521")));
+    if signature.scheme == P521 && find_algorithm(known, P521).is_none() {
+        return Some(Err(unsupported_key_error("ECDSA P-521")));
     }
 
     let (_, usual) = RSA_PSS_KEYS.iter().find(|(scheme, _)| *scheme == signature.scheme)?;
-    let algorithm = &PssKey(algorithm(known, *usual)?);
+    let algorithm = &PssKey(find_algorithm(known, *usual)?);
     let checked = EndEntityCert::try_from(certificate)
         .and_then(|certificate| certificate.verify_signature(algorithm, message, signature.signature()));
 
     Some(match checked {
         Ok(()) => Ok(HandshakeSignatureValid::assertion()),
         Err(webpki::Error::InvalidSignatureForPublicKey) => Err(CertificateError::BadSignature.into()),
-        Err(_) => Err(refused("RSA-PSS with parameters")),
+        Err(_) => Err(unsupported_key_error("RSA-PSS with parameters")),
     })
 }
 
-fn refused(key: &'static str) -> Error {
+fn unsupported_key_error(key: &'static str) -> Error {
     CertificateError::Other(OtherError(Arc::new(UnusableKey(key)))).into()
 }
 

@@ -8,47 +8,47 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
 use crate::net::tls_options::{PEM_BYTES_MAX, Source};
-use crate::net::{file, reason};
+use crate::net::{file, os_error_text};
 
 /// The DER encodings of the object identifiers `serverAuth` and `anyExtendedKeyUsage` (RFC 5280 §4.2.1.12).
 const SERVER_USES: [&[u8]; 2] = [b"\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01", b"\x06\x04\x55\x1d\x25\x00"];
 
 /// Returns the certificates of a chain.
-pub(super) fn chain(source: Source<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
-    certificates(source, |_| true)
+pub(super) fn read_chain(source: Source<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
+    read_certificates(source, |_| true)
 }
 
 /// Returns the CA certificates that are trusted to sign server certificates.
-pub(super) fn authorities(source: Source<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
-    certificates(source, permits_servers)
+pub(super) fn read_ca_certificates(source: Source<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
+    read_certificates(source, is_trusted_for_servers)
 }
 
-pub(super) fn private_key(source: Source<'_>) -> Result<PrivateKeyDer<'static>, String> {
-    let text = read("private key", source)?;
-    PrivateKeyDer::from_pem_slice(&text).map_err(|error| unusable("private key", source, &error))
+pub(super) fn read_private_key(source: Source<'_>) -> Result<PrivateKeyDer<'static>, String> {
+    let text = read_normalised("private key", source)?;
+    PrivateKeyDer::from_pem_slice(&text).map_err(|error| describe_pem_error("private key", source, &error))
 }
 
 /// Parses the certificates in `source`. `is_wanted` filters them by the trust settings that OpenSSL appends to a
 /// `TRUSTED CERTIFICATE`.
-fn certificates(source: Source<'_>, is_wanted: fn(&[u8]) -> bool) -> Result<Vec<CertificateDer<'static>>, String> {
-    let text = read("certificate", source)?;
+fn read_certificates(source: Source<'_>, is_wanted: fn(&[u8]) -> bool) -> Result<Vec<CertificateDer<'static>>, String> {
+    let text = read_normalised("certificate", source)?;
     let mut found = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(&text) {
-        let bytes = certificate.map_err(|error| unusable("certificate", source, &error))?;
-        let settings = element(&bytes).map_or(&[][..], |(_, _, rest)| rest);
+        let bytes = certificate.map_err(|error| describe_pem_error("certificate", source, &error))?;
+        let settings = split_der_element(&bytes).map_or(&[][..], |(_, _, rest)| rest);
         if is_wanted(settings) {
             found.push(CertificateDer::from(bytes[..bytes.len() - settings.len()].to_vec()));
         }
     }
-    if found.is_empty() { Err(unusable("certificate", source, &pem::Error::NoItemsFound)) } else { Ok(found) }
+    if found.is_empty() { Err(describe_pem_error("certificate", source, &pem::Error::NoItemsFound)) } else { Ok(found) }
 }
 
 /// Whether OpenSSL's trust settings allow a CA to sign server certificates. The settings are a DER sequence that starts
 /// with the permitted uses and the rejected uses, both optional. System bundles list distrusted authorities in this
 /// way.
-fn permits_servers(settings: &[u8]) -> bool {
-    let Some((_, mut fields, _)) = element(settings) else { return settings.is_empty() };
-    while let Some((tag, uses, rest)) = element(fields) {
+fn is_trusted_for_servers(settings: &[u8]) -> bool {
+    let Some((_, mut fields, _)) = split_der_element(settings) else { return settings.is_empty() };
+    while let Some((tag, uses, rest)) = split_der_element(fields) {
         let has_servers = SERVER_USES.iter().any(|oid| uses.windows(oid.len()).any(|part| part == *oid));
         if tag == 0x30 && !has_servers || tag == 0xa0 && has_servers {
             return false;
@@ -59,7 +59,7 @@ fn permits_servers(settings: &[u8]) -> bool {
 }
 
 /// Splits off the first DER element. Returns its tag, its contents, and what follows it.
-fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+fn split_der_element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[tag, first], rest) = bytes.split_first_chunk()?;
     let (length, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
@@ -75,12 +75,11 @@ fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 }
 
 /// Reads PEM text from `source`, and normalises it to the strict form that the parser requires.
-fn read(what: &str, source: Source<'_>) -> Result<Zeroizing<Vec<u8>>, String> {
+fn read_normalised(what: &str, source: Source<'_>) -> Result<Zeroizing<Vec<u8>>, String> {
     let bytes = match source {
         Source::Text(_, text) => Zeroizing::new(text.as_bytes().to_vec()),
-        Source::File(path) => {
-            read_all(path, PEM_BYTES_MAX).map_err(|error| format!("cannot read {what} {source}: {}", reason(&error)))?
-        }
+        Source::File(path) => read_all(path, PEM_BYTES_MAX)
+            .map_err(|error| format!("cannot read {what} {source}: {}", os_error_text(&error)))?,
     };
 
     // PEM is ASCII. Removing NUL and non-ASCII bytes drops byte order marks, and converts PowerShell's UTF-16 to ASCII.
@@ -112,7 +111,7 @@ pub(super) fn read_all(path: &Path, max: usize) -> io::Result<Zeroizing<Vec<u8>>
 }
 
 /// Builds the error message for unusable PEM text. The message never quotes the text, which may be a private key.
-fn unusable(what: &str, source: Source<'_>, error: &pem::Error) -> String {
+fn describe_pem_error(what: &str, source: Source<'_>, error: &pem::Error) -> String {
     let why = match error {
         pem::Error::NoItemsFound => format!("no {what} in it (PEM without encryption is expected)"),
         _ => "damaged or encrypted PEM".into(),

@@ -13,7 +13,7 @@ use crate::net::tls_options::PEM_BYTES_MAX;
 /// The bundle of public CA certificates that ships with macOS. It lacks the certificates that were added to a keychain.
 const MACOS_BUNDLE: &str = "/etc/ssl/cert.pem";
 
-pub(super) fn roots() -> Result<RootCertStore, String> {
+pub(super) fn load_roots() -> Result<RootCertStore, String> {
     let named_file = env::var_os("SSL_CERT_FILE");
     if let Some(path) = &named_file {
         check_size(Path::new(path))?;

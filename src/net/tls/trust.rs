@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use super::explain::{self, is_authority_in_use};
+use super::explain::{self, is_ca_used_as_server_certificate};
 use super::keys;
 
 /// Trusts certificates signed by a CA, and certificates that are themselves in the CA file (`openssl req -x509`: a
@@ -38,7 +38,7 @@ impl Trusting {
         let subjects: Vec<_> = roots.roots.iter().map(|root| root.subject.as_ref().to_vec()).collect();
         let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
             .build()
-            .map_err(|error| format!("no trusted certificate: {}", explain::spoken(&error)))?;
+            .map_err(|error| format!("no trusted certificate: {}", explain::variant_in_words(&error)))?;
 
         let named = named.into_iter().zip(subjects);
         Ok(Trusting {
@@ -80,7 +80,7 @@ impl ServerCertVerifier for Trusting {
         let verified = self.authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         let Err(Error::InvalidCertificate(why)) = &verified else { return verified };
         match self.named.iter().find(|named| named.certificate == *end_entity) {
-            Some(named) if is_authority_in_use(why) || is_wrong_name(why) => {
+            Some(named) if is_ca_used_as_server_certificate(why) || is_wrong_name(why) => {
                 Trusting::check_name(named, server_name).map(|()| ServerCertVerified::assertion())
             }
             _ => verified,
@@ -93,7 +93,7 @@ impl ServerCertVerifier for Trusting {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        keys::verify(&self.algorithms, message, certificate, signature)
+        keys::verify_extra_scheme(&self.algorithms, message, certificate, signature)
             .unwrap_or_else(|| self.authorities.verify_tls12_signature(message, certificate, signature))
     }
 
@@ -103,12 +103,12 @@ impl ServerCertVerifier for Trusting {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        keys::verify(&self.algorithms, message, certificate, signature)
+        keys::verify_extra_scheme(&self.algorithms, message, certificate, signature)
             .unwrap_or_else(|| self.authorities.verify_tls13_signature(message, certificate, signature))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        keys::schemes(&self.algorithms)
+        keys::offered_schemes(&self.algorithms)
     }
 }
 
@@ -182,11 +182,11 @@ fn common_name(mut subject: &[u8]) -> Option<String> {
 
     let mut found = None;
     while !subject.is_empty() {
-        let mut set = element(&mut subject).filter(|(tag, _)| *tag == SET)?.1;
+        let mut set = take_der_element(&mut subject).filter(|(tag, _)| *tag == SET)?.1;
         while !set.is_empty() {
-            let mut pair = element(&mut set).filter(|(tag, _)| *tag == SEQUENCE)?.1;
-            let (tag, kind) = element(&mut pair)?;
-            let (_, value) = element(&mut pair)?;
+            let mut pair = take_der_element(&mut set).filter(|(tag, _)| *tag == SEQUENCE)?.1;
+            let (tag, kind) = take_der_element(&mut pair)?;
+            let (_, value) = take_der_element(&mut pair)?;
             if tag == OBJECT_IDENTIFIER && kind == ID_AT_COMMON_NAME {
                 found = str::from_utf8(value).ok();
             }
@@ -196,7 +196,7 @@ fn common_name(mut subject: &[u8]) -> Option<String> {
 }
 
 /// Removes the first element from DER data, and returns its tag and contents.
-fn element<'a>(der: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+fn take_der_element<'a>(der: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let (&tag, rest) = der.split_first()?;
     let (&first, rest) = rest.split_first()?;
     let (length, rest) = match first {
@@ -255,7 +255,7 @@ impl ServerCertVerifier for AcceptAnything {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        keys::schemes(&self.provider.signature_verification_algorithms)
+        keys::offered_schemes(&self.provider.signature_verification_algorithms)
     }
 }
 

@@ -20,7 +20,7 @@ pub fn random(bytes: &mut [u8]) {
 pub fn read_file(path: &Path, into: &mut Vec<u8>, max: usize) -> io::Result<usize> {
     let path = path.as_os_str().as_encoded_bytes();
     // SAFETY: the host reads the path, and returns the number of bytes that it has written, at most `max`.
-    unsafe { append(into, max, |to| host::read_file(path.as_ptr(), path.len(), to, max)) }
+    unsafe { append_from_host(into, max, |to| host::read_file(path.as_ptr(), path.len(), to, max)) }
 }
 
 /// Whether `path` is an existing regular file, and not a pipe or a device.
@@ -47,7 +47,7 @@ pub fn load_tls(sources: [Option<Source<'_>>; 3], is_insecure: bool) -> io::Resu
     let paths = zeroize::Zeroizing::new([ca.0, ca.1, &[0], certificate.0, certificate.1, &[0], key.0, key.1].concat());
     // SAFETY: the host reads the paths.
     let result = unsafe { host::load_tls(paths.as_ptr(), paths.len(), is_insecure.into()) };
-    checked(result).map(|_| result)
+    to_io_result(result).map(|_| result)
 }
 
 /// Whether the WebAssembly host has reported the error as permanent, so that a retry would fail too.
@@ -100,7 +100,7 @@ impl Socket {
     pub fn is_connected(&self) -> io::Result<bool> {
         match host::progress(self.fd) {
             host::AGAIN => Ok(false),
-            result => checked(result).map(|_| true),
+            result => to_io_result(result).map(|_| true),
         }
     }
 
@@ -113,13 +113,13 @@ impl Socket {
     /// Appends at most `max` bytes and returns their number; 0: the stream has ended.
     pub fn receive_append(&self, into: &mut Vec<u8>, max: usize) -> io::Result<usize> {
         // SAFETY: the host returns the number of bytes that it has written, at most `max`.
-        unsafe { append(into, max, |to| host::receive(self.fd, to, max)) }
+        unsafe { append_from_host(into, max, |to| host::receive(self.fd, to, max)) }
     }
 
     /// Passes `bytes` to the host for sending, and returns how many the host has accepted.
     pub fn send(&self, bytes: &[u8]) -> io::Result<usize> {
         // SAFETY: the host reads the bytes.
-        checked(unsafe { host::send(self.fd, bytes.as_ptr(), bytes.len()) })
+        to_io_result(unsafe { host::send(self.fd, bytes.as_ptr(), bytes.len()) })
     }
 
     /// Marks the connection to be reset when the socket is dropped.
@@ -145,24 +145,24 @@ impl Drop for Socket {
 
 /// # Safety
 /// `write` writes at most `max` bytes to its argument, and returns their number or a negative error code.
-unsafe fn append(into: &mut Vec<u8>, max: usize, write: impl FnOnce(*mut u8) -> i32) -> io::Result<usize> {
+unsafe fn append_from_host(into: &mut Vec<u8>, max: usize, write: impl FnOnce(*mut u8) -> i32) -> io::Result<usize> {
     into.reserve(max);
-    let count = checked(write(into.spare_capacity_mut().as_mut_ptr().cast()))?.min(max);
+    let count = to_io_result(write(into.spare_capacity_mut().as_mut_ptr().cast()))?.min(max);
     // SAFETY: `write` has initialised `count` bytes within the reserved capacity.
     unsafe { into.set_len(into.len() + count) };
     Ok(count)
 }
 
-fn checked(result: i32) -> io::Result<usize> {
+fn to_io_result(result: i32) -> io::Result<usize> {
     match result {
         0.. => Ok(result as usize),
         host::AGAIN => Err(ErrorKind::WouldBlock.into()),
-        host::FAILED => Err(io::Error::other(reason())),
-        ..=host::PERMANENT => Err(io::Error::new(ErrorKind::InvalidData, reason())),
+        host::FAILED => Err(io::Error::other(last_error_text())),
+        ..=host::PERMANENT => Err(io::Error::new(ErrorKind::InvalidData, last_error_text())),
     }
 }
 
-fn reason() -> String {
+fn last_error_text() -> String {
     let mut text = vec![0; FAULT_TEXT_MAX];
     // SAFETY: the host writes at most `text.len()` bytes.
     let length = unsafe { host::reason(text.as_mut_ptr(), text.len()) };

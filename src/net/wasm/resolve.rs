@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::request::Fault;
 pub(super) use crate::net::addresses::Unresolved;
-use crate::net::addresses::{interleave, unresolvable};
+use crate::net::addresses::{interleave_families, resolution_fault};
 use crate::net::read::READ_MAX_BYTES;
 pub(super) use crate::net::sys::Socket as Resolution;
 use crate::net::sys::{boottime_ns, is_permanent};
@@ -40,12 +40,12 @@ impl Resolver {
     }
 
     /// Returns the addresses if they are known, or else the resolution to wait for.
-    pub(super) fn begin(&self) -> Result<Resolved, Fault> {
-        if let Some(literal) = self.address(&self.host) {
+    pub(super) fn begin_lookup(&self) -> Result<Resolved, Fault> {
+        if let Some(literal) = self.parse_address(&self.host) {
             return Ok(Resolved::Now(vec![literal]));
         }
 
-        let mut current = self.current();
+        let mut current = self.lock_current();
         let now_ns = boottime_ns();
         // Discard a lookup that is too old or that another attempt is using, because its result can be read only once.
         current.take_if(|(query, since_ns)| Arc::strong_count(query) > 1 || now_ns >= *since_ns + FRESH_NS);
@@ -58,19 +58,23 @@ impl Resolver {
     pub(super) fn take_answer(&self, resolution: &Arc<Resolution>) -> Option<Result<Vec<SocketAddr>, Unresolved>> {
         let mut lines = Vec::new();
         let answer = match resolution.receive_append(&mut lines, READ_MAX_BYTES) {
-            Ok(_) => Ok(interleave(String::from_utf8_lossy(&lines).lines().filter_map(|line| self.address(line)))),
+            Ok(_) => Ok(interleave_families(
+                String::from_utf8_lossy(&lines).lines().filter_map(|line| self.parse_address(line)),
+            )),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
-            Err(error) => Err(Unresolved { fault: unresolvable(&self.host, &error), is_certain: is_permanent(&error) }),
+            Err(error) => {
+                Err(Unresolved { fault: resolution_fault(&self.host, &error), is_certain: is_permanent(&error) })
+            }
         };
-        self.current().take_if(|(query, _)| Arc::ptr_eq(query, resolution));
+        self.lock_current().take_if(|(query, _)| Arc::ptr_eq(query, resolution));
         Some(answer)
     }
 
-    fn address(&self, text: &str) -> Option<SocketAddr> {
+    fn parse_address(&self, text: &str) -> Option<SocketAddr> {
         text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, self.port))
     }
 
-    fn current(&self) -> MutexGuard<'_, Option<(Arc<Resolution>, u64)>> {
+    fn lock_current(&self) -> MutexGuard<'_, Option<(Arc<Resolution>, u64)>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -21,6 +21,6 @@ pub mod tls;
 #[path = "../../../src/net/tls_options.rs"]
 pub mod tls_options;
 
-use faults::{reason, unreachable_fault};
+use faults::{os_error_text, unreachable_fault};
 
 pub type Fd = i32;

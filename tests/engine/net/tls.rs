@@ -5,7 +5,7 @@ use std::io;
 use super::read::{READ_MAX_BYTES, Read};
 use super::sys::Socket;
 pub use super::tls_options::TlsOptions;
-use super::{reason, unreachable_fault};
+use super::{os_error_text, unreachable_fault};
 use crate::core::request::Fault;
 
 #[derive(Debug)]
@@ -57,12 +57,12 @@ impl TlsSession {
             Ok(0) => Ok(Read::Eof),
             Ok(received) => Ok(Read::Data { more: received == READ_MAX_BYTES }),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(Read::Empty),
-            Err(error) => Err(unreachable_fault(&reason(&error))),
+            Err(error) => Err(unreachable_fault(&os_error_text(&error))),
         }
     }
 
     pub(super) fn write(&mut self, socket: &Socket, bytes: &[u8]) -> Result<usize, Fault> {
-        socket.send(bytes).map_err(|error| unreachable_fault(&reason(&error)))
+        socket.send(bytes).map_err(|error| unreachable_fault(&os_error_text(&error)))
     }
 
     pub(super) fn flush(&mut self, _socket: &Socket) -> Result<(), Fault> {

@@ -32,7 +32,7 @@ impl Epoll {
 
     /// Starts watching `fd`.
     pub fn add(&self, fd: RawFd, interest: Interest) -> io::Result<()> {
-        self.control(libc::EPOLL_CTL_ADD, fd, interest)
+        self.epoll_ctl(libc::EPOLL_CTL_ADD, fd, interest)
     }
 
     /// Changes the interest of `fd`, which is already in the set.
@@ -46,7 +46,7 @@ impl Epoll {
 
     /// Stops watching `fd`.
     pub fn delete(&self, fd: RawFd) -> io::Result<()> {
-        self.control(libc::EPOLL_CTL_DEL, fd, Interest::default())
+        self.epoll_ctl(libc::EPOLL_CTL_DEL, fd, Interest::default())
     }
 
     /// Sets the timer. The set becomes readable when [`boottime_ns`](super::super::boottime_ns) reaches `at_ns`, or at
@@ -74,7 +74,7 @@ impl Epoll {
         self.set.as_raw_fd()
     }
 
-    fn control(&self, operation: libc::c_int, fd: RawFd, interest: Interest) -> io::Result<()> {
+    fn epoll_ctl(&self, operation: libc::c_int, fd: RawFd, interest: Interest) -> io::Result<()> {
         let mut events = 0;
         if interest.read {
             events |= libc::EPOLLIN;

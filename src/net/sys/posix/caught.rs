@@ -25,7 +25,7 @@ pub fn catch(signal: libc::c_int) -> io::Result<()> {
         return Err(io::ErrorKind::InvalidInput.into());
     }
     fd()?;
-    set_action(signal, note as *const () as libc::sighandler_t)
+    set_action(signal, record_signal as *const () as libc::sighandler_t)
 }
 
 /// Gives a signal its default action again.
@@ -43,7 +43,7 @@ pub fn take() -> Option<libc::c_int> {
     if arrived & bit != 0 { Some(lowest.cast_signed()) } else { None }
 }
 
-extern "C" fn note(signal: libc::c_int) {
+extern "C" fn record_signal(signal: libc::c_int) {
     ARRIVED.fetch_or(1 << signal, SeqCst);
     if let Some(event) = EVENT.get() {
         event.signal();
@@ -51,7 +51,7 @@ extern "C" fn note(signal: libc::c_int) {
 }
 
 fn set_action(signal: libc::c_int, handler: libc::sighandler_t) -> io::Result<()> {
-    // SAFETY: a zeroed `sigaction` is valid, with no flags and an empty mask. The only handler, `note`, uses atomics
+    // SAFETY: a zeroed `sigaction` is valid, with no flags and an empty mask. The only handler, `record_signal`, uses atomics
     // and write(2).
     unsafe {
         let mut action: libc::sigaction = mem::zeroed();

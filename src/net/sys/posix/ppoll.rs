@@ -5,7 +5,7 @@ use std::{io, ptr, slice};
 use super::super::timespec;
 
 /// If all descriptors are below this number, the bit sets for `pselect` fit on the stack.
-const FEW: usize = 1024;
+const STACK_FDS_MAX: usize = 1024;
 
 /// The timeout of the sleep in which a pending signal is handled. It expires if another thread handles the signal
 /// first.
@@ -49,7 +49,7 @@ pub(in super::super) unsafe fn ppoll(
         // A signal is still pending, so sleep briefly to handle it. macOS handles signals only if `pselect` really
         // sleeps. No system handles them if a descriptor was ready, and another thread may have drained that descriptor
         // since.
-        0 if mask_of.is_some_and(is_any_pending) => sleep(&[], &timespec(SIGNAL_NS), mask),
+        0 if mask_of.is_some_and(is_any_pending) => sleep_in_pselect(&[], &timespec(SIGNAL_NS), mask),
         count => count,
     };
 
@@ -57,7 +57,7 @@ pub(in super::super) unsafe fn ppoll(
         return ready();
     }
     let shorter = timeout_of.map(|timeout| libc::timespec { tv_sec: timeout.tv_sec.min(LONGEST_S), ..*timeout });
-    match sleep(watched, shorter.as_ref().map_or(ptr::null(), ptr::from_ref), mask) {
+    match sleep_in_pselect(watched, shorter.as_ref().map_or(ptr::null(), ptr::from_ref), mask) {
         1.. => ready(),
         // A descriptor is not open. Unlike `pselect`, `poll` reports which one.
         -1 if io::Error::last_os_error().raw_os_error() == Some(libc::EBADF) => ready(),
@@ -66,11 +66,15 @@ pub(in super::super) unsafe fn ppoll(
 }
 
 /// Sleeps until a descriptor may be ready. `timeout` and `mask` are null or valid.
-fn sleep(watched: &[libc::pollfd], timeout: *const libc::timespec, mask: *const libc::sigset_t) -> libc::c_int {
+fn sleep_in_pselect(
+    watched: &[libc::pollfd],
+    timeout: *const libc::timespec,
+    mask: *const libc::sigset_t,
+) -> libc::c_int {
     let end = watched.iter().filter_map(|fd| usize::try_from(fd.fd).ok()).max().map_or(0, |highest| highest + 1);
-    let mut few = [[0u64; FEW / 64]; 2];
+    let mut few = [[0u64; STACK_FDS_MAX / 64]; 2];
     let mut many = Vec::new();
-    let (readable, writable) = if end <= FEW {
+    let (readable, writable) = if end <= STACK_FDS_MAX {
         let [readable, writable] = &mut few;
         (&mut readable[..], &mut writable[..])
     } else {
@@ -96,7 +100,7 @@ fn sleep(watched: &[libc::pollfd], timeout: *const libc::timespec, mask: *const 
 }
 
 /// Whether a signal is pending that `mask` does not block.
-fn is_any_pending(mask: &libc::sigset_t) -> bool {
+fn is_any_signal_pending(mask: &libc::sigset_t) -> bool {
     let mut pending = *mask;
     // SAFETY: both sets are valid, and a signal that does not exist is in none.
     unsafe {

@@ -21,7 +21,7 @@ pub(super) struct Descriptor {
 
 impl Descriptor {
     pub(super) fn new(domain: Domain, kind: Type) -> io::Result<Descriptor> {
-        stay_loaded();
+        pin_dll();
         let socket = Socket::new(domain, kind, None)?;
         socket.set_nonblocking(true)?;
         // A kernel handle always fits into an `i32`. Only a third-party Winsock provider could return something else.
@@ -53,7 +53,7 @@ pub(super) fn set_option<T>(fd: Fd, level: i32, option: i32, value: &T) {
 
 /// Pins the DLL in memory, because the library's threads may outlive a `FreeLibrary`. Pinning when a socket is created
 /// is early enough, because every such thread needs a socket before it starts.
-fn stay_loaded() {
+fn pin_dll() {
     static PINNED: Once = Once::new();
     PINNED.call_once(|| {
         let flags = GET_MODULE_HANDLE_EX_FLAG_PIN | GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS;

@@ -61,7 +61,7 @@ impl EventFd {
                     *is_signalled &= byte != [SIGNAL];
                 }
                 Err(error) if *is_signalled && error.kind() == io::ErrorKind::WouldBlock => {
-                    *is_signalled = self.becomes_readable();
+                    *is_signalled = self.wait_until_readable();
                 }
                 Err(_) => {
                     *is_signalled = false;
@@ -83,7 +83,7 @@ impl EventFd {
         self.fd()
     }
 
-    fn becomes_readable(&self) -> bool {
+    fn wait_until_readable(&self) -> bool {
         matches!(poll(&mut [PollFd::new(self.fd(), Interest::READ)], Some(DELIVERY_MAX_NS)), Ok(Polled::Ready(1)))
     }
 

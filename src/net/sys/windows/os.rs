@@ -29,7 +29,7 @@ pub(super) const OPTIONS: [(i32, i32, i32); 6] = [
 pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     let descriptor = Descriptor::new(peer.domain(), Type::STREAM)?;
     if peer.as_socket().is_some_and(|peer| peer.ip().is_loopback()) {
-        accept_first_refusal(descriptor.number());
+        disable_syn_retransmission(descriptor.number());
     }
     Ok(descriptor)
 }
@@ -40,7 +40,7 @@ pub(super) fn is_in_progress(error: &io::Error) -> bool {
 }
 
 /// Sets a linger time of 0, so that closing the socket resets its connection.
-pub(super) fn reset(fd: Fd) {
+pub(super) fn reset_connection(fd: Fd) {
     set_option(fd, winsock::SOL_SOCKET, winsock::SO_LINGER, &winsock::LINGER { l_onoff: 1, l_linger: 0 });
 }
 
@@ -48,7 +48,7 @@ pub(super) fn reset(fd: Fd) {
 ///
 /// Windows repeats a refused SYN for two seconds, which is longer than the default connect timeout. A local server that is
 /// down would look like a slow one, and `localhost` would wait for `::1` before it tries 127.0.0.1.
-fn accept_first_refusal(fd: Fd) {
+fn disable_syn_retransmission(fd: Fd) {
     let parameters = winsock::TCP_INITIAL_RTO_PARAMETERS {
         Rtt: winsock::TCP_INITIAL_RTO_DEFAULT_RTT as u16,
         MaxSynRetransmissions: winsock::TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS as u8,

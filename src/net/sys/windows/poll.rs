@@ -41,18 +41,18 @@ impl PollFd {
     /// Reading will not block: there is data, the end of the stream, or an error.
     #[must_use]
     pub fn is_readable(&self) -> bool {
-        self.has(POLLRDNORM | ENDED)
+        self.has_any_event(POLLRDNORM | ENDED)
     }
 
     /// Writing will not block: there is room, or an error.
     #[must_use]
     pub fn is_writable(&self) -> bool {
-        self.has(POLLWRNORM | ENDED)
+        self.has_any_event(POLLWRNORM | ENDED)
     }
 
     /// Whether the last poll found one of `events`. A negative descriptor has none, although `WSAPoll`, unlike poll(2),
     /// reports `POLLNVAL` for it.
-    fn has(&self, events: i16) -> bool {
+    fn has_any_event(&self, events: i16) -> bool {
         self.fd() >= 0 && self.0.revents & events != 0
     }
 }
