@@ -288,3 +288,24 @@ fn an_invalidation_names_the_slot_of_a_semaphore() {
     assert_eq!(changed("k:redlock-queue:a-writer-waiting".into()), [of("k", 0)]);
     assert_eq!(changed("k:slot-00000000007".into()), [of("k:slot-00000000007", 0)], "an ordinary lock name");
 }
+
+#[test]
+fn a_server_that_is_not_the_master_any_more_is_left() {
+    for (frame, is_left_at_first, is_left_later) in [
+        ("-MOVED 3999 127.0.0.1:6381\r\n", true, true),
+        ("-LOADING Redis is loading the dataset in memory\r\n", false, true),
+        ("-MASTERDOWN Link with MASTER is down\r\n", false, true),
+        ("-READONLY You can't write against a read only replica.\r\n", false, false),
+        ("+MOVED\r\n", false, false),
+    ] {
+        for (has_served, is_left) in [(false, is_left_at_first), (true, is_left_later)] {
+            assert_eq!(farewell(frame.as_bytes(), has_served, true, false).is_some(), is_left, "{frame}");
+        }
+        let is_left_early = farewell(frame.as_bytes(), true, false, false).is_some();
+        assert_eq!(is_left_early, is_left_later && !frame.starts_with("-LOADING"), "{frame}");
+    }
+    for has_tag in [false, true] {
+        let (fault, place) = farewell(b"-MOVED 3999 127.0.0.1:6381\r\n", true, true, has_tag).expect("it moved");
+        assert_eq!((fault.text.contains("set key_prefix"), place.map(|place| place.port)), (!has_tag, Some(6381)));
+    }
+}
