@@ -309,3 +309,13 @@ fn a_server_that_is_not_the_master_any_more_is_left() {
         assert_eq!((fault.text.contains("set key_prefix"), place.map(|place| place.port)), (!has_tag, Some(6381)));
     }
 }
+
+#[test]
+fn a_double_counts_only_if_it_is_a_whole_number() {
+    assert_eq!(reply(RequestKind::Enqueue, b",2\r\n"), Reply::Count(2));
+    assert_eq!(reply(RequestKind::Grant(Granter::Claim), b"*1\r\n,1.0\r\n"), Reply::Free(1));
+    for frame in [",1.5\r\n", ",inf\r\n", ",nan\r\n", ",1e300\r\n"] {
+        let refused = classify(Some(RequestKind::Enqueue), frame.as_bytes()).unwrap_err();
+        assert_eq!(refused.kind, FaultKind::Protocol, "{frame}");
+    }
+}

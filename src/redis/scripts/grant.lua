@@ -34,7 +34,7 @@ end
 for i, key in ipairs(KEYS) do
   local left = how == 'lock' and -2 or call('PTTL', key)
   if left == -2 then
-    local life = string.format('%.0f', math.max(ttl, ARGV[4] or 0))
+    local life = string.format('%.0f', math.max(tonumber(ttl), tonumber(ARGV[4] or 0)))
     -- Each value ends with the next key, and the last with the first, so that any key leads to all others.
     call('SET', key, own .. min_hold .. ':' .. KEYS[i % #KEYS + 1], 'PX', life)
   elseif left >= 0 then

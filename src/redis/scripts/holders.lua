@@ -26,7 +26,7 @@ for i, key in ipairs(KEYS) do
     local readers = call('ZREVRANGE', KEYS[2], 0, 499, 'WITHSCORES')
     for j = 1, #readers, 2 do
       if readers[j + 1] - now >= 0 then
-        add(readers[j], readers[j + 1] - now)
+        add(readers[j], math.floor(readers[j + 1] - now))
       end
     end
   end

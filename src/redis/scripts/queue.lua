@@ -50,4 +50,4 @@ end
 if queue ~= before or queue == '' or redis.pcall('PEXPIRE', KEYS[1], ARGV[2]) ~= 1 then
   redis.call('SET', KEYS[1], queue, 'PX', queue == '' and 1 or ARGV[2])
 end
-return ARGV[3] == '1' and (string.find(queue, ticket, 1, true) - 1) / width or #queue / width
+return math.floor((ARGV[3] == '1' and string.find(queue, ticket, 1, true) - 1 or #queue) / width)

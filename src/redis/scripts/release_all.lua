@@ -21,7 +21,7 @@ for _, key in ipairs(KEYS) do
     local hold_end, min_hold = string.match(value, '^(%d+)/(%d+)', #own + 1)
     if hold_end and not ARGV[2] then
       local now = call('TIME')
-      hold_left = math.min(hold_end - now[1] * 1000 - math.floor(now[2] / 1000), min_hold)
+      hold_left = math.min(hold_end - now[1] * 1000 - math.floor(now[2] / 1000), tonumber(min_hold))
     end
     -- A release never makes a key last longer.
     local left = hold_left > 0 and call('PTTL', key) or -1

@@ -29,7 +29,7 @@ for i = 1, count, 3 do
     or how == 'extend' and held_until < now
     or how == 'lock' and (held_until >= now or call('EXISTS', KEYS[i + 2]) == 1)
   then
-    return -(i + 2) / 3
+    return -math.ceil(i / 3)
   end
 end
 
