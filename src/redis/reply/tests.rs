@@ -319,3 +319,9 @@ fn a_double_counts_only_if_it_is_a_whole_number() {
         assert_eq!(refused.kind, FaultKind::Protocol, "{frame}");
     }
 }
+
+#[test]
+fn a_release_is_repeated_as_a_script_after_an_unknown_refusal_of_delex() {
+    let incoming = classify(Some(RequestKind::Release), b"-unsupported command 'DELEX'\r\n");
+    assert!(matches!(incoming, Ok(Incoming::Retry(RetryReason::NeedsScript, _))), "{incoming:?}");
+}
