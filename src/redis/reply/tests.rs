@@ -76,7 +76,7 @@ fn the_last_answer_counts_if_the_key_was_set_before() {
     for (set, count, expected) in [
         (Reply::Done, Reply::Done, Reply::Done),
         (Reply::Done, fenced.clone(), fenced),
-        (Reply::Done, Reply::Not, Reply::Not),
+        (Reply::Done, Reply::Not, Reply::Unclear(Fault::new(FaultKind::Refused, KEY_NOT_SEEN))),
         (Reply::Done, Reply::Refused(fault()), Reply::Unclear(fault())),
         (Reply::Not, Reply::Done, Reply::Not),
         (Reply::Not, Reply::Refused(fault()), Reply::Not),
