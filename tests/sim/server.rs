@@ -3,7 +3,7 @@
 use keyspace::{Answer, Keyspace};
 use redlock::core::claim::{Claim, Granted, Wish};
 use redlock::core::invalidation::Invalidation;
-use redlock::core::request::{Bytes, How, Reply, Request, RequestKind};
+use redlock::core::request::{Bytes, How, Remaining, Reply, Request, RequestKind};
 use redlock::redis::command::Encoder;
 use redlock::redis::dialect::Dialect;
 use redlock::redis::reply::{Incoming, Joiner, classify};
@@ -89,5 +89,26 @@ fn what_is_left_of_a_minimum_does_not_grow_when_the_clock_is_set_back() {
         let release = Request::Release { claim: released, token: token.clone() };
         assert_eq!(execute(&mut data, now_us, &release), Reply::Done);
         assert_eq!(data.get(&key).map_or(0, |entry| entry.expires_ms - now_us / 1_000), rests_ms);
+    }
+}
+
+#[test]
+fn a_reader_waits_for_readers_whose_set_has_another_name() {
+    let wish = Wish { names: vec![crate::node::key_of(0)], is_shared: true, ..Wish::default() };
+    let claim = wish.claim().expect("a lock that can exist");
+    let lock = |count| Request::grant(How::Lock, claim.clone(), TokenId { client: 0, count }.bytes(), 1_000);
+    let renew = Request::grant(How::Renew, claim.clone(), TokenId { client: 1, count: 1 }.bytes(), 10);
+    let wait = Request::Remaining { claim: claim.clone(), closes: false };
+
+    for (own, other) in [(Dialect::Lua, Dialect::LuaInCluster), (Dialect::LuaInCluster, Dialect::Lua)] {
+        let mut data = Keyspace::default();
+        let mut ask = |dialect, request: &Request| execute_in(dialect, &mut data, 1_000_000, request);
+        assert_eq!(ask(own, &lock(1)), Reply::Done);
+
+        assert_eq!(ask(other, &lock(2)), Reply::Taken(0));
+        assert_eq!(ask(other, &renew), Reply::Taken(0));
+        assert_eq!(ask(other, &wait), Reply::Remaining(Remaining::Ms(1_000)));
+        assert_eq!(ask(own, &wait), Reply::Remaining(Remaining::Absent));
+        assert_eq!(ask(own, &lock(3)), Reply::Done);
     }
 }

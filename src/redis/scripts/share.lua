@@ -28,6 +28,9 @@ for i = 1, count, 3 do
   if value and value ~= shared
     or how == 'extend' and held_until < now
     or how == 'lock' and (held_until >= now or call('EXISTS', KEYS[i + 2]) == 1)
+    -- Clients that come through a proxy may have another name for the set. Its readers count as a writer, because the
+    -- last reader of either set would delete the lock's key.
+    or value and held_until < now and call('EXISTS', KEYS[i + 1]) == 0
   then
     return -math.ceil(i / 3)
   end

@@ -1,20 +1,23 @@
 -- Tells a waiter how long its names stay taken. A waiting writer also keeps new readers out.
 --
--- KEYS     two for each name: the lock's key, and its writer flag, a key that exists while a writer waits
+-- KEYS     two for each name: the lock's key, and its writer flag, a key that exists while a writer waits; a
+--          reader passes three, as in share.lua
 -- ARGV[1]  '0' if the caller is a reader; otherwise the time in ms for which a writer sets the flags
 --
 -- Returns the longest remaining time in ms like PTTL: -2 if all names are free, and -1 if a key has no expiry. If the
 -- caller has set a flag, or must wait because of one, the result is -10 minus that time.
 
 local call, longest, flags, is_taken, is_flagged = redis.call, -2, {}
-for i = 1, #KEYS, 2 do
-  local key, flag = KEYS[i], KEYS[i + 1]
+local step = ARGV[1] == '0' and 3 or 2
+for i = 1, #KEYS, step do
+  local key, flag = KEYS[i], KEYS[i + step - 1]
   local value = redis.pcall('GET', key)
   local is_shared = value == shared_value(flag)
   if ARGV[1] == '0' then
     -- Only the flag keeps a reader away from a name that is free or shared. A flag stays set while the name is free,
     -- because new readers would otherwise be faster than the writer.
-    key = (not value or is_shared) and flag or key
+    -- Readers in a set with another name count as a writer, as in share.lua.
+    key = (not value or is_shared and call('EXISTS', KEYS[i + 1]) == 1) and flag or key
   elseif is_shared then
     flags[#flags + 1] = flag
   else
