@@ -18,6 +18,8 @@ pub(crate) struct MasterSearch {
     pub(crate) sought: SoughtMaster,
     /// The address at which the client has reached the server.
     pub(crate) dialled: ServerAddress,
+    /// Another server has named that address.
+    pub(crate) is_redirected: bool,
     /// The id of the member that the cluster has named at that address, if it has.
     pub(crate) expected_id: Option<String>,
     /// The client has yet to choose at which hosts it dials the members.
@@ -52,8 +54,11 @@ impl Handshake {
     }
 
     /// Some servers call themselves standalone although they share the slots with others, and so send MOVED.
+    ///
+    /// A proxy would pass `CLUSTER NODES` on to any member, so the client stays with it until a MOVED leads elsewhere.
     pub(super) fn may_be_member(&self) -> bool {
-        self.server.is_in_cluster || self.is_named_by_cluster
+        let has_left_url = self.search.as_ref().is_some_and(|it| it.is_redirected || it.sought.routes_by_slot());
+        (self.server.is_in_cluster || self.is_named_by_cluster) && (!self.server.is_proxy || has_left_url)
     }
 
     /// The search, if it has to choose endpoint types because the answering server is not the only master.

@@ -29,6 +29,7 @@ impl Dialer {
         self.accepts_several_masters.then(|| MasterSearch {
             sought: self.sought.clone(),
             dialled: self.route.dialled_address(),
+            is_redirected: self.route.is_redirected(),
             expected_id: self.route.expected_id(),
             lacks_endpoint_types: self.route.hosts.lacks_endpoint_types(),
         })
