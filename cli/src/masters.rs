@@ -49,6 +49,13 @@ pub fn known(client: &Client) -> Result<Vec<MasterContact>, Error> {
     Ok(client.contacts()?.pop().unwrap_or_default().masters)
 }
 
+/// The masters behind a proxy that passes `CLUSTER NODES` on. Locks go through the proxy, but a
+/// search cannot, because each master has its own cursor for SCAN.
+pub fn behind_proxy(client: &Client, probe: &mut Probe) -> Vec<MasterContact> {
+    let Ok(report) = ask(client, probe) else { return Vec::new() };
+    report.view.masters.into_iter().filter_map(|master| master.contact).collect()
+}
+
 /// Whether this master shares the locks with others that the library cannot know, because the user may not call
 /// `CLUSTER NODES`. Only redirections show that.
 pub fn are_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {

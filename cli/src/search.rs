@@ -22,7 +22,7 @@ use crate::probe::{Answer, Probe};
 use keys::{Key, UNREAD, token_in};
 pub use keys::{Mode, without_braces};
 pub use scanner::Budget;
-use scanner::{Scanner, Values};
+use scanner::{SEVERAL_SERVERS, Scanner, Values};
 
 /// The default number of keys that the first round examines on each node.
 pub const KEYS_MAX: u64 = 100_000;
@@ -74,9 +74,9 @@ impl Search {
         &mut self,
         client: &Client,
         locate: fn(&Client) -> Result<Vec<Answer<nodes::Server>>, Error>,
-        budget: impl FnOnce() -> Budget,
+        budget: impl Fn() -> Budget,
     ) -> Result<(), Error> {
-        let keys = self.keys().into_iter().cloned().collect();
+        let keys: BTreeSet<Vec<u8>> = self.keys().into_iter().cloned().collect();
         let (mut servers, mut known) = (Vec::new(), Vec::new());
         // While any master of a cluster answers, it knows the others better than the library does.
         if self.masters.is_empty() || self.nodes.iter().all(|node| !node.is_connected()) {
@@ -84,11 +84,26 @@ impl Search {
             known = masters::known(client)?;
         }
         if known.is_empty() && self.masters.is_empty() {
-            return self.search_nodes(client, keys, servers, budget());
+            self.search_nodes(client, keys.clone(), servers, budget())?;
+            known = self.masters_behind_proxy(client);
+            if known.is_empty() {
+                return Ok(());
+            }
         }
+
         let scanners = self.follow_masters(client, known);
         self.search_masters(client, keys, scanners, budget());
         Ok(())
+    }
+
+    /// The masters to search instead of the only node, if that is a proxy whose scan has failed.
+    fn masters_behind_proxy(&mut self, client: &Client) -> Vec<MasterContact> {
+        match &mut self.nodes[..] {
+            [Node { scanner: Some(scanner), values: Err(error), .. }] if error == SEVERAL_SERVERS => {
+                masters::behind_proxy(client, &mut scanner.probe)
+            }
+            _ => Vec::new(),
+        }
     }
 
     fn search_nodes(

@@ -17,6 +17,9 @@ const BATCH_BYTES: usize = 1 << 20;
 /// What PTTL answers for a key that does not expire.
 const NO_EXPIRY: i64 = -1;
 
+/// The error if the answer to SCAN joins the pages of several servers, as Envoy's does.
+pub const SEVERAL_SERVERS: &str = "is a proxy that answers SCAN for several servers; use the URL of a server";
+
 /// The beginnings of the values, by key.
 pub type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -114,6 +117,7 @@ impl Scanner {
                 Err(error) if error.starts_with("closed ") => {
                     return Err(format!("{error} after SCAN, which many proxies lack"));
                 }
+                Err(error) if error.contains("wrong dimension") => return Err(SEVERAL_SERVERS.to_owned()),
                 Err(error) => return Err(error),
             }
         }

@@ -34,7 +34,9 @@ impl Shared {
         // This link never connects. It chooses between a member's host name and IP address as a new link would.
         let link = state.links[0].sibling();
         self.leave(state);
-        if !topology.is_of_cluster(link.known_topology(), AddressSource::RememberedMember) {
+        // Behind a proxy, the handle knows no member to compare with.
+        let known = link.known_topology();
+        if !known.members().is_empty() && !topology.is_of_cluster(known, AddressSource::RememberedMember) {
             return Err(Error::plain(Status::NoQuorum, "does not belong to the client's cluster"));
         }
         let listed = |master: &Member| {
