@@ -5,6 +5,7 @@ use redlock::core::claim::{RESTING, SHARED};
 use redlock::core::request::{Bytes, How, Lineage, Reply, Request, ServerInfo, TICKET_BYTES};
 
 use crate::clock::Clock;
+use crate::proxies::Delivery;
 use crate::rng::{Rng, TokenId};
 use crate::server;
 use crate::workloads::INNER_PREFIX;
@@ -290,19 +291,25 @@ impl Node {
     }
 
     /// Executes a command. Returns the reply, and the change.
-    pub fn execute(&mut self, now_ns: u64, request: &Request, rng: &mut Rng) -> (Reply, Option<Change>) {
+    pub fn execute(
+        &mut self,
+        now_ns: u64,
+        request: &Request,
+        delivery: Delivery,
+        rng: &mut Rng,
+    ) -> (Reply, Option<Change>) {
         let refuse = |error: &str| refusal(request, error);
         match self.mood_at(now_ns) {
             Mood::Demoted if !request.kind().is_harmless() => (refuse(READ_ONLY), None),
-            Mood::Obliging | Mood::Demoted => self.apply(now_ns, request, rng),
+            Mood::Obliging | Mood::Demoted => self.apply(now_ns, request, delivery, rng),
             Mood::Full => {
                 self.data.fill(true);
-                let applied = self.apply(now_ns, request, rng);
+                let applied = self.apply(now_ns, request, delivery, rng);
                 self.data.fill(false);
                 applied
             }
             Mood::Loading | Mood::BusyButTracking if matches!(request, Request::Track) => {
-                self.apply(now_ns, request, rng)
+                self.apply(now_ns, request, delivery, rng)
             }
             Mood::Loading => (refuse("LOADING Redis is loading the dataset in memory"), None),
             Mood::Busy | Mood::BusyButTracking => (refuse("BUSY Redis is busy running a script."), None),
@@ -313,7 +320,7 @@ impl Node {
                 (refuse("NOPERM User default has no permissions"), None)
             }
             Mood::Unclear => {
-                let change = if rng.one_in(2) { self.apply(now_ns, request, rng).1 } else { None };
+                let change = if rng.one_in(2) { self.apply(now_ns, request, delivery, rng).1 } else { None };
                 (refuse("ERR something happened"), change)
             }
         }
@@ -332,14 +339,15 @@ impl Node {
         (if writes { refusal(request, READ_ONLY) } else { reply }, copy.take_read())
     }
 
-    fn apply(&mut self, now_ns: u64, request: &Request, rng: &mut Rng) -> (Reply, Option<Change>) {
+    fn apply(&mut self, now_ns: u64, request: &Request, delivery: Delivery, rng: &mut Rng) -> (Reply, Option<Change>) {
         // Commands use a cached time that may be slightly old, but expiry uses the current time.
         let stale_us = if rng.one_in(4) { US_PER_MS } else { 0 };
         let about = about(request);
         let had_key = about.is_some_and(|(resource, token)| self.holds_until(now_ns, resource, token) > 0);
         let time_us = self.time_us(now_ns) - stale_us;
-        let reply = server::execute(&mut self.data, time_us, request);
-        let is_done = matches!(reply, Reply::Done | Reply::Fenced { .. });
+        let reply = server::deliver(delivery, &mut self.data, time_us, request);
+        let is_set_late = delivery.is_reversed && matches!(reply, Reply::Unclear(_));
+        let is_done = is_set_late || matches!(reply, Reply::Done | Reply::Fenced { .. });
         let change = match request.kind() {
             kind if !is_done || kind.is_harmless() => None,
             kind if !kind.gives_life() => Some(Change::Deleted),
@@ -390,7 +398,7 @@ pub fn locks_in(data: &Keyspace) -> impl Iterator<Item = (u8, TokenId, bool, u64
         // Other keys beside a lock belong to its queue.
         let resource = match &**name {
             [b'l', b'/', letter] => Some(letter - b'a'),
-            [b'l', b'/', letter, beside @ ..] => {
+            [b'l', b'/', letter, beside @ ..] | [b'{', b'l', b'/', letter, b'}', beside @ ..] => {
                 let is_of_holders = beside.ends_with(b":readers-and-ends")
                     || beside.get(b":redlock-queue:".len()..).is_some_and(|suffix| suffix.starts_with(b"slot-"));
                 is_of_holders.then_some(letter - b'a')

@@ -8,6 +8,7 @@ use redlock::redis::command::Encoder;
 use redlock::redis::dialect::Dialect;
 use redlock::redis::reply::{Incoming, Joiner, classify};
 
+use crate::proxies::Delivery;
 use crate::rng::TokenId;
 
 /// Executes a request at this time by the server's clock.
@@ -17,13 +18,33 @@ pub fn execute(data: &mut Keyspace, time_us: u64, request: &Request) -> Reply {
 
 /// Like [`execute`], for a server to which the library speaks this dialect.
 pub fn execute_in(dialect: Dialect, data: &mut Keyspace, time_us: u64, request: &Request) -> Reply {
+    deliver(Delivery { dialect, is_reversed: false }, data, time_us, request)
+}
+
+/// Like [`execute`], for a request that may come through a proxy.
+pub fn deliver(delivery: Delivery, data: &mut Keyspace, time_us: u64, request: &Request) -> Reply {
     let mut sent = Vec::new();
-    Encoder::new().prepare(request).encode(dialect, None, &mut sent);
-    let kind = request.kind();
-    let (mut rest, mut joiner, mut reply) = (&sent[..], Joiner::default(), None);
+    Encoder::new().prepare(request).encode(delivery.dialect, None, &mut sent);
+    let mut commands = Vec::new();
+    let mut rest = &sent[..];
     while let Some((words, length)) = keyspace::command(rest) {
         rest = &rest[length..];
-        let answer = answer(data, time_us, &words);
+        commands.push(words);
+    }
+
+    // A proxy returns the answers in the order of the commands, in whatever order they were executed.
+    let mut answers = Vec::new();
+    if delivery.is_reversed {
+        answers.extend(commands.iter().rev().map(|words| answer(data, time_us, words)));
+        answers.reverse();
+    } else {
+        answers.extend(commands.iter().map(|words| answer(data, time_us, words)));
+    }
+
+    let kind = request.kind();
+    let mut joiner = Joiner::default();
+    let mut reply = None;
+    for answer in answers {
         let next = joiner.next(Some(kind)).unwrap_or(kind);
         reply = joiner.join(Some(kind), read(next, &answer.resp()));
     }
