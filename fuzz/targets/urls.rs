@@ -30,6 +30,8 @@ fn the_label_is_the_url_without_credentials(node: &NodeUrl) {
         db: node.db,
         label: node.label.clone(),
         sentinels: node.sentinels.as_ref().map(|sentinels| Sentinels {
+            // A real asterisk is percent-encoded in the label.
+            master: if node.label.contains("/***") { "***".to_owned() } else { sentinels.master.clone() },
             username: None,
             password: None,
             tls: node.tls,

@@ -248,6 +248,16 @@ fn sentinels_and_their_master() {
 }
 
 #[test]
+fn a_fragment_after_a_password_names_the_master_but_is_not_shown() {
+    for rest in ["/2?sentinel_password=k", "?password=k&db=2", "/main/2?pass=k", "/2?service=main&pass=k"] {
+        let node = parse(&format!("redis-sentinel://a{rest}#main")).unwrap();
+        assert_eq!(node.label, "redis+sentinel://a:26379/***/2", "{rest}");
+        assert_eq!(node.sentinels.unwrap().master, "main", "{rest}");
+    }
+    assert_eq!(parse("redis-sentinel://:k@a?timeout=5#main").unwrap().label, "redis+sentinel://a:26379/main");
+}
+
+#[test]
 fn bad_urls_are_refused_without_repeating_them() {
     for (url, part_of_reason) in [
         ("", "empty"),
@@ -294,6 +304,14 @@ fn bad_urls_are_refused_without_repeating_them() {
         ("redis://:hunt#er2@h", "%23"),
         ("redis-sentinel://bob:123#hunter2@h/0", "%23"),
         ("redis-sentinel://a/0#m#hunter2", "%23"),
+        ("redis+sentinel://a/m?sentinel_password=k#hunter2", "%23"),
+        ("redis+sentinel://a/m/2?password=#hunter2&db=1", "%23"),
+        ("redis+sentinel://a?service=m&sentinelPassword=k#hunter2", "%23"),
+        ("redis+sentinel://:k@a/m#hunter2", "%23"),
+        ("redis+sentinel://a/m&sentinel_password=hunter2", "outside its parameters"),
+        ("redis+sentinel://a?service=m?password=hunter2", "outside its parameters"),
+        ("redis-sentinel://a/0#m?sentinelPassword=hunter2", "outside its parameters"),
+        ("unix:///s&pass=hunter2", "outside its parameters"),
         ("redis://h?hunter2", "unknown parameter"),
         ("redis://:hunter2?@h", "%3F"),
         ("redis://h?passwort=hunter2", "unknown parameter"),
