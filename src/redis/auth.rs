@@ -63,6 +63,20 @@ pub fn has_expired(frame: &[u8]) -> bool {
     error::words(frame).is_some_and(|words| matches!(error::code(words), b"NOAUTH" | b"WRONGPASS"))
 }
 
+/// The fault for a Sentinel's NOAUTH. The usual advice would lead to the master's password, which Sentinels never get.
+pub(super) fn sentinel_needs_password() -> Fault {
+    Fault::new(FaultKind::Permanent, "NOAUTH Authentication required: add the parameter sentinel_password to the URL")
+}
+
+/// The advice for credentials that a Sentinel has refused.
+pub(super) fn sentinel_hint(auth: Auth<'_>) -> String {
+    let advice = "check sentinel_username and sentinel_password in the URL";
+    match hint(auth) {
+        Some(mistake) if !auth.password.is_empty() => format!("{advice}: {mistake}"),
+        _ => advice.to_owned(),
+    }
+}
+
 /// Names a common mistake that is visible in refused credentials, without quoting any part of them.
 pub(super) fn hint(Auth { username, password }: Auth<'_>) -> Option<&'static str> {
     let is_between = |open: &str, close: &str| password.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
@@ -70,7 +84,8 @@ pub(super) fn hint(Auth { username, password }: Auth<'_>) -> Option<&'static str
     let is_variable = [("${", "}"), ("$(", ")"), ("{{", "}}")].iter().any(|(open, close)| is_between(open, close))
         || password.strip_prefix('$').is_some_and(is_name);
     Some(if password.is_empty() {
-        "there is a user name but no password; in a URL, a password needs a colon before it, as in redis://:password@host"
+        // The example has no scheme, because the CLI and many log filters would mask the login of a whole URL.
+        "there is a user name but no password; in a URL, a password needs a colon before it, as in ':password@host'"
     } else if is_between("\"", "\"") || is_between("'", "'") {
         "the password has quotes around it, which were sent as part of it"
     } else if password.trim() != password {

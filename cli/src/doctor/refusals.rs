@@ -7,7 +7,11 @@ use super::finding::{Finding, Severity};
 use crate::probe::code;
 
 /// What helps against an error that contains one of the words. The first line that fits counts.
-const CURES: [(&[&str], &str); 14] = [
+const CURES: [(&[&str], &str); 15] = [
+    (
+        &["sentinel_password"],
+        "put the Sentinels' login into the URL of every client: ?sentinel_password=… or ?sentinel_username=…&sentinel_password=…",
+    ),
     (&["NOAUTH"], "set REDLOCK_PASSWORD, or use --password-file"),
     (
         &["login failed", "authentication failed", "WRONGPASS"],

@@ -14,6 +14,7 @@ mod run;
 mod running;
 mod scripts;
 mod search;
+mod sentinels;
 mod settings;
 mod signals;
 mod survivals;

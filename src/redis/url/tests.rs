@@ -314,6 +314,8 @@ fn bad_urls_are_refused_without_repeating_them() {
         ("unix:///s&pass=hunter2", "outside its parameters"),
         ("redis://h?hunter2", "unknown parameter"),
         ("redis://:hunter2?@h", "%3F"),
+        ("redis+sentinel://a/m?sentinel_password=p@hunter2", "%40"),
+        ("redis+sentinel://a/m@hunter2", "%40"),
         ("redis://h?passwort=hunter2", "unknown parameter"),
         ("redis://h?password=hunter2&hunter2", "unknown parameter"),
         ("redis://h?sentinel_hunter2=1", "unknown parameter"),
