@@ -94,6 +94,14 @@ test("a_printed_configuration_error_shows_no_password", async () => {
   }
 });
 
+test("no_part_of_a_password_is_taken_for_the_host", () => {
+  const { host } = new URL(urls[0] ?? "");
+  for (const delimiter of "#?") {
+    const existing = createClient({ url: `redis://:p@${host}${delimiter}${password}@${host}` });
+    assert.throws(() => new Client(existing), /its password must be percent-encoded$/);
+  }
+});
+
 test(
   "the_printed_objects_of_the_layers_show_no_password",
   withPassword(async (url) => {

@@ -78,6 +78,14 @@ def test_the_error_for_a_password_that_is_not_escaped_does_not_quote_it(password
     assert PASSWORD not in printed(shown)
 
 
+@pytest.mark.parametrize("rest", [":p@{0}#x@127.0.0.1", ":p@{0}?x@127.0.0.1", ":?{0}=x@127.0.0.1", "127.0.0.1?password=p&{0}=x"])
+def test_no_part_of_a_password_is_shown_as_a_host_or_a_parameter(rest: str) -> None:
+    details = {"url": "redis://" + rest.format(PASSWORD), "db": 1}
+    with pytest.raises((TypeError, ValueError), match="password") as raised:
+        redlock.RedLockFactory([details])
+    assert PASSWORD not in printed(raised.value)
+
+
 def test_options_and_credentials_show_no_password(port: int) -> None:
     login, url = Credentials("app", PASSWORD), f"rediss://127.0.0.1:{port}"
     bad_key = failure(RedlockError, lambda: Client(url, tls_cert_pem=PASSWORD, tls_key_pem=PASSWORD).wait_ready(0))

@@ -46,6 +46,12 @@ RSpec.describe "A password" do
     end
   end
 
+  it "with an & that is not escaped is not logged as an ignored parameter" do
+    log = capture_log
+    connect([{ url: "#{NOWHERE}?retries=3&password=a&#{password}", db: 1 }]).close
+    expect(log.string).to include 'ignored: ["retries", "***"]'
+  end
+
   it "in an option or a TLS key is not printed" do
     client = connect(NOWHERE, password: password).set_credentials(password: password)
     manager = Redlock::Client.new([NOWHERE], credentials: Struct.new(:call).new(password))

@@ -58,6 +58,10 @@ export function parseUrl(text: string): Address & { username?: string | undefine
     // The original error contains the URL, and so the password.
     throw new TypeError("the URL of the Redis client is malformed");
   }
+  // An "@" in these parts ends a password, whose middle would be shown as the host.
+  if (url.hostname && [url.pathname, url.hash, ...url.searchParams.keys()].some((part) => part.includes("@"))) {
+    throw new TypeError("the URL of the Redis client is malformed: special characters in its password must be percent-encoded");
+  }
   const decoded = (part: string): string | undefined => decodeURIComponent(part) || undefined;
   const host = url.hostname.replace(/^\[|\]$/g, "") || undefined;
   const [username, password, database] = [url.username, url.password, url.pathname.slice(1)].map(decoded);
