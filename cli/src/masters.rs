@@ -170,6 +170,11 @@ impl Share {
         self.slots.binary_search(&slot).is_ok()
     }
 
+    /// Whether the master owns this slot, and is not giving it away.
+    pub fn keeps(&self, slot: HashSlot) -> bool {
+        self.owns(slot) && !self.moving.contains_key(&slot)
+    }
+
     /// Whether the master may have keys of this slot.
     pub fn includes(&self, slot: HashSlot) -> bool {
         self.owns(slot) || self.moving.contains_key(&slot)

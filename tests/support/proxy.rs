@@ -25,6 +25,7 @@ struct Direction {
     is_dropped: AtomicBool,
     drops_pushes: AtomicBool,
     hates: Mutex<Vec<&'static str>>,
+    rewrite: Mutex<Option<(&'static str, &'static str)>>,
     bytes: AtomicU64,
     injected: Mutex<Injected>,
 }
@@ -37,6 +38,15 @@ struct Injected {
 }
 
 impl Direction {
+    fn rewrite(&self, arrived: &mut [u8]) {
+        let Some((old, new)) = *self.rewrite.lock().unwrap_or_else(PoisonError::into_inner) else { return };
+        for at in 0..arrived.len() {
+            if arrived[at..].starts_with(old.as_bytes()) {
+                arrived[at..at + old.len()].copy_from_slice(new.as_bytes());
+            }
+        }
+    }
+
     /// Whether the received data contains one of the forbidden commands. Those of a handshake arrive in one piece.
     fn hates(&self, arrived: &[u8]) -> bool {
         let hates = self.hates.lock().unwrap_or_else(PoisonError::into_inner);
@@ -137,6 +147,12 @@ impl Proxy {
     /// Resets a connection that sends one of these commands, like proxies that do not know them.
     pub fn close_over(&self, commands: &[&'static str]) {
         *self.shared.to_server.hates.lock().unwrap_or_else(PoisonError::into_inner) = commands.to_vec();
+    }
+
+    /// Replaces a text in requests that arrive in one piece by another of the same length.
+    pub fn rewrite_requests(&self, old: &'static str, new: &'static str) {
+        assert_eq!(old.len(), new.len());
+        *self.shared.to_server.rewrite.lock().unwrap_or_else(PoisonError::into_inner) = Some((old, new));
     }
 
     /// Removes invalidation pushes from the server's data. All replies pass.
@@ -321,6 +337,7 @@ fn pump(
                 Ok(count) if !direction.is_dropped.load(SeqCst) => {
                     let due = Instant::now() + Duration::from_micros(direction.delay_us.load(SeqCst));
                     let mut bytes = buffer[..count].to_vec();
+                    direction.rewrite(&mut bytes);
                     if direction.drops_pushes.load(SeqCst) {
                         cut_pushes(&mut bytes);
                     }

@@ -5,26 +5,24 @@ use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 
 use redis::Value;
-use redlock::core::slot::{self, HASH_SLOTS};
+use redlock::core::slot::HASH_SLOTS;
 use redlock::core::timeouts::Timeouts;
-use redlock::engine::{Contact, Error, Options};
+use redlock::engine::{Error, Options};
 use serde_json::json;
 
-use super::exam::{Exam, examine, summary, trial_key};
+use super::clients::Clients;
+use super::exam::{Exam, examine, summary};
 use super::finding::{Finding, Severity, print_all};
 use super::findings::{clocks, of_master, of_replica, speed};
 use super::refusals::unreachable;
 use super::replicas::extend_acl_cures;
+use super::trial::Trial;
 use crate::args::Connection;
-use crate::client::Client;
 use crate::duration::Milliseconds;
-use crate::masters::{self, Share};
+use crate::masters;
 use crate::nodes;
 use crate::probe::{Answer, is_refusal};
 use crate::settings::Settings;
-
-/// How many keys are tried to find one in a master's slots. Even for a master with one slot, that takes 16,384 on average.
-const KEY_TRIES_MAX: u32 = 1 << 20;
 
 /// The replies of all members. The `nodes` of its findings are indexes of `members`.
 pub struct Cluster {
@@ -48,25 +46,35 @@ struct Member {
 
 impl Cluster {
     /// Examines all members at the same time.
-    pub fn examine(url: &str, client: &Client, settings: &Settings) -> Result<Cluster, Error> {
-        let (mut members, mut visits, mut served) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (master, mut probe) in masters::discover_once(client, masters::known(client)?) {
-            let (at, key) = (members.len(), key_in(&master.share, &trial_key(settings)));
-            let asking = probe.as_mut().ok().map(|probe| probe.ask::<Value>(&["ASKING"]));
-            let refuses_asking = asking.is_some_and(|answer| answer.is_err_and(|error| is_refusal(&error)));
+    pub fn examine(url: &str, clients: &Clients, settings: &Settings) -> Result<Cluster, Error> {
+        let discovered = masters::discover_once(&clients.holder, masters::known(&clients.holder)?);
+        let (masters, probes): (Vec<_>, Vec<_>) = discovered.into_iter().unzip();
+
+        let mut members = Vec::new();
+        let mut visits = Vec::new();
+        for (master, mut probe) in masters.iter().zip(probes) {
+            let at = members.len();
+            let refuses_asking = match &mut probe {
+                Ok(probe) => probe.ask::<Value>(&["ASKING"]).is_err_and(|error| is_refusal(&error)),
+                Err(_) => false,
+            };
             let has_moving_slot = master.share.is_moving();
-            members.push(Member { address: master.address, master: None, refuses_asking, has_moving_slot });
-            visits.push((probe.map(|probe| probe.contact().clone()), key.clone()));
-            for replica in master.replicas {
+            members.push(Member { address: master.address.clone(), master: None, refuses_asking, has_moving_slot });
+            visits.push((probe.map(|probe| probe.contact().clone()), &master.share));
+
+            for replica in &master.replicas {
                 let address = replica.address.clone();
                 members.push(Member { address, master: Some(at), refuses_asking: false, has_moving_slot: false });
-                visits.push((Ok(replica.contact), key.clone()));
+                visits.push((Ok(replica.contact.clone()), &master.share));
             }
-            served.extend(master.share.slots);
         }
-        let exams = nodes::in_parallel(visits, |(server, key): (Answer<Contact>, String)| {
-            examine(url, &key, &server?, None, settings, client.timeouts())
+
+        let key_prefix = &String::from_utf8_lossy(&settings.options.key_prefix);
+        let exams = nodes::in_parallel(visits, |(server, share)| {
+            examine(url, &Trial { clients, key_prefix, share: Some(share) }, &server?, None, settings)
         });
+
+        let served: BTreeSet<_> = masters.iter().flat_map(|master| &master.share.slots).collect();
         // If no master has answered, nothing is known about the slots.
         let orphans = if served.is_empty() { 0 } else { usize::from(HASH_SLOTS) - served.len() };
         Ok(Cluster { members, exams, orphans })
@@ -223,13 +231,6 @@ impl Member {
     fn name(&self) -> String {
         format!("{} {}", if self.master.is_some() { "replica" } else { "master" }, self.address)
     }
-}
-
-/// Returns a variation of `key` that is in one of the master's slots. Any other key would only be redirected, which hides
-/// refusals such as that of a full server.
-fn key_in(share: &Share, key: &str) -> String {
-    let mut keys = (0..KEY_TRIES_MAX).take_while(|_| !share.slots.is_empty()).map(|number| format!("{key}:{number}"));
-    keys.find(|key| share.owns(slot::of(key.as_bytes()))).unwrap_or_else(|| key.to_owned())
 }
 
 /// Merges the findings that say the same about several members. A cure may say more for a master with replicas, so it is

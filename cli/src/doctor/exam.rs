@@ -10,6 +10,7 @@ use redlock::engine::{Contact, Options};
 use redlock::redis::url;
 use serde_json::json;
 
+use super::trial::{Failure, Feature, Trial};
 use crate::masters;
 use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
@@ -37,6 +38,8 @@ pub struct Exam {
     pub clock: Option<Clock>,
     /// Commands that the library needs and the node refused, for whatever reason, with the node's message.
     pub refused: Vec<(&'static str, String)>,
+    /// The lock types that do not work. None is tried on a node that refuses writes.
+    pub failed_trials: Vec<(Feature, Failure)>,
     /// Whether the node announces changes of keys.
     pub tracks: bool,
     /// `None` if neither CONFIG GET nor INFO is permitted.
@@ -114,6 +117,11 @@ impl Exam {
         if of_valkey.is_empty() { self.field("redis_mode") } else { of_valkey }
     }
 
+    /// Whether the node reports cluster mode without being a member, as Envoy does. Clients leave the routing to it.
+    pub fn is_cluster_proxy(&self) -> bool {
+        self.mode() == "cluster" && self.field("role").is_empty()
+    }
+
     pub fn field(&self, name: &str) -> &str {
         self.info.get(name).map_or("", String::as_str)
     }
@@ -131,37 +139,46 @@ pub fn summary(exam: &Answer<Exam>) -> String {
     }
 }
 
-/// What shared locks need.
-const SHARING: &str = "eval +exists +pexpireat +zadd +zrange +zrem +zremrangebyscore +zrevrange +zscore";
-
-/// The key on which an examination tries the commands of locks.
-pub fn trial_key(settings: &Settings) -> String {
-    format!("{}redlock-doctor:{}", String::from_utf8_lossy(&settings.options.key_prefix), std::process::id())
-}
+/// The entry in [`Exam::refused`] for a script that may not read the clock.
+pub const TIME_IN_SCRIPTS: &str = "time +eval";
+const TIME_SCRIPT: &str = "return redis.call('TIME')";
 
 /// Runs all queries, and leaves no keys behind.
 pub fn examine(
     url: &str,
-    key: &str,
+    trial: &Trial,
     server: &Contact,
     sentinel: Option<&Contact>,
     settings: &Settings,
-    timeouts: Timeouts,
 ) -> Answer<Exam> {
+    let timeouts = trial.clients.holder.timeouts();
     let mut probe = Probe::open(server, timeouts)?;
     let pings = probe.pings(PINGS)?;
     let info = probe.ask::<String>(&["INFO"]).map(|text| parse_info(&text));
-    let mut refused = Vec::new();
-    let clock = read_clock(&mut probe);
-    if let Err(message) = &clock {
-        refused.push(("time", message.clone()));
-    }
-    refused.extend(try_commands(&mut probe, key));
+    let round_trip = pings[pings.len() / 2];
+
+    let key = trial.unused_key();
+    let mut refused = try_commands(&mut probe, &key);
     let node = url::parse(url)?;
     let min_replicas = node.min_replicas.unwrap_or(settings.extra.min_replicas);
     let timeout_ms = if timeouts.is_exact() { timeouts.node_ms.div_ceil(2).min(WAIT_MAX_MS) } else { DEFAULT_WAIT_MS };
     let confirmations =
         (min_replicas > 0).then(|| probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms.to_string()]));
+
+    // Otherwise every lock would fail, for a reason that has a finding of its own.
+    let accepts_writes = refused.iter().all(|(command, _)| *command != "set");
+    let is_confirmed = confirmations.as_ref().is_none_or(|count| matches!(count, Ok(count) if *count >= min_replicas));
+    let can_lock = trial.clients.fault.is_none() && accepts_writes && is_confirmed;
+    let failed_trials = if can_lock { trial.run(&mut probe, round_trip) } else { Vec::new() };
+
+    // While the clock is measured, the server removes the expired keys of the trial's queue.
+    let mut clock = read_clock(&mut probe, &["TIME"]);
+    if let Err(message) = &clock {
+        refused.insert(0, ("time", message.clone()));
+        // Some proxies refuse the command, but pass it on inside a script.
+        clock = read_clock(&mut probe, &["EVAL", TIME_SCRIPT, "1", &key]);
+    }
+
     let hello = probe.ask::<Value>(&["HELLO", "3"]);
     let tracks = hello.is_ok() && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
     let setting = |probe: &mut Probe, name| {
@@ -191,9 +208,10 @@ pub fn examine(
     let is_cluster = of_cluster.is_some() || hello.is_ok_and(|hello| says_cluster_mode(&hello));
     let of_cluster = of_cluster.and_then(|_| Some((NODE_TIMEOUT, setting(&mut probe, NODE_TIMEOUT)?.parse().ok()?)));
     Ok(Exam {
-        round_trip: pings[pings.len() / 2],
+        round_trip,
         clock: clock.ok().flatten(),
         refused,
+        failed_trials,
         tracks,
         persistence: persistence.or(by_info),
         cluster_size,
@@ -271,42 +289,43 @@ fn parse_info(text: &str) -> HashMap<String, String> {
     pairs.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
 }
 
-/// Runs the commands used for locking, extending, unlocking, inspecting and waiting, on a separate key. The scripts
-/// call the same commands as the library's scripts, so that missing permissions show up.
+/// Returns the commands that the server refuses, each as its ACL rule and with the server's message.
+///
+/// These are the commands about which a trial tells nothing: the library silently does without most of them, and the
+/// permissions for the others matter on a replica too, where no lock can be taken.
 fn try_commands(probe: &mut Probe, key: &str) -> Vec<(&'static str, String)> {
-    let delete = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) end return 0";
-    let extend = "if redis.call('get',KEYS[1])==ARGV[1] then if redis.call('pttl',KEYS[1])<tonumber(ARGV[2]) then \
-                  return redis.call('pexpire',KEYS[1],ARGV[2]) end return 1 end return 0";
-    // Locking with a fencing token.
-    let fence = "redis.call('time') redis.call('pttl',KEYS[1]) return redis.call('get',KEYS[1])";
-    let share = "local r,k=redis.call,KEYS[1] r('exists',k) r('zadd',k,1,'doctor') r('zscore',k,'doctor') r('zrange',k,0,0) \
-                 r('zrevrange',k,0,0) r('zremrangebyscore',k,0,0) r('pexpireat',k,1) return r('zrem',k,'doctor')";
-    // No server knows it. The reply is an error in any case, but another one if the command is not permitted.
-    let digest = "0".repeat(40);
-    let commands: [(&'static str, Vec<&str>); 12] = [
-        ("set", vec!["SET", key, "doctor", "NX", "PX", KEY_LIFE_MS]),
-        ("pttl", vec!["PTTL", key]),
-        ("getrange", vec!["GETRANGE", key, "0", "255"]),
-        ("eval +get +pttl +pexpire", vec!["EVAL", extend, "1", key, "doctor", "6000"]),
-        ("eval +get +time +pttl", vec!["EVAL", fence, "1", key]),
-        ("eval +get +del", vec!["EVAL", delete, "1", key, "doctor"]),
-        // Locks with several holders, and shared ones.
-        ("eval +exists", vec!["EVAL", "return redis.call('exists',KEYS[1])", "1", key]),
-        (SHARING, vec!["EVAL", share, "1", key]),
-        ("evalsha", vec!["EVALSHA", &digest, "0"]),
-        ("client|info", vec!["CLIENT", "INFO"]),
-        // No client has this id.
-        ("client|kill", vec!["CLIENT", "KILL", "ID", "0"]),
-        ("client|caching", vec!["CLIENT", "CACHING", "YES"]),
-    ];
     let mut refused = Vec::new();
-    for (permission, words) in commands {
-        // The others are answered with an error also if they are permitted, or by a full server like SET.
-        let must_succeed = ["SET", "PTTL", "GETRANGE", "EVAL"].contains(&words[0]) && permission != SHARING;
-        if let Err(message) = probe.ask::<Value>(&words)
-            && (must_succeed || is_permission(&message))
+    let needed: [(&'static str, &[&str]); 5] = [
+        ("set", &["SET", key, "doctor", "NX", "PX", KEY_LIFE_MS]),
+        ("pttl", &["PTTL", key]),
+        ("getrange", &["GETRANGE", key, "0", "255"]),
+        ("eval +get +del", &["EVAL", "return redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1])", "1", key]),
+        (TIME_IN_SCRIPTS, &["EVAL", TIME_SCRIPT, "1", key]),
+    ];
+    for (rule, words) in needed {
+        if let Err(message) = probe.ask::<Value>(words) {
+            refused.push((rule, message));
+            if words[0] == "EVAL" {
+                // The failure of a further script would say nothing about its commands.
+                break;
+            }
+        }
+    }
+
+    // These may be answered with an error even if they are permitted. No script has this digest, and no client this id.
+    let optional: [(&'static str, &[&str]); 5] = [
+        // Only the release or extension of a read lock by its token needs this one.
+        ("zrange", &["ZRANGE", key, "0", "0"]),
+        ("evalsha", &["EVALSHA", &"0".repeat(40), "0"]),
+        ("client|info", &["CLIENT", "INFO"]),
+        ("client|kill", &["CLIENT", "KILL", "ID", "0"]),
+        ("client|caching", &["CLIENT", "CACHING", "YES"]),
+    ];
+    for (rule, words) in optional {
+        if let Err(message) = probe.ask::<Value>(words)
+            && is_permission(&message)
         {
-            refused.push((permission, message));
+            refused.push((rule, message));
         }
     }
     refused
@@ -320,10 +339,10 @@ pub fn is_permission(message: &str) -> bool {
 }
 
 /// Returns `None` if the answers are not those of a server's clock.
-fn read_clock(probe: &mut Probe) -> Answer<Option<Clock>> {
-    let (first, begun) = (offset(probe)?, Instant::now());
+fn read_clock(probe: &mut Probe, query: &[&str]) -> Answer<Option<Clock>> {
+    let (first, begun) = (offset(probe, query)?, Instant::now());
     std::thread::sleep(RATE_INTERVAL);
-    let second = offset(probe)?;
+    let second = offset(probe, query)?;
     let elapsed_us = i64::try_from(begun.elapsed().as_micros()).unwrap_or(i64::MAX).max(1);
     Ok(first.zip(second).map(|(first, second)| Clock {
         offset_us: second.0,
@@ -333,10 +352,10 @@ fn read_clock(probe: &mut Probe) -> Answer<Option<Clock>> {
 }
 
 /// Returns how far the node's clock is ahead, and the maximum error, which is half a round trip.
-fn offset(probe: &mut Probe) -> Answer<Option<(i64, i64)>> {
+fn offset(probe: &mut Probe, query: &[&str]) -> Answer<Option<(i64, i64)>> {
     let now_us = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
     let before = now_us();
-    let (seconds, micros): (i64, i64) = probe.ask(&["TIME"])?;
+    let (seconds, micros): (i64, i64) = probe.ask(query)?;
     let after = now_us();
     let middle = i64::try_from((before + after) / 2).unwrap_or(i64::MAX);
     // Envoy answers TIME itself, with the microseconds since 1970 as the second number.

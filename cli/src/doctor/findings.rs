@@ -7,6 +7,7 @@ use redlock::engine::{Options, RestartGuard};
 
 use super::exam::{Exam, HiddenMasters, Persistence, has_hash_tag};
 use super::finding::{Finding, Severity};
+use super::lock_types::check_lock_types;
 use super::outage::failover_ttl;
 use super::proxy::{USE_HASH_TAG, proxy};
 use super::refusals::{permissions, refusals, unreachable};
@@ -60,7 +61,8 @@ pub fn of_master(node: usize, exam: &Exam, ttl: Milliseconds, options: &Options)
     found.extend(unguarded(node, exam, options));
     found.extend(replay(node, exam));
     found.extend(permissions(node, exam, options));
-    found.extend(refusals(node, exam));
+    found.extend(refusals(node, exam, options));
+    found.extend(check_lock_types(node, exam, options));
     found.extend(io_threads(node, exam).or_else(|| version(node, exam)));
     extend_acl_cures(exam, &mut found);
     found
@@ -117,7 +119,7 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
         let message = format!("does not permit {user} the command CLUSTER NODES, which finds {masters} (NOPERM)");
         let cure = format!("ACL SETUSER {user} +cluster|nodes +asking; also on every other member of the cluster");
         found.push(Finding::new(severity, "permission", vec![node], message).cure(cure));
-    } else if exam.cluster_size > 1 && !has_hash_tag(options) {
+    } else if exam.cluster_size > 1 && !exam.is_cluster_proxy() && !has_hash_tag(options) {
         let message = format!("is one of {} masters of a cluster, which keep different locks", exam.cluster_size);
         found.push(Finding::new(Severity::Error, "cluster", vec![node], message).cure(USE_HASH_TAG));
     }
@@ -385,6 +387,7 @@ mod tests {
     use redlock::core::config::{Config, Patience};
 
     use super::super::exam::Clock;
+    use super::super::trial::{Failure, Feature};
     use super::*;
 
     const TTL: Milliseconds = Milliseconds(30_000);
@@ -398,6 +401,7 @@ mod tests {
             round_trip: Duration::from_micros(100),
             clock: Some(Clock { offset_us: 0, rate_ppm: 0, uncertainty_us: 50 }),
             refused: Vec::new(),
+            failed_trials: Vec::new(),
             tracks: true,
             persistence: Some(Persistence::All),
             cluster_size: 0,
@@ -484,6 +488,31 @@ mod tests {
                 let options = Options { key_prefix: prefix.into(), ..Options::default() };
                 assert_eq!(judged(&options, sign).contains(&(Severity::Note, "proxy")), is_advised, "{prefix}");
             }
+        }
+    }
+
+    #[test]
+    fn a_proxy_that_reports_cluster_mode_is_not_taken_for_a_master() {
+        for (cluster_size, expected) in [(0, vec![(Severity::Note, "proxy")]), (3, vec![])] {
+            let found = judged(&Options::default(), |exam| {
+                exam.info.insert("redis_mode".to_owned(), "cluster".to_owned());
+                exam.info.remove("role");
+                exam.cluster_size = cluster_size;
+            });
+            assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn only_a_proven_failure_of_plain_locks_is_an_error() {
+        for (feature, is_proven, severity) in [
+            (Feature::Plain, true, Severity::Error),
+            (Feature::Plain, false, Severity::Note),
+            (Feature::Semaphore, true, Severity::Note),
+        ] {
+            let failure = Failure { reason: "the release failed".to_owned(), is_proven };
+            let found = judged(&Options::default(), |exam| exam.failed_trials.push((feature, failure)));
+            assert_eq!(found, [(severity, "lock-type")]);
         }
     }
 

@@ -13,13 +13,23 @@ pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such a
 /// Such a proxy sends a script to the server of its first key, so the other keys are set where nobody looks for them. It
 /// shares its connections between clients, so it cannot track keys for one, even if it passes INFO and TIME on.
 pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
-    let has_odd_clock = exam.clock.is_none() && exam.refused.iter().all(|(command, _)| *command != "time");
-    let is_one_server = exam.tracks && !exam.field("run_id").is_empty() && !has_odd_clock;
     let is_cluster = exam.cluster_size > 0 || exam.hidden_masters.is_some();
-    (!is_one_server && !is_cluster && !has_hash_tag(options)).then(|| {
-        let message = "may be a proxy, such as Envoy or twemproxy: if it spreads keys over several servers, the names of a \
-                       multi-lock can get a second holder";
-        Finding::new(Severity::Note, "proxy", vec![node], message)
-            .cure(format!("behind such a proxy, enable hash tags there and use {USE_HASH_TAG}"))
-    })
+    if is_cluster || has_hash_tag(options) {
+        return None;
+    }
+
+    let has_odd_clock = exam.clock.is_none() && exam.refused.iter().all(|(command, _)| *command != "time");
+    let message = if exam.is_cluster_proxy() {
+        "is a proxy that calls itself a cluster, as Envoy does since 1.37: a semaphore gets too many holders if other \
+         clients reach the server directly or through an older Envoy, and so does a multi-lock if the proxy spreads keys \
+         over several servers"
+    } else if !exam.tracks || exam.field("run_id").is_empty() || has_odd_clock {
+        "may be a proxy, such as Envoy or twemproxy: if it spreads keys over several servers, the names of a multi-lock \
+         can get a second holder"
+    } else {
+        return None;
+    };
+
+    let cure = format!("behind such a proxy, enable hash tags there and use {USE_HASH_TAG}");
+    Some(Finding::new(Severity::Note, "proxy", vec![node], message).cure(cure))
 }

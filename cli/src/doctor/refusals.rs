@@ -2,7 +2,7 @@
 
 use redlock::engine::{Options, RestartGuard};
 
-use super::exam::{Exam, is_permission};
+use super::exam::{Exam, TIME_IN_SCRIPTS, is_permission};
 use super::finding::{Finding, Severity};
 use crate::probe::code;
 
@@ -47,8 +47,6 @@ pub fn unreachable(node: usize, error: &str) -> Finding {
 pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     let mut found = Vec::new();
     let user = exam.user.as_deref().unwrap_or("default");
-    // Up to Redis 7.0: "access one of the keys used as arguments", and in scripts "at least one of the keys mentioned".
-    let is_about_keys = |message: &str| message.contains("access a key") || message.contains("one of the keys");
     if exam.refused.iter().any(|(_, message)| is_permission(message) && is_about_keys(message)) {
         let prefix = String::from_utf8_lossy(&options.key_prefix);
         found.push(if prefix.is_empty() {
@@ -57,12 +55,11 @@ pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> 
                 .cure("--prefix TEXT, with a prefix that the user may access: ACL GETUSER on the node shows them")
         } else {
             let message = format!("does not permit keys that begin with {prefix}");
-            Finding::new(Severity::Error, "key-permission", vec![node], message)
-                .cure(format!("ACL SETUSER {user} ~{prefix}* ~{{{prefix}*"))
+            Finding::new(Severity::Error, "key-permission", vec![node], message).cure(allow_keys(user, options))
         });
     }
     let severity_of = |permission| match permission {
-        "set" | "eval +get +del" | "eval +get +pttl +pexpire" => Severity::Error,
+        "set" | "eval +get +del" => Severity::Error,
         "client|info" | "client|kill" => Severity::Warning,
         "time" if options.restart_guard == RestartGuard::Strict => Severity::Error,
         _ => Severity::Note,
@@ -111,8 +108,20 @@ pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> 
     found
 }
 
+/// Whether a missing permission is that for a key, and not for a command.
+pub fn is_about_keys(message: &str) -> bool {
+    // Up to Redis 7.0: "access one of the keys used as arguments", and in scripts "at least one of the keys mentioned".
+    ["access a key", "one of the keys", "access to the key"].iter().any(|words| message.contains(words))
+}
+
+/// Returns the command that permits all keys of the client's locks.
+pub fn allow_keys(user: &str, options: &Options) -> String {
+    let prefix = String::from_utf8_lossy(&options.key_prefix);
+    format!("ACL SETUSER {user} ~{prefix}* ~{{{prefix}*")
+}
+
 /// Commands that fail although the user may call them.
-pub fn refusals(node: usize, exam: &Exam) -> Vec<Finding> {
+pub fn refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     // A replica has a finding of its own, and a cluster may keep the key of this examination on another master.
     let is_explained = |message: &str| {
         is_permission(message)
@@ -121,6 +130,10 @@ pub fn refusals(node: usize, exam: &Exam) -> Vec<Finding> {
     };
     let mut found: Vec<Finding> = Vec::new();
     for (command, message) in exam.refused.iter().filter(|(_, message)| !is_explained(message)) {
+        // Only the strict restart guard needs TIME outside a script.
+        if *command == "time" && options.restart_guard != RestartGuard::Strict {
+            continue;
+        }
         let cure = match code(message) {
             "OOM" => "CONFIG SET maxmemory BYTES with more than it uses, or delete keys: redis-cli --bigkeys",
             "MISCONF" => "free some disk space, or fix the error in its log; then check with BGSAVE that it can save",
@@ -135,9 +148,15 @@ pub fn refusals(node: usize, exam: &Exam) -> Vec<Finding> {
                 "CLUSTER ADDSLOTSRANGE 0 16383 if it is alone; otherwise redis-cli --cluster fix HOST:PORT"
             }
             "READONLY" => "use the master's URL",
+            _ if *command == TIME_IN_SCRIPTS => {
+                "use another server if you need fencing tokens, minimum hold times or read locks"
+            }
             _ => "permit the command in the server's configuration, or use another server",
         };
-        let name = command.split_whitespace().next().unwrap_or_default().to_uppercase();
+        let name = match *command {
+            TIME_IN_SCRIPTS => "TIME in scripts".to_owned(),
+            _ => command.split_whitespace().next().unwrap_or_default().to_uppercase(),
+        };
         let finding =
             Finding::new(Severity::Error, "refusal", vec![node], format!("refuses {name}: {message}")).cure(cure);
         if !found.iter().any(|other| other.message == finding.message) {

@@ -20,6 +20,7 @@ mod signals;
 mod survivals;
 mod tokens;
 mod topologies;
+mod trials;
 mod waits;
 
 use std::fs;

@@ -1,0 +1,89 @@
+//! The findings about the lock types that have failed their trial.
+
+use redlock::engine::Options;
+
+use super::exam::{Exam, is_permission};
+use super::finding::{Finding, Severity};
+use super::refusals::{allow_keys, is_about_keys};
+use super::trial::{Failure, Feature};
+
+/// Returns one finding for each reason of a failure, which names all features that have failed for it.
+pub fn check_lock_types(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
+    let mut groups: Vec<(&Failure, Vec<Feature>)> = Vec::new();
+    for (feature, failure) in &exam.failed_trials {
+        match groups.iter_mut().find(|(other, _)| *other == failure) {
+            Some((_, features)) => features.push(*feature),
+            None => groups.push((failure, vec![*feature])),
+        }
+    }
+
+    groups.iter().map(|(failure, features)| describe_failure(node, exam, options, failure, features)).collect()
+}
+
+fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failure, features: &[Feature]) -> Finding {
+    // Many applications take only plain locks, so no other feature changes the exit status.
+    let breaks_plain_locks = failure.is_proven && features.contains(&Feature::Plain);
+    let severity = if breaks_plain_locks { Severity::Error } else { Severity::Note };
+
+    let names: Vec<&str> = features.iter().copied().map(plural_name).collect();
+    let verdict = if failure.is_proven { "do not work" } else { "may not work" };
+    let message = format!("{} {verdict}: {}", enumerate(&names), failure.reason);
+
+    if is_permission(&failure.reason) {
+        let user = exam.user.as_deref().unwrap_or("default");
+        let cure =
+            if is_about_keys(&failure.reason) { allow_keys(user, options) } else { allow_commands(user, features) };
+        return Finding::new(severity, "permission", vec![node], message).cure(cure);
+    }
+
+    let cure = if !failure.is_proven {
+        "run redlock doctor again; if this stays, see the log of the server or its proxy, or raise --node-timeout"
+    } else if breaks_plain_locks {
+        "use another server, or connect to it without its proxy"
+    } else {
+        "do not use them on this node; if it is a proxy, enable hash tags there, or connect to the server itself"
+    };
+    Finding::new(severity, "lock-type", vec![node], message).cure(cure)
+}
+
+/// Returns the command that permits all that these features need. Up to Redis 7.0, a script's error does not say which
+/// command was refused.
+fn allow_commands(user: &str, features: &[Feature]) -> String {
+    let mut rules = Vec::new();
+    for rule in features.iter().flat_map(|&feature| acl_rules(feature).split(' ')) {
+        if !rules.contains(&rule) {
+            rules.push(rule);
+        }
+    }
+    format!("ACL SETUSER {user} {}", rules.join(" "))
+}
+
+/// The permissions for a feature's scripts. Those of plain locks are needed by all others too.
+fn acl_rules(feature: Feature) -> &'static str {
+    match feature {
+        Feature::Plain | Feature::Multi | Feature::Waiting => "+eval +get +pttl +pexpire +del",
+        Feature::Fenced | Feature::MinHold => "+time",
+        Feature::Read => "+time +exists +pexpireat +zadd +zrange +zrem +zremrangebyscore +zrevrange +zscore",
+        Feature::Semaphore => "+exists",
+    }
+}
+
+fn plural_name(feature: Feature) -> &'static str {
+    match feature {
+        Feature::Plain => "plain locks",
+        Feature::Fenced => "locks with a fencing token",
+        Feature::MinHold => "locks with a minimum hold time",
+        Feature::Multi => "multi-locks",
+        Feature::Read => "read locks",
+        Feature::Semaphore => "semaphores",
+        Feature::Waiting => "calls that wait",
+    }
+}
+
+/// Joins names as in `a, b and c`.
+fn enumerate(names: &[&str]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
