@@ -33,6 +33,8 @@ class Block:
     expiry: Any = None
     #: For the compatibility layer: a list of the one lock that the caller had before, once the block has asked for its own.
     earlier: Any = None
+    #: For an RLock: who has entered it.
+    entry: Any = None
     #: In an event loop: what cancels the body, and the function to call when the body must stop.
     guard: Any = None
     interrupt: Optional[Callable[[], None]] = None
