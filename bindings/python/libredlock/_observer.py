@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from typing import Callable, Optional
 
 from ._arguments import Names, as_keys, now
@@ -54,6 +55,8 @@ class Report:
         self._name = _joined(name)
         self._since = now()
         _tell(lambda: observer.acquired(self._name, waited))
+        #: The holder's context, for a loss that somebody else notices.
+        self.context = copy_context()
 
     def released(self) -> None:
         """The lease was released."""

@@ -6,6 +6,7 @@ import os
 import sys
 import threading
 import time
+from contextvars import Context
 from typing import Any, Protocol, Set
 
 from ._arguments import now
@@ -61,7 +62,8 @@ class Watcher:
             return
         try:
             self._pid = os.getpid()
-            threading.Thread(target=self._run, name="redlock-watch", daemon=True).start()
+            # Since Python 3.14, a thread can inherit the context of the request that starts it.
+            threading.Thread(target=Context().run, args=[self._run], name="redlock-watch", daemon=True).start()
         except BaseException as failure:
             self._pid = 0
             # Python starts no more threads at the end of the process.

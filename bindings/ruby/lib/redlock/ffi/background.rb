@@ -12,6 +12,14 @@ module Redlock
         thread.thread_variable_set(:fork_safe, true)
         thread
       end
+
+      # Starts a thread that serves all requests. Since Ruby 3.2, it would inherit the fiber storage of the one that starts it.
+      def self.start_shared(name, &work)
+        start(name) do
+          Fiber.current.storage&.each_key { |key| Fiber[key] = nil } if Fiber.respond_to?(:[]=)
+          work.call
+        end
+      end
     end
     private_constant :Background
   end

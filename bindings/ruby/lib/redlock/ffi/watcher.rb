@@ -46,7 +46,7 @@ module Redlock
         end
 
         def start
-          @thread = Background.start("redlock waits") { watch }
+          @thread = Background.start_shared("redlock waits") { watch }
         rescue ThreadError
           # The process is ending, or has no thread left. Locks work without this one.
           nil

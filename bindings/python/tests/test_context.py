@@ -1,0 +1,60 @@
+"""The context variables that observers and log handlers see."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextvars import ContextVar
+
+import pytest
+
+from libredlock import AsyncClient, Client, LockLostError, Observer
+
+request: ContextVar[str | None] = ContextVar("request", default=None)
+
+
+def test_an_event_loop_reports_a_loss_in_the_context_of_its_holder(client: Client, urls: list[str], name: str) -> None:
+    seen: list[str | None] = []
+
+    class Recorder(Observer):
+        def lost(self, name: str, why: str) -> None:
+            seen.append(request.get())
+
+    async def main() -> None:
+        request.set("first")
+        async with AsyncClient(urls, observer=Recorder(), node_timeout=2, connect_timeout=5) as locks:
+            await locks.inspect(name)
+            request.set("holder")
+            async with locks.lock(name) as lock:
+                client.unlock(name, lock.token)
+                await asyncio.sleep(60)
+
+    with pytest.raises(LockLostError):
+        asyncio.run(main())
+    assert seen == ["holder"]
+
+
+def test_an_event_loop_logs_a_wait_in_no_context(
+    client: Client, urls: list[str], name: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen: list[str | None] = []
+
+    def record_request(record: logging.LogRecord) -> None:
+        if name in record.getMessage():
+            seen.append(request.get())
+
+    async def main() -> None:
+        request.set("first")
+        async with AsyncClient(urls, node_timeout=2, connect_timeout=5) as locks:
+            await locks.inspect(name)
+            request.set("waiter")
+            waiting = asyncio.create_task(locks.lock(name).acquire(timeout=60))
+            while not seen and not waiting.done():
+                await asyncio.sleep(0.05)
+            waiting.cancel()
+
+    caplog.set_level(logging.INFO, "libredlock")
+    monkeypatch.setattr(caplog.handler, "emit", record_request)
+    with client.lock(name, ttl=600):
+        asyncio.run(main())
+    assert set(seen) == {None}
