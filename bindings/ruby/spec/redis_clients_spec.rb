@@ -232,6 +232,22 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     expect_lock(config.new_client, { server: "secured" })
   end
 
+  it "gives locks only its configured Sentinels if it is from redis-rb", if: REDIS_CLIENT do
+    sentinel = { host: "localhost", port: value("sentinel.port") }
+    redis = Redis.new(name: "main", sentinels: [sentinel], sentinel_password: value("sentinel.password"), password: value("password"))
+    hello = ["127.0.0.1", value("closed_port"), "a" * 40, 0, "main", "127.0.0.1", value("secured.port"), 0].join(",")
+    RedisClient.new(**sentinel, password: value("sentinel.password")).call("PUBLISH", "__sentinel__:hello", hello)
+    redis.ping
+    expect(redis._client.config.sentinels.map(&:port)).to include value("closed_port")
+
+    [redis, ConnectionPool.new { redis }].each do |given|
+      locks = Redlock::FFI::Client.new(given)
+      expect(locks.nodes.first.scan(/:(\d+)/).flatten).to eq [sentinel[:port].to_s]
+      locks.close
+    end
+    expect_lock(redis, { server: "secured" })
+  end
+
   it "may have a certificate chain and a key as PEM text" do
     params = { ca_file: value("ca_file"), cert: value("cert_file"), extra_chain_cert: [OpenSSL::X509::Certificate.new(value("ca_pem"))],
                key: value("key_pem"), min_version: OpenSSL::SSL::TLS1_2_VERSION }
