@@ -26,6 +26,7 @@ RECIPES = {
     "gocron": 1,
     "rufus-scheduler": 1,
     "A Rake task under cron": 1,
+    "A NestJS interceptor": 1,
     "django-redis": 2,
 }
 
@@ -235,6 +236,51 @@ await started.close();
 """
     compile_typescript(site, javascript(site, "NestJS", SHORT_JOB) + unit_tests)
     assert site.run("node", "app.js").startswith("report\n")
+
+
+def test_the_nestjs_interceptor_loses_no_update(site: Site) -> None:
+    application = """
+import { setTimeout as sleep } from "node:timers/promises";
+import { ConflictException, Controller, Get, Module, UseInterceptors } from "@nestjs/common";
+import { NestFactory } from "@nestjs/core";
+import { of, timeout } from "rxjs";
+
+const impatient: NestInterceptor = { intercept: (_, next) => next.handle().pipe(timeout({ first: 1, with: () => of("late") })) };
+let balance = 0;
+
+@Controller(":id")
+class Accounts {
+  @Get("deposit") @UseInterceptors(AccountLock)
+  async deposit() { balance = await sleep(100, balance + 1); }
+
+  @Get("hurry") @UseInterceptors(impatient, AccountLock)
+  hurry() { return this.deposit(); }
+
+  @Get("fail") @UseInterceptors(AccountLock)
+  fail() { throw new ConflictException(); }
+
+  @Get("balance") @UseInterceptors(AccountLock)
+  read() { return balance; }
+}
+
+@Module({ controllers: [Accounts], providers: [{ provide: Client, useFactory: () => new Client() }] })
+class AppModule {}
+
+process.on("warning", ({ message }) => message.includes("Observable") && console.log("warned"));
+const app = await NestFactory.create(AppModule, { logger: ["error"], forceCloseConnections: true });
+await app.listen(0, "127.0.0.1");
+const get = async (path: string) => fetch(`${await app.getUrl()}/${path}`);
+const failed = await get("42/fail");
+await Promise.all(["42/deposit", "042/deposit", "42/hurry"].flatMap((path) => [get(path), get(path), get(path)]));
+console.log(failed.status, await (await get("42/balance")).text());
+await app.close();
+"""
+    link_node_packages(site)
+    compile_typescript(site, blocks("A NestJS interceptor")[0] + application)
+    assert site.run("node", "app.js") == "409 9\n"
+
+    site.write("mistake.js", (site.directory / "app.js").read_text().replace("lastValueFrom(next.handle())", "next.handle()"))
+    assert site.run("node", "mistake.js").count("warned") == 1
 
 
 def test_the_view_holds_its_lock_until_the_commit(site: Site) -> None:

@@ -1,4 +1,5 @@
 import { hasCode, LockError } from "./errors";
+import { LazyWorkCheck } from "./lazy-work";
 import { throwUnlessRepeated, type Lease } from "./lease";
 import { debug, summarised } from "./log";
 import type { LockOptions } from "./options";
@@ -75,7 +76,9 @@ async function serve<T>(
   await onChange?.(true);
   debug('leading "%s"', name);
   try {
+    const check = new LazyWorkCheck();
     const value = await body(term);
+    check.warnIfLazy(value);
     return term.signal.aborted ? undefined : { value };
   } catch (error) {
     if (term.signal.aborted && isBecauseOf(term.signal, error)) {

@@ -1,5 +1,6 @@
 import { debuglog } from "node:util";
 
+import { sharedContext } from "./context";
 import { setTimeout } from "./timers";
 
 /** Explains waits and changes of leaders with NODE_DEBUG=libredlock. */
@@ -46,7 +47,7 @@ export function summarised(what: string): (message: () => string) => void {
   };
   return (message) => {
     if (++count === 1) {
-      setTimeout(endPeriod, PERIOD).unref();
+      sharedContext.runInAsyncScope(() => setTimeout(endPeriod, PERIOD).unref());
     }
     if (count <= BURST) {
       warn(message());
