@@ -49,7 +49,7 @@ pub(in super::super) unsafe fn ppoll(
         // A signal is still pending, so sleep briefly to handle it. macOS handles signals only if `pselect` really
         // sleeps. No system handles them if a descriptor was ready, and another thread may have drained that descriptor
         // since.
-        0 if mask_of.is_some_and(is_any_pending) => sleep_in_pselect(&[], &timespec(SIGNAL_NS), mask),
+        0 if mask_of.is_some_and(is_any_signal_pending) => sleep_in_pselect(&[], &timespec(SIGNAL_NS), mask),
         count => count,
     };
 
