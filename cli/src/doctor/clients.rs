@@ -11,6 +11,8 @@ use crate::settings::Settings;
 
 /// How often a waiting call tries again if the server does not notify it.
 const RETRY_DELAY_MS: u64 = 30;
+/// How long each client waits for its last releases.
+const CLOSE_MS: u64 = 100;
 
 /// Two clients of one node alone. They therefore wait for it as if the quorum needed it.
 pub struct Clients {
@@ -39,6 +41,15 @@ impl Clients {
         let faults = nodes::in_parallel([&holder, &rival], await_connection);
         let holders_fault = faults.into_iter().next().flatten();
         Ok(Clients { holder, rival, fault: holders_fault })
+    }
+}
+
+impl Drop for Clients {
+    /// The trial has awaited each release. The usual close would spend seconds on repeating those that the server refuses.
+    fn drop(&mut self) {
+        for client in [&self.holder, &self.rival] {
+            let _ = client.close_briefly(CLOSE_MS);
+        }
     }
 }
 

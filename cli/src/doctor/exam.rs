@@ -27,6 +27,16 @@ const KEY_LIFE_MS: &str = "5000";
 /// The settings of Sentinel and of a cluster that say when a master has failed.
 const DOWN_AFTER: &str = "down-after-milliseconds";
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
+/// The settings that the findings depend on.
+const CONFIG_NAMES: [&str; 7] = [
+    "save",
+    "appendonly",
+    "appendfsync",
+    "io-threads",
+    "min-replicas-max-lag",
+    "repl-diskless-sync-delay",
+    NODE_TIMEOUT,
+];
 
 /// The replies of one node.
 pub struct Exam {
@@ -181,12 +191,10 @@ pub fn examine(
 
     let hello = probe.ask::<Value>(&["HELLO", "3"]);
     let tracks = hello.is_ok() && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
-    let setting = |probe: &mut Probe, name| {
-        let pair = probe.ask::<HashMap<String, String>>(&["CONFIG", "GET", name]).ok()?;
-        pair.get(name).cloned()
-    };
-    let save = setting(&mut probe, "save");
-    let appends = setting(&mut probe, "appendonly").zip(setting(&mut probe, "appendfsync"));
+    let config = read_config(&mut probe);
+    let setting = |name: &str| config.get(name).cloned();
+    let save = setting("save");
+    let appends = setting("appendonly").zip(setting("appendfsync"));
     let persistence =
         save.zip(appends).map(|(save, (appendonly, fsync))| match (appendonly.as_str(), fsync.as_str()) {
             ("yes", "always") => Persistence::All,
@@ -202,11 +210,11 @@ pub fn examine(
         _ => Persistence::AtLeastNearly,
     });
     let cluster = probe.ask::<String>(&["CLUSTER", "INFO"]).unwrap_or_default();
-    let io_threads = setting(&mut probe, "io-threads").and_then(|count| count.parse::<u32>().ok());
+    let io_threads = setting("io-threads").and_then(|count| count.parse::<u32>().ok());
     let of_cluster = info.get("cluster_enabled").filter(|enabled| *enabled == "1");
     let cluster_size = parse_info(&cluster).get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0);
     let is_cluster = of_cluster.is_some() || hello.is_ok_and(|hello| says_cluster_mode(&hello));
-    let of_cluster = of_cluster.and_then(|_| Some((NODE_TIMEOUT, setting(&mut probe, NODE_TIMEOUT)?.parse().ok()?)));
+    let of_cluster = of_cluster.and_then(|_| Some((NODE_TIMEOUT, setting(NODE_TIMEOUT)?.parse().ok()?)));
     Ok(Exam {
         round_trip,
         clock: clock.ok().flatten(),
@@ -218,9 +226,9 @@ pub fn examine(
         has_other_hosts: !node.members.is_empty(),
         hidden_masters: hidden_masters(&mut probe, settings, is_cluster, cluster_size),
         default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
-        replica_lag_s: setting(&mut probe, "min-replicas-max-lag").and_then(|lag| lag.parse().ok()),
+        replica_lag_s: setting("min-replicas-max-lag").and_then(|lag| lag.parse().ok()),
         failure_detection: down_after_ms(sentinel, timeouts).map(|time_ms| (DOWN_AFTER, time_ms)).or(of_cluster),
-        sync_delay_s: setting(&mut probe, "repl-diskless-sync-delay").and_then(|delay| delay.parse().ok()),
+        sync_delay_s: setting("repl-diskless-sync-delay").and_then(|delay| delay.parse().ok()),
         min_replicas,
         confirmations,
         has_io_threads: io_threads.is_some_and(|count| count > 1)
@@ -228,6 +236,13 @@ pub fn examine(
         info,
         user: probe.user().map(str::to_owned),
     })
+}
+
+/// Returns those of the server's settings that it reveals, in one round trip.
+fn read_config(probe: &mut Probe) -> HashMap<String, String> {
+    let queries = CONFIG_NAMES.map(|name| [&b"CONFIG"[..], b"GET", name.as_bytes()]);
+    let answers = probe.ask_all::<HashMap<String, String>, 3>(&queries).unwrap_or_default();
+    answers.into_iter().flat_map(Result::unwrap_or_default).collect()
 }
 
 /// Whether this reply to `HELLO 3` is that of a member of a cluster.
