@@ -128,7 +128,7 @@ impl Cluster {
         let is_own = |finding: &Finding| own.iter().any(|other| other.check == finding.check);
         found.extend(speed(at, slowest, ttl, timeouts.query_ms()).into_iter().filter(is_own));
         if self.members[at].refuses_asking {
-            let user = exam.user.as_deref().unwrap_or("default");
+            let user = exam.acl_user();
             let message =
                 format!("does not permit {user} the command ASKING: locks fail while their slot moves (NOPERM)");
             let mut finding = [Finding::new(Severity::Warning, "permission", vec![at], message)

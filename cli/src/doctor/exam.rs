@@ -1,7 +1,7 @@
 //! Queries one node.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use redis::Value;
 use redlock::core::slot;
@@ -10,20 +10,18 @@ use redlock::engine::{Contact, Options};
 use redlock::redis::url;
 use serde_json::json;
 
+use super::clock::{Clock, read_clock};
+use super::commands::{TIME_SCRIPT, try_commands};
 use super::trial::{Failure, Feature, Trial};
 use crate::masters;
 use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
 
 const PINGS: usize = 20;
-/// Time between the two readings of the node's clock that determine its rate.
-const RATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait for replicas, well below the timeout of a probe.
 const WAIT_MAX_MS: u64 = 2_000;
 /// About how long the library waits for the replicas of a needed node, if no timeout is set.
 const DEFAULT_WAIT_MS: u64 = 400;
-/// Long enough for the examination, and short enough to expire if it is interrupted.
-const KEY_LIFE_MS: &str = "5000";
 /// The settings of Sentinel and of a cluster that say when a master has failed.
 const DOWN_AFTER: &str = "down-after-milliseconds";
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
@@ -50,7 +48,7 @@ pub struct Exam {
     pub refused: Vec<(&'static str, String)>,
     /// The lock types that do not work. None is tried on a node that refuses writes.
     pub failed_trials: Vec<(Feature, Failure)>,
-    /// Whether the node announces changes of keys.
+    /// Whether the node accepts `CLIENT TRACKING`, and so notifies waiters.
     pub tracks: bool,
     /// `None` if neither CONFIG GET nor INFO is permitted.
     pub persistence: Option<Persistence>,
@@ -62,12 +60,12 @@ pub struct Exam {
     pub hidden_masters: Option<HiddenMasters>,
     /// The default user may do everything once it is enabled; `None` if this cannot be read.
     pub default_user_is_able: Option<bool>,
-    /// How long a master that was replaced goes on if it needs replicas for writes, in seconds; `None` if this cannot be read.
+    /// `min-replicas-max-lag`, for which a replaced master still accepts writes; `None` if this cannot be read.
     pub replica_lag_s: Option<u64>,
     /// After how many milliseconds Sentinel or the cluster takes the node for failed, with the name of that setting;
     /// `None` if it has no such failover, or the setting cannot be read.
     pub failure_detection: Option<(&'static str, u64)>,
-    /// How long a replica that needs all data waits for it, in seconds; `None` if this cannot be read.
+    /// `repl-diskless-sync-delay`, for which a replica waits for a full synchronisation; `None` if this cannot be read.
     pub sync_delay_s: Option<u64>,
     /// How many replicas must confirm its grants, according to its URL or the options.
     pub min_replicas: u64,
@@ -105,20 +103,40 @@ pub enum Persistence {
     All,
 }
 
-/// A node's clock compared with this machine's.
-pub struct Clock {
-    pub offset_us: i64,
-    /// How much faster it runs, in parts per million; approximate.
-    pub rate_ppm: i64,
-    /// The maximum error of the offset.
-    pub uncertainty_us: i64,
+impl Persistence {
+    fn from_config(config: &HashMap<String, String>) -> Option<Persistence> {
+        let has_snapshots = !config.get("save")?.is_empty();
+        let appends = config.get("appendonly")? == "yes";
+        let syncs_each_write = config.get("appendfsync")? == "always";
+
+        Some(match appends {
+            true if syncs_each_write => Persistence::All,
+            true => Persistence::Nearly,
+            false if has_snapshots => Persistence::Snapshots,
+            false => Persistence::None,
+        })
+    }
+
+    fn from_info(info: &HashMap<String, String>) -> Option<Persistence> {
+        let appends = info.get("aof_enabled")? != "0";
+        Some(if appends { Persistence::AtLeastNearly } else { Persistence::AtMostSnapshots })
+    }
 }
 
 impl Exam {
     pub fn server(&self) -> String {
-        let valkey = self.info.get("valkey_version").map(|version| format!("Valkey {version}"));
-        let redis = || self.info.get("redis_version").map(|version| format!("Redis {version}"));
-        valkey.or_else(redis).unwrap_or_else(|| "unknown server (INFO is not permitted)".to_owned())
+        if let Some(version) = self.info.get("valkey_version") {
+            format!("Valkey {version}")
+        } else if let Some(version) = self.info.get("redis_version") {
+            format!("Redis {version}")
+        } else {
+            "unknown server (INFO is not permitted)".to_owned()
+        }
+    }
+
+    /// The user's name in ACL commands.
+    pub fn acl_user(&self) -> &str {
+        self.user.as_deref().unwrap_or("default")
     }
 
     /// `standalone`, `cluster` or `sentinel`.
@@ -149,10 +167,6 @@ pub fn summary(exam: &Answer<Exam>) -> String {
     }
 }
 
-/// The entry in [`Exam::refused`] for a script that may not read the clock.
-pub const TIME_IN_SCRIPTS: &str = "time +eval";
-const TIME_SCRIPT: &str = "return redis.call('TIME')";
-
 /// Runs all queries, and leaves no keys behind.
 pub fn examine(
     url: &str,
@@ -164,16 +178,14 @@ pub fn examine(
     let timeouts = trial.clients.holder.timeouts();
     let mut probe = Probe::open(server, timeouts)?;
     let pings = probe.pings(PINGS)?;
-    let info = probe.ask::<String>(&["INFO"]).map(|text| parse_info(&text));
     let round_trip = pings[pings.len() / 2];
+    let info = read_info(&mut probe);
 
     let key = trial.unused_key();
     let mut refused = try_commands(&mut probe, &key);
     let node = url::parse(url)?;
     let min_replicas = node.min_replicas.unwrap_or(settings.extra.min_replicas);
-    let timeout_ms = if timeouts.is_exact() { timeouts.node_ms.div_ceil(2).min(WAIT_MAX_MS) } else { DEFAULT_WAIT_MS };
-    let confirmations =
-        (min_replicas > 0).then(|| probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms.to_string()]));
+    let confirmations = await_replicas(&mut probe, min_replicas, timeouts);
 
     // Otherwise every lock would fail, for a reason that has a finding of its own.
     let accepts_writes = refused.iter().all(|(command, _)| *command != "set");
@@ -192,50 +204,62 @@ pub fn examine(
     let hello = probe.ask::<Value>(&["HELLO", "3"]);
     let tracks = hello.is_ok() && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
     let config = read_config(&mut probe);
-    let setting = |name: &str| config.get(name).cloned();
-    let save = setting("save");
-    let appends = setting("appendonly").zip(setting("appendfsync"));
-    let persistence =
-        save.zip(appends).map(|(save, (appendonly, fsync))| match (appendonly.as_str(), fsync.as_str()) {
-            ("yes", "always") => Persistence::All,
-            ("yes", _) => Persistence::Nearly,
-            _ if save.is_empty() => Persistence::None,
-            _ => Persistence::Snapshots,
-        });
-    let mut info = info.unwrap_or_default();
-    // Every cache of ElastiCache Serverless reports `0`, which identifies nothing.
-    info.retain(|name, value| name != "run_id" || value.bytes().any(|digit| digit != b'0'));
-    let by_info = info.get("aof_enabled").map(|enabled| match enabled.as_str() {
-        "0" => Persistence::AtMostSnapshots,
-        _ => Persistence::AtLeastNearly,
-    });
-    let cluster = probe.ask::<String>(&["CLUSTER", "INFO"]).unwrap_or_default();
-    let io_threads = setting("io-threads").and_then(|count| count.parse::<u32>().ok());
-    let of_cluster = info.get("cluster_enabled").filter(|enabled| *enabled == "1");
-    let cluster_size = parse_info(&cluster).get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0);
-    let is_cluster = of_cluster.is_some() || hello.is_ok_and(|hello| says_cluster_mode(&hello));
-    let of_cluster = of_cluster.and_then(|_| Some((NODE_TIMEOUT, setting(NODE_TIMEOUT)?.parse().ok()?)));
+    let number = |name: &str| config.get(name)?.parse::<u64>().ok();
+
+    let cluster_size = read_cluster_size(&mut probe);
+    let is_cluster_enabled = info.get("cluster_enabled").is_some_and(|enabled| enabled == "1");
+    let is_cluster = is_cluster_enabled || hello.is_ok_and(|hello| says_cluster_mode(&hello));
+    let failure_detection = match down_after_ms(sentinel, timeouts) {
+        Some(time_ms) => Some((DOWN_AFTER, time_ms)),
+        None if is_cluster_enabled => number(NODE_TIMEOUT).map(|time_ms| (NODE_TIMEOUT, time_ms)),
+        None => None,
+    };
+
     Ok(Exam {
         round_trip,
         clock: clock.ok().flatten(),
         refused,
         failed_trials,
         tracks,
-        persistence: persistence.or(by_info),
+        persistence: Persistence::from_config(&config).or(Persistence::from_info(&info)),
         cluster_size,
         has_other_hosts: !node.members.is_empty(),
         hidden_masters: hidden_masters(&mut probe, settings, is_cluster, cluster_size),
         default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
-        replica_lag_s: setting("min-replicas-max-lag").and_then(|lag| lag.parse().ok()),
-        failure_detection: down_after_ms(sentinel, timeouts).map(|time_ms| (DOWN_AFTER, time_ms)).or(of_cluster),
-        sync_delay_s: setting("repl-diskless-sync-delay").and_then(|delay| delay.parse().ok()),
+        replica_lag_s: number("min-replicas-max-lag"),
+        failure_detection,
+        sync_delay_s: number("repl-diskless-sync-delay"),
         min_replicas,
         confirmations,
-        has_io_threads: io_threads.is_some_and(|count| count > 1)
+        has_io_threads: number("io-threads").is_some_and(|count| count > 1)
             || info.get("io_threads_active").is_some_and(|active| active != "0"),
         info,
         user: probe.user().map(str::to_owned),
     })
+}
+
+/// Returns the fields of INFO, or none if it is refused.
+fn read_info(probe: &mut Probe) -> HashMap<String, String> {
+    let mut info = parse_info(&probe.ask::<String>(&["INFO"]).unwrap_or_default());
+    // Every cache of ElastiCache Serverless reports the run_id `0`, which identifies nothing.
+    info.retain(|name, value| name != "run_id" || value.bytes().any(|digit| digit != b'0'));
+    info
+}
+
+/// Returns how many replicas confirm the probe's last write in time, or `None` if none has to.
+fn await_replicas(probe: &mut Probe, min_replicas: u64, timeouts: Timeouts) -> Option<Answer<u64>> {
+    if min_replicas == 0 {
+        return None;
+    }
+
+    let timeout_ms = if timeouts.is_exact() { timeouts.node_ms.div_ceil(2).min(WAIT_MAX_MS) } else { DEFAULT_WAIT_MS };
+    Some(probe.ask(&["WAIT", &min_replicas.to_string(), &timeout_ms.to_string()]))
+}
+
+/// Returns the number of masters with slots, or 0 if the server does not tell.
+fn read_cluster_size(probe: &mut Probe) -> u32 {
+    let fields = parse_info(&probe.ask::<String>(&["CLUSTER", "INFO"]).unwrap_or_default());
+    fields.get("cluster_size").and_then(|size| size.parse().ok()).unwrap_or(0)
 }
 
 /// Returns those of the server's settings that it reveals, in one round trip.
@@ -251,7 +275,8 @@ fn says_cluster_mode(hello: &Value) -> bool {
     matches!(hello, Value::Map(pairs) if pairs.iter().any(|(name, value)| is(name, "mode") && is(value, "cluster")))
 }
 
-/// A user who may access only certain keys gets no redirections for others, so the server's own word counts too.
+/// Finds out whether the server has fellow masters that the user may not list. A user who may access only certain keys gets
+/// no MOVED for others, so the server's mode and `cluster_size` count too.
 fn hidden_masters(
     probe: &mut Probe,
     settings: &Settings,
@@ -261,6 +286,7 @@ fn hidden_masters(
     if settings.servers.len() > 1 || has_hash_tag(&settings.options) {
         return None;
     }
+
     let hidden = match (masters::redirects(probe, &settings.options.key_prefix), cluster_size) {
         (Some(true), _) | (_, 2..) => HiddenMasters::Proven,
         (None, 0) if is_cluster => HiddenMasters::Possible,
@@ -272,10 +298,12 @@ fn hidden_masters(
 
 /// After how many milliseconds the node's Sentinels take it for failed, if they tell.
 fn down_after_ms(sentinel: Option<&Contact>, timeouts: Timeouts) -> Option<u64> {
-    let master = sentinel?.login.master.as_deref()?;
-    let settings =
-        Probe::open(sentinel?, timeouts).ok()?.ask::<HashMap<String, String>>(&["SENTINEL", "MASTER", master]);
-    settings.ok()?.get(DOWN_AFTER)?.parse().ok()
+    let sentinel = sentinel?;
+    let master = sentinel.login.master.as_deref()?;
+
+    let mut probe = Probe::open(sentinel, timeouts).ok()?;
+    let settings: HashMap<String, String> = probe.ask(&["SENTINEL", "MASTER", master]).ok()?;
+    settings.get(DOWN_AFTER)?.parse().ok()
 }
 
 /// Whether a user has all permissions for commands and keys, according to `ACL GETUSER`.
@@ -290,11 +318,13 @@ fn is_able(user: &Value) -> bool {
         },
         _ => String::new(),
     };
+
     let pairs: Vec<(String, String)> = match user {
         Value::Map(pairs) => pairs.iter().map(|(name, value)| (text(name), text(value))).collect(),
         Value::Array(parts) => parts.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect(),
         _ => return false,
     };
+
     let has = |name: &str, wanted: &[&str]| pairs.iter().any(|pair| pair.0 == name && wanted.contains(&pair.1.trim()));
     has("commands", &["+@all"]) && has("keys", &["~*", "*"])
 }
@@ -302,82 +332,6 @@ fn is_able(user: &Value) -> bool {
 fn parse_info(text: &str) -> HashMap<String, String> {
     let pairs = text.lines().filter_map(|line| line.split_once(':'));
     pairs.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
-}
-
-/// Returns the commands that the server refuses, each as its ACL rule and with the server's message.
-///
-/// These are the commands about which a trial tells nothing: the library silently does without most of them, and the
-/// permissions for the others matter on a replica too, where no lock can be taken.
-fn try_commands(probe: &mut Probe, key: &str) -> Vec<(&'static str, String)> {
-    let mut refused = Vec::new();
-    let needed: [(&'static str, &[&str]); 5] = [
-        ("set", &["SET", key, "doctor", "NX", "PX", KEY_LIFE_MS]),
-        ("pttl", &["PTTL", key]),
-        ("getrange", &["GETRANGE", key, "0", "255"]),
-        ("eval +get +del", &["EVAL", "return redis.call('GET', KEYS[1]) and redis.call('DEL', KEYS[1])", "1", key]),
-        (TIME_IN_SCRIPTS, &["EVAL", TIME_SCRIPT, "1", key]),
-    ];
-    for (rule, words) in needed {
-        if let Err(message) = probe.ask::<Value>(words) {
-            refused.push((rule, message));
-            if words[0] == "EVAL" {
-                // The failure of a further script would say nothing about its commands.
-                break;
-            }
-        }
-    }
-
-    // These may be answered with an error even if they are permitted. No script has this digest, and no client this id.
-    let optional: [(&'static str, &[&str]); 5] = [
-        // Only the release or extension of a read lock by its token needs this one.
-        ("zrange", &["ZRANGE", key, "0", "0"]),
-        ("evalsha", &["EVALSHA", &"0".repeat(40), "0"]),
-        ("client|info", &["CLIENT", "INFO"]),
-        ("client|kill", &["CLIENT", "KILL", "ID", "0"]),
-        ("client|caching", &["CLIENT", "CACHING", "YES"]),
-    ];
-    for (rule, words) in optional {
-        if let Err(message) = probe.ask::<Value>(words)
-            && is_permission(&message)
-        {
-            refused.push((rule, message));
-        }
-    }
-    refused
-}
-
-/// Whether an error is about a missing permission, also inside a script.
-pub fn is_permission(message: &str) -> bool {
-    message.contains("NOPERM")
-        || message.contains("The user executing the script can't")
-        || message.contains("ACL failure")
-}
-
-/// Returns `None` if the answers are not those of a server's clock.
-fn read_clock(probe: &mut Probe, query: &[&str]) -> Answer<Option<Clock>> {
-    let (first, begun) = (offset(probe, query)?, Instant::now());
-    std::thread::sleep(RATE_INTERVAL);
-    let second = offset(probe, query)?;
-    let elapsed_us = i64::try_from(begun.elapsed().as_micros()).unwrap_or(i64::MAX).max(1);
-    Ok(first.zip(second).map(|(first, second)| Clock {
-        offset_us: second.0,
-        rate_ppm: (second.0 - first.0).saturating_mul(1_000_000) / elapsed_us,
-        uncertainty_us: first.1.max(second.1),
-    }))
-}
-
-/// Returns how far the node's clock is ahead, and the maximum error, which is half a round trip.
-fn offset(probe: &mut Probe, query: &[&str]) -> Answer<Option<(i64, i64)>> {
-    let now_us = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
-    let before = now_us();
-    let (seconds, micros): (i64, i64) = probe.ask(query)?;
-    let after = now_us();
-    let middle = i64::try_from((before + after) / 2).unwrap_or(i64::MAX);
-    // Envoy answers TIME itself, with the microseconds since 1970 as the second number.
-    let is_time = u32::try_from(seconds).is_ok() && (0..1_000_000).contains(&micros);
-    Ok(is_time.then(|| {
-        (seconds * 1_000_000 + micros - middle, i64::try_from(after.abs_diff(before)).unwrap_or(i64::MAX) / 2)
-    }))
 }
 
 /// Whether the prefix contains a hash tag.

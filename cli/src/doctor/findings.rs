@@ -111,7 +111,7 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
         );
     }
     if let Some(hidden) = exam.hidden_masters.filter(|_| found.is_empty()) {
-        let user = exam.user.as_deref().unwrap_or("default");
+        let user = exam.acl_user();
         let (severity, masters) = match hidden {
             HiddenMasters::Proven => (Severity::Error, "the other masters"),
             HiddenMasters::Possible => (Severity::Warning, "any other masters of its cluster"),
@@ -197,7 +197,7 @@ fn data(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     };
     let files = match exam.persistence? {
         Persistence::AtLeastNearly => {
-            let user = exam.user.as_deref().unwrap_or("default");
+            let user = exam.acl_user();
             let cure = format!("ACL SETUSER {user} +config|get; then run redlock doctor again");
             return Some(Finding::new(severity, "persistence", vec![node], format!("{loss}{consequence}")).cure(cure));
         }
@@ -386,7 +386,7 @@ mod tests {
 
     use redlock::core::config::{Config, Patience};
 
-    use super::super::exam::Clock;
+    use super::super::clock::Clock;
     use super::super::trial::{Failure, Feature};
     use super::*;
 

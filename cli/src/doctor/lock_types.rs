@@ -2,7 +2,8 @@
 
 use redlock::engine::Options;
 
-use super::exam::{Exam, is_permission};
+use super::commands::is_permission;
+use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use super::refusals::{allow_keys, is_about_keys};
 use super::trial::{Failure, Feature};
@@ -30,7 +31,7 @@ fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failu
     let message = format!("{} {verdict}: {}", enumerate(&names), failure.reason);
 
     if is_permission(&failure.reason) {
-        let user = exam.user.as_deref().unwrap_or("default");
+        let user = exam.acl_user();
         let cure =
             if is_about_keys(&failure.reason) { allow_keys(user, options) } else { allow_commands(user, features) };
         return Finding::new(severity, "permission", vec![node], message).cure(cure);

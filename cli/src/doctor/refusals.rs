@@ -2,7 +2,8 @@
 
 use redlock::engine::{Options, RestartGuard};
 
-use super::exam::{Exam, TIME_IN_SCRIPTS, is_permission};
+use super::commands::{TIME_IN_SCRIPTS, is_permission};
+use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use crate::probe::code;
 
@@ -46,7 +47,7 @@ pub fn unreachable(node: usize, error: &str) -> Finding {
 
 pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     let mut found = Vec::new();
-    let user = exam.user.as_deref().unwrap_or("default");
+    let user = exam.acl_user();
     if exam.refused.iter().any(|(_, message)| is_permission(message) && is_about_keys(message)) {
         let prefix = String::from_utf8_lossy(&options.key_prefix);
         found.push(if prefix.is_empty() {

@@ -1,6 +1,7 @@
 //! Whether locks survive a failover to a node's replicas.
 
-use super::exam::{Exam, is_permission};
+use super::commands::is_permission;
+use super::exam::Exam;
 use super::finding::{Finding, Severity};
 
 /// For so long after a failover, clients allow for leases of the master that was replaced.
@@ -86,7 +87,7 @@ fn confirmed(node: usize, exam: &Exam, confirmations: &Result<u64, String>) -> O
     let error = |message: String| Finding::new(Severity::Error, "min-replicas", vec![node], message);
     match confirmations {
         Err(message) if is_permission(message) => {
-            let user = exam.user.as_deref().unwrap_or("default");
+            let user = exam.acl_user();
             let message = format!("does not permit {user} the command WAIT, which min_replicas needs (NOPERM)");
             Some(error(message).cure(format!("ACL SETUSER {user} +wait")))
         }
