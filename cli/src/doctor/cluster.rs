@@ -40,7 +40,7 @@ struct Member {
     master: Option<usize>,
     /// The user may not call ASKING. Only masters are checked.
     refuses_asking: bool,
-    /// It is importing a slot, or giving one away.
+    /// The master is importing or migrating a slot.
     has_moving_slot: bool,
 }
 
@@ -90,12 +90,14 @@ impl Cluster {
             found.extend(self.of_replica(at, options));
         }
         found.extend(clocks(&self.exams, options));
+
         // A replica grants no locks, so the guarantee holds until it takes over.
         for finding in &mut found {
             if finding.nodes.iter().all(|&at| self.members[at].master.is_some()) {
                 finding.severity = finding.severity.min(Severity::Warning);
             }
         }
+
         if self.orphans > 0 {
             let message =
                 format!("no master has {} of the {HASH_SLOTS} slots: their names cannot be locked", self.orphans);
@@ -103,6 +105,7 @@ impl Cluster {
                 Finding::new(Severity::Error, "slots", vec![], message).cure("redis-cli --cluster fix HOST:PORT"),
             );
         }
+
         let mut found = together(found);
         found.sort_by_key(|finding| Reverse(finding.severity));
         found
@@ -114,19 +117,31 @@ impl Cluster {
             Err(error) => return vec![unreachable(at, error)],
         };
         let mut found = of_master(at, exam, ttl, options);
-        // These refusals have one cause, and it is usually another master.
-        if found.extract_if(.., |finding| finding.message.contains("CLUSTERDOWN")).count() > 0 {
+
+        // All CLUSTERDOWN errors have one cause, which is usually another master.
+        let is_cluster_down = |finding: &Finding| finding.message.contains("CLUSTERDOWN");
+        if found.iter().any(is_cluster_down) {
+            found.retain(|finding| !is_cluster_down(finding));
             let message = "refuses all locks, because the cluster is down (CLUSTERDOWN)";
             let cure = "start the master that has failed, or let its replica take over; redis-cli --cluster check HOST:PORT \
                         shows which slots are not served";
             found.push(Finding::new(Severity::Error, "refusal", vec![at], message).cure(cure));
         }
-        // Each master is needed for its names, so it gets the longer timeout. What helps the slowest one helps all.
+
+        // Each master is needed for its names, so it gets the longer timeout. The advice for the slowest master suits all.
         let masters = self.with_master(None).filter_map(|(at, _)| self.exams[at].as_ref().ok());
         let slowest = masters.max_by_key(|exam| exam.round_trip).unwrap_or(exam);
         let own = speed(at, exam, ttl, timeouts.query_ms());
         let is_own = |finding: &Finding| own.iter().any(|other| other.check == finding.check);
         found.extend(speed(at, slowest, ttl, timeouts.query_ms()).into_iter().filter(is_own));
+
+        found.extend(self.check_membership(at, exam));
+        found
+    }
+
+    /// The findings that only a cluster's master can have: about moving slots, and a missing replica.
+    fn check_membership(&self, at: usize, exam: &Exam) -> Vec<Finding> {
+        let mut found = Vec::new();
         if self.members[at].refuses_asking {
             let user = exam.acl_user();
             let message =
@@ -136,12 +151,14 @@ impl Cluster {
             extend_acl_cures(exam, &mut finding);
             found.extend(finding);
         }
+
         if self.members[at].has_moving_slot {
             let message =
                 "has a half-moved slot (MIGRATING or IMPORTING): its locks can fail until the move is finished";
             let cure = "wait if a resharding is in progress; otherwise follow \"Finishing an interrupted move\" in docs/cluster.md";
             found.push(Finding::new(Severity::Warning, "moving-slot", vec![at], message).cure(cure));
         }
+
         if self.with_master(Some(at)).next().is_none() {
             let message = "has no replica: nobody can lock its names while it is down, and by default the cluster then \
                            refuses all other names too";
@@ -157,6 +174,7 @@ impl Cluster {
             Ok(exam) => exam,
             Err(error) => return vec![unreachable(at, error)],
         };
+
         let mut found = of_replica(at, exam, options);
         if exam.field("master_link_status") == "down" {
             let message = "is not connected to its master, so it lacks the latest locks";
@@ -177,6 +195,7 @@ impl Cluster {
         if connection.json {
             return writeln!(out, "{}", self.to_json(url, found));
         }
+
         if !connection.quiet {
             writeln!(out, "node 1 {url}: a cluster")?;
             for (member, exam) in self.members.iter().zip(&self.exams) {
@@ -208,6 +227,7 @@ impl Cluster {
         let slowest = |exams: &Vec<&Exam>| exams.iter().max_by_key(|exam| exam.round_trip).map(|exam| exam.to_json());
         let mut node =
             masters::to_json(("url", url), &masters::all_answers(exams), |all| slowest(all).unwrap_or_default());
+
         let member = |(at, member): (usize, &Member)| {
             masters::to_json(("address", &member.address), &self.exams[at], Exam::to_json)
         };
@@ -217,6 +237,7 @@ impl Cluster {
             master
         };
         node["masters"] = self.with_master(None).map(master).collect();
+
         let finding = |finding: &Finding| {
             let mut object = finding.to_json();
             object["nodes"] = json!([1]);
@@ -233,27 +254,34 @@ impl Member {
     }
 }
 
-/// Merges the findings that say the same about several members. A cure may say more for a master with replicas, so it is
-/// enough that one of them includes the other.
+/// Merges the findings that say the same about several members. The longest cure is kept.
 fn together(found: Vec<Finding>) -> Vec<Finding> {
-    fn words(finding: &Finding) -> BTreeSet<&str> {
-        finding.cure.iter().flat_map(|cure| cure.split([' ', ',', ';', '.'])).collect()
-    }
     let mut merged: Vec<Finding> = Vec::new();
     for finding in found {
-        let is_same = |other: &&mut Finding| {
-            let (one, another) = (words(&finding), words(other));
-            // Both cures for a lack of persistence end with the same settings.
-            let has_same_cure = one.is_subset(&another) || one.is_superset(&another) || finding.check == "persistence";
-            (other.check, &other.message) == (finding.check, &finding.message) && has_same_cure
-        };
-        let Some(other) = merged.iter_mut().find(is_same) else {
+        let Some(other) = merged.iter_mut().find(|other| are_equivalent(other, &finding)) else {
             merged.push(finding);
             continue;
         };
+
         other.nodes.extend(finding.nodes);
         other.severity = other.severity.max(finding.severity);
         other.cure = [finding.cure, other.cure.take()].into_iter().flatten().max_by_key(String::len);
     }
     merged
+}
+
+/// A cure may say more for a master with replicas, so it is enough that one cure has all words of the other.
+fn are_equivalent(one: &Finding, other: &Finding) -> bool {
+    if one.check != other.check || one.message != other.message {
+        return false;
+    }
+
+    let words = cure_words(one);
+    let other_words = cure_words(other);
+    // Both cures for a lack of persistence end with the same settings.
+    words.is_subset(&other_words) || words.is_superset(&other_words) || one.check == "persistence"
+}
+
+fn cure_words(finding: &Finding) -> BTreeSet<&str> {
+    finding.cure.iter().flat_map(|cure| cure.split([' ', ',', ';', '.'])).collect()
 }

@@ -31,7 +31,7 @@ pub struct Finding {
     pub severity: Severity,
     /// An identifier for programs.
     pub check: &'static str,
-    /// The affected nodes, counted from 0; empty if it concerns the set as a whole. In `cluster.rs`, they are its members.
+    /// The affected nodes, counted from 0; empty if it concerns the set as a whole. In a cluster, they are members.
     pub nodes: Vec<usize>,
     pub message: String,
     /// The command or action that fixes it.
@@ -71,6 +71,7 @@ pub fn print_all(
             writeln!(out, "    {}{cure}", if is_command { "in redis-cli: " } else { "" })?;
         }
     }
+
     if found.is_empty() && !is_quiet {
         writeln!(out, "no problems found")?;
     }

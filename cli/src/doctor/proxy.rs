@@ -5,12 +5,12 @@ use redlock::engine::Options;
 use super::exam::{Exam, has_hash_tag};
 use super::finding::{Finding, Severity};
 
-/// Keeps all locks on one server.
+/// The cure that keeps all locks on one server.
 pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such as --prefix '{locks}:'; clients with \
     different prefixes do not exclude each other, so if locks are in use, change it in two steps (see \"Changing the key \
     prefix\" in docs/operating.md)";
 
-/// Such a proxy sends a script to the server of its first key, so the other keys are set where nobody looks for them. It
+/// A sharding proxy sends a script to the server of its first key, so the other keys are set where nobody looks for them. It
 /// shares its connections between clients, so it cannot track keys for one, even if it passes INFO and TIME on.
 pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     let is_cluster = exam.cluster_size > 0 || exam.hidden_masters.is_some();

@@ -7,7 +7,7 @@ use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use crate::probe::code;
 
-/// What helps against an error that contains one of the words. The first line that fits counts.
+/// The cure for a connection error that contains one of the words. The first matching entry counts.
 const CURES: [(&[&str], &str); 15] = [
     (
         &["sentinel_password"],
@@ -46,25 +46,40 @@ pub fn unreachable(node: usize, error: &str) -> Finding {
 }
 
 pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
-    let mut found = Vec::new();
-    let user = exam.acl_user();
-    if exam.refused.iter().any(|(_, message)| is_permission(message) && is_about_keys(message)) {
-        let prefix = String::from_utf8_lossy(&options.key_prefix);
-        found.push(if prefix.is_empty() {
-            let message = "permits only certain key names, so that the other permissions could not be checked";
-            Finding::new(Severity::Warning, "key-permission", vec![node], message)
-                .cure("--prefix TEXT, with a prefix that the user may access: ACL GETUSER on the node shows them")
-        } else {
-            let message = format!("does not permit keys that begin with {prefix}");
-            Finding::new(Severity::Error, "key-permission", vec![node], message).cure(allow_keys(user, options))
-        });
+    let mut found = Vec::from_iter(check_key_permissions(node, exam, options));
+    found.extend(check_command_permissions(node, exam, options));
+    found.extend(check_info(node, exam));
+    found.extend(check_tracking(node, exam));
+    found
+}
+
+fn check_key_permissions(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
+    if !exam.refused.iter().any(|(_, message)| is_permission(message) && is_about_keys(message)) {
+        return None;
     }
+
+    if options.key_prefix.is_empty() {
+        let message = "permits only certain key names, so that the other permissions could not be checked";
+        let cure = "--prefix TEXT, with a prefix that the user may access: ACL GETUSER on the node shows them";
+        return Some(Finding::new(Severity::Warning, "key-permission", vec![node], message).cure(cure));
+    }
+
+    let message = format!("does not permit keys that begin with {}", String::from_utf8_lossy(&options.key_prefix));
+    let cure = allow_keys(exam.acl_user(), options);
+    Some(Finding::new(Severity::Error, "key-permission", vec![node], message).cure(cure))
+}
+
+/// Returns one finding for each severity, whose cure permits all refused commands of that severity.
+fn check_command_permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
+    let user = exam.acl_user();
     let severity_of = |permission| match permission {
         "set" | "eval +get +del" => Severity::Error,
         "client|info" | "client|kill" => Severity::Warning,
         "time" if options.restart_guard == RestartGuard::Strict => Severity::Error,
         _ => Severity::Note,
     };
+
+    let mut found = Vec::new();
     for (severity, need) in [
         (Severity::Error, "locks need"),
         (Severity::Warning, "the removal of abandoned connections needs"),
@@ -79,34 +94,40 @@ pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> 
                 commands.push(command);
             }
         }
+
         if !commands.is_empty() {
             let message = format!("does not permit {user} all commands that {need} (NOPERM)");
             let cure = format!("ACL SETUSER {user} +{}", commands.join(" +"));
             found.push(Finding::new(severity, "permission", vec![node], message).cure(cure));
         }
     }
+    found
+}
+
+fn check_info(node: usize, exam: &Exam) -> Option<Finding> {
     if exam.info.is_empty() {
         let message = "does not permit INFO: restarts, replicas, lost data and servers listed twice cannot be detected";
-        found.push(
-            Finding::new(Severity::Warning, "hidden-info", vec![node], message)
-                .cure(format!("ACL SETUSER {user} +info")),
-        );
+        let cure = format!("ACL SETUSER {} +info", exam.acl_user());
+        return Some(Finding::new(Severity::Warning, "hidden-info", vec![node], message).cure(cure));
     }
-    if !exam.info.is_empty() && exam.field("run_id").is_empty() {
+
+    if exam.field("run_id").is_empty() {
         let message = "has no run_id in INFO: its restarts cannot be detected";
-        found.push(
-            Finding::new(Severity::Warning, "no-run-id", vec![node], message)
-                .cure("connect to the server itself if a proxy hides it; or use one that has it"),
-        );
+        let cure = "connect to the server itself if a proxy hides it; or use one that has it";
+        return Some(Finding::new(Severity::Warning, "no-run-id", vec![node], message).cure(cure));
     }
-    if !exam.tracks {
-        let message = "does not notify clients when a key changes (CLIENT TRACKING): waiters have to poll";
-        found.push(
-            Finding::new(Severity::Note, "tracking", vec![node], message)
-                .cure(format!("ACL SETUSER {user} +client|tracking +client|caching; not available before Redis 6")),
-        );
+    None
+}
+
+fn check_tracking(node: usize, exam: &Exam) -> Option<Finding> {
+    if exam.tracks {
+        return None;
     }
-    found
+
+    let message = "does not notify clients when a key changes (CLIENT TRACKING): waiters have to poll";
+    let cure =
+        format!("ACL SETUSER {} +client|tracking +client|caching; not available before Redis 6", exam.acl_user());
+    Some(Finding::new(Severity::Note, "tracking", vec![node], message).cure(cure))
 }
 
 /// Whether a missing permission is that for a key, and not for a command.
@@ -129,31 +150,15 @@ pub fn refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
             || matches!(code(message), "MOVED" | "ASK" | "TRYAGAIN")
             || matches!(exam.field("role"), "slave" | "replica")
     };
+
     let mut found: Vec<Finding> = Vec::new();
     for (command, message) in exam.refused.iter().filter(|(_, message)| !is_explained(message)) {
         // Only the strict restart guard needs TIME outside a script.
         if *command == "time" && options.restart_guard != RestartGuard::Strict {
             continue;
         }
-        let cure = match code(message) {
-            "OOM" => "CONFIG SET maxmemory BYTES with more than it uses, or delete keys: redis-cli --bigkeys",
-            "MISCONF" => "free some disk space, or fix the error in its log; then check with BGSAVE that it can save",
-            "NOREPLICAS" => "start its replicas, or CONFIG SET min-replicas-to-write 0",
-            "BUSY" => "SCRIPT KILL ends the script that blocks the server",
-            "LOADING" => "wait until the server has read its data",
-            "CLUSTERDOWN" if exam.has_other_hosts => {
-                "remove it from the URL if it has left the cluster; redis-cli --cluster check HOST:PORT on another member \
-                 shows which slots are not served"
-            }
-            "CLUSTERDOWN" => {
-                "CLUSTER ADDSLOTSRANGE 0 16383 if it is alone; otherwise redis-cli --cluster fix HOST:PORT"
-            }
-            "READONLY" => "use the master's URL",
-            _ if *command == TIME_IN_SCRIPTS => {
-                "use another server if you need fencing tokens, minimum hold times or read locks"
-            }
-            _ => "permit the command in the server's configuration, or use another server",
-        };
+
+        let cure = refusal_cure(exam, command, message);
         let name = match *command {
             TIME_IN_SCRIPTS => "TIME in scripts".to_owned(),
             _ => command.split_whitespace().next().unwrap_or_default().to_uppercase(),
@@ -165,6 +170,26 @@ pub fn refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
         }
     }
     found
+}
+
+fn refusal_cure(exam: &Exam, command: &str, message: &str) -> &'static str {
+    match code(message) {
+        "OOM" => "CONFIG SET maxmemory BYTES with more than it uses, or delete keys: redis-cli --bigkeys",
+        "MISCONF" => "free some disk space, or fix the error in its log; then check with BGSAVE that it can save",
+        "NOREPLICAS" => "start its replicas, or CONFIG SET min-replicas-to-write 0",
+        "BUSY" => "SCRIPT KILL ends the script that blocks the server",
+        "LOADING" => "wait until the server has read its data",
+        "CLUSTERDOWN" if exam.has_other_hosts => {
+            "remove it from the URL if it has left the cluster; redis-cli --cluster check HOST:PORT on another member \
+             shows which slots are not served"
+        }
+        "CLUSTERDOWN" => "CLUSTER ADDSLOTSRANGE 0 16383 if it is alone; otherwise redis-cli --cluster fix HOST:PORT",
+        "READONLY" => "use the master's URL",
+        _ if command == TIME_IN_SCRIPTS => {
+            "use another server if you need fencing tokens, minimum hold times or read locks"
+        }
+        _ => "permit the command in the server's configuration, or use another server",
+    }
 }
 
 #[cfg(test)]

@@ -17,16 +17,20 @@ pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
     if !matches!(exam.field("role"), "master" | "") {
         return Vec::new();
     }
-    // This field exists only if the master stops taking writes without its replicas.
+
+    // This field exists only with min-replicas-to-write, which makes a master refuse writes without its replicas.
     let stops_alone = exam.info.contains_key("min_slaves_good_slaves");
-    let mut found: Vec<Finding> = match &exam.confirmations {
-        Some(confirmations) => confirmed(node, exam, confirmations),
-        None => unconfirmed(node, exam, stops_alone),
+    let mut found = Vec::new();
+    match &exam.confirmations {
+        Some(confirmations) => found.extend(confirmed(node, exam, confirmations)),
+        None => found.extend(unconfirmed(node, exam, stops_alone)),
     }
-    .into_iter()
-    .chain(single_replica(node, exam))
-    .collect();
-    if let Some(lag_s) = exam.replica_lag_s.filter(|&lag_s| stops_alone && lag_s > REPLICA_LAG_MAX_S) {
+    found.extend(single_replica(node, exam));
+
+    if stops_alone
+        && let Some(lag_s) = exam.replica_lag_s
+        && lag_s > REPLICA_LAG_MAX_S
+    {
         let message = format!(
             "would still grant locks for up to {lag_s} s after a failover, but clients assume at most {REPLICA_LAG_MAX_S} s"
         );
@@ -43,7 +47,7 @@ pub fn connected(exam: &Exam) -> u64 {
     exam.field("connected_slaves").parse().unwrap_or(0)
 }
 
-/// Adds to the cures that change a user that the node's replicas need the same change.
+/// Adds "also on every replica" to each cure with `ACL SETUSER`, because users are not replicated.
 pub fn extend_acl_cures(exam: &Exam, found: &mut [Finding]) {
     for cure in found.iter_mut().filter_map(|finding| finding.cure.as_mut()) {
         if cure.starts_with("ACL SETUSER") && (connected(exam) > 0 || exam.min_replicas > 0) {
@@ -54,17 +58,23 @@ pub fn extend_acl_cures(exam: &Exam, found: &mut [Finding]) {
 
 /// No setting makes a master with one replica both safe and available.
 fn single_replica(node: usize, exam: &Exam) -> Option<Finding> {
+    if connected(exam) != 1 {
+        return None;
+    }
+
     let message = "has only one replica, so you have to choose. With min_replicas, nobody can lock or extend while either \
                    server is away, which can take minutes in every maintenance. Without it, a failover can give a lock a \
                    second holder";
-    (connected(exam) == 1).then(|| {
-        Finding::new(Severity::Note, "one-replica", vec![node], message)
-            .cure(format!("add a second replica, and use REDLOCK_MIN_REPLICAS=1. Note that {STOPS_WRITES}"))
-    })
+    let cure = format!("add a second replica, and use REDLOCK_MIN_REPLICAS=1. Note that {STOPS_WRITES}");
+    Some(Finding::new(Severity::Note, "one-replica", vec![node], message).cure(cure))
 }
 
-/// This client does not wait for replicas.
+/// The finding about replicas for a client without `min_replicas`.
 fn unconfirmed(node: usize, exam: &Exam, stops_alone: bool) -> Option<Finding> {
+    if connected(exam) == 0 {
+        return None;
+    }
+
     let message =
         "has replicas: after a failover to one of them, locks that were not replicated yet can be granted twice";
     let (severity, cure) = if stops_alone {
@@ -78,13 +88,14 @@ fn unconfirmed(node: usize, exam: &Exam, stops_alone: bool) -> Option<Finding> {
             ),
         )
     };
-    (connected(exam) > 0).then(|| Finding::new(severity, "has-replicas", vec![node], message).cure(cure))
+    Some(Finding::new(severity, "has-replicas", vec![node], message).cure(cure))
 }
 
-/// This client has `min_replicas`, and the node has answered `WAIT` like this.
+/// The finding about replicas for a client with `min_replicas`. `confirmations` is the node's answer to `WAIT`.
 fn confirmed(node: usize, exam: &Exam, confirmations: &Result<u64, String>) -> Option<Finding> {
     let needed = exam.min_replicas;
     let error = |message: String| Finding::new(Severity::Error, "min-replicas", vec![node], message);
+
     match confirmations {
         Err(message) if is_permission(message) => {
             let user = exam.acl_user();
