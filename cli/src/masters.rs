@@ -23,7 +23,7 @@ pub struct Master {
     /// Its host and port, or its id if the cluster does not know them.
     pub address: String,
     pub contact: Option<MasterContact>,
-    /// Empty if it has not answered.
+    /// Empty if the master has not answered.
     pub replicas: Vec<MasterContact>,
     pub share: Share,
     id: String,
@@ -67,8 +67,14 @@ pub fn are_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
 pub fn redirects(probe: &mut Probe, prefix: &[u8]) -> Option<bool> {
     let keys: Vec<_> = (0..SAMPLES).map(|number| [prefix, format!("redlock:{number}").as_bytes()].concat()).collect();
     let answers = probe.ask_all::<i64, 2>(&Vec::from_iter(keys.iter().map(|key| [b"PTTL", &key[..]]))).ok()?;
-    let is_moved = answers.iter().any(|answer| answer.as_ref().is_err_and(|error| code(error) == "MOVED"));
-    (is_moved || answers.iter().all(Result::is_ok)).then_some(is_moved)
+
+    if answers.iter().any(|answer| answer.as_ref().is_err_and(|error| code(error) == "MOVED")) {
+        Some(true)
+    } else if answers.iter().all(Result::is_ok) {
+        Some(false)
+    } else {
+        None
+    }
 }
 
 /// Whether the user may not call `CLUSTER NODES`.
@@ -88,13 +94,22 @@ pub fn discover<C: AsMut<Probe> + Send>(
     mut known: Vec<(MasterContact, Option<C>)>,
     wrap: impl Fn(Probe) -> C + Sync,
 ) -> Vec<(Master, Answer<C>)> {
-    let visit = |(server, connection): (MasterContact, Option<C>)| {
-        let open = || Probe::open(&server.contact, client.timeouts()).map(&wrap);
-        let connection = connection.map_or_else(open, Ok);
-        let answer = connection.and_then(|mut connection| Ok((ask(client, connection.as_mut())?, connection)));
+    let query = |server: &MasterContact, connection: Option<C>| -> Answer<(Report, C)> {
+        let mut connection = match connection {
+            Some(connection) => connection,
+            None => wrap(Probe::open(&server.contact, client.timeouts())?),
+        };
+        let report = ask(client, connection.as_mut())?;
+        Ok((report, connection))
+    };
+    let visit = |(server, connection)| {
+        let answer = query(&server, connection);
         (server, answer)
     };
-    let (mut answered, mut failed, mut missing) = (Vec::new(), BTreeMap::new(), Vec::new());
+
+    let mut answered = Vec::new();
+    let mut failed = BTreeMap::new();
+    let mut missing = Vec::new();
     // Several masters may announce the same name and port, such as those of a load balancer, so only ids tell them apart.
     let mut sought_ids = BTreeSet::new();
     for _ in 0..=STEPS_MAX {
@@ -102,37 +117,58 @@ pub fn discover<C: AsMut<Probe> + Send>(
         if known.is_empty() {
             break;
         }
-        for (server, answer) in nodes::in_parallel(known, visit) {
+
+        for (server, answer) in nodes::in_parallel(known.drain(..), visit) {
             match answer {
                 Ok((report, connection)) => answered.push((server, report, connection)),
-                Err(error) => drop(failed.insert(server.address.clone(), (server, error))),
+                Err(error) => {
+                    failed.insert(server.address.clone(), (server, error));
+                }
             }
         }
+
         missing = missing_masters(&Vec::from_iter(answered.iter().map(|(_, report, _)| report)));
-        let new = missing.iter().filter(|master| master.contact.is_some() && sought_ids.insert(master.id.clone()));
-        known = new.filter_map(|master| Some((master.contact.clone()?, None))).collect();
+        for master in &missing {
+            let Some(contact) = &master.contact else { continue };
+            let is_new = sought_ids.insert(master.id.clone());
+            if is_new {
+                known.push((contact.clone(), None));
+            }
+        }
     }
 
+    list_masters(answered, failed, missing)
+}
+
+/// Builds the result of [`discover`]. `failed` has the error at each address, and `missing` the masters that have not answered.
+fn list_masters<C>(
+    answered: Vec<(MasterContact, Report, C)>,
+    mut failed: BTreeMap<String, (MasterContact, String)>,
+    missing: Vec<ListedMaster>,
+) -> Vec<(Master, Answer<C>)> {
     let mut masters: Vec<(Master, Answer<C>)> = Vec::new();
     for (server, Report { view, share }, connection) in answered {
         if share == Share::default() {
             failed.insert(server.address.clone(), (server, "has no slots".to_owned()));
         } else if masters.iter().all(|(master, _)| master.id != view.own_id) {
-            // Otherwise the server is known under two addresses.
+            // A server that is known under two addresses is listed only once.
             let master = Master { replicas: view.replicas, share, ..Master::at(Some(server), view.own_id) };
             masters.push((master, Ok(connection)));
         }
     }
+
     for ListedMaster { id, contact, slots, .. } in missing {
         let master = Master { share: Share { slots, ..Share::default() }, ..Master::at(contact, id) };
         let error = failed.get(&master.address).map_or("the cluster does not know where it is", |(_, error)| error);
         masters.push((master, Err(error.to_owned())));
     }
+
     if masters.is_empty() {
         // Nobody has said who the masters are, so any of these servers may be one.
         let unheard = |(server, error)| (Master::at(Some(server), String::new()), Err(error));
         masters.extend(failed.into_values().map(unheard));
     }
+
     masters.sort_by_cached_key(|(master, _)| (master.address.len(), master.address.clone()));
     masters
 }
@@ -143,16 +179,23 @@ fn missing_masters(reports: &[&Report]) -> Vec<ListedMaster> {
     for &slot in reports.iter().flat_map(|report| &report.share.slots) {
         is_claimed[usize::from(slot)] = true;
     }
+
     let mut seen: BTreeSet<&str> = reports.iter().map(|report| report.view.own_id.as_str()).collect();
-    let listed = reports.iter().flat_map(|report| &report.view.masters);
-    let needed = listed.filter(|master| master.slots.iter().any(|&slot| !is_claimed[usize::from(slot)]));
-    needed.filter(|master| seen.insert(&master.id)).cloned().collect()
+    let mut missing = Vec::new();
+    for master in reports.iter().flat_map(|report| &report.view.masters) {
+        let is_needed = master.slots.iter().any(|&slot| !is_claimed[usize::from(slot)]);
+        if is_needed && seen.insert(&master.id) {
+            missing.push(master.clone());
+        }
+    }
+    missing
 }
 
-/// Asks a member of the client's cluster what it knows now.
+/// Asks a member of the client's cluster for `CLUSTER NODES`.
 pub fn ask(client: &Client, probe: &mut Probe) -> Answer<Report> {
     let answer: String = probe.ask(&["CLUSTER", "NODES"])?;
     let view = client.cluster_view(&answer).map_err(|error| error.message.clone())?;
+
     let own = view.masters.iter().find(|master| master.id == view.own_id);
     let slots = own.map(|master| master.slots.clone()).unwrap_or_default();
     Ok(Report { share: Share { slots, moving: view.open_slots.iter().cloned().collect() }, view })
@@ -187,14 +230,20 @@ impl Share {
 
 /// Returns a slot that is on its way to a master which is not among `masters`, because it has no slots yet.
 pub fn slot_out_of_sight(masters: &[Master]) -> Option<HashSlot> {
-    let mut leaving =
-        masters.iter().flat_map(|master| master.share.moving.iter().filter(|&(&slot, _)| master.share.owns(slot)));
-    leaving.find(|(_, id)| masters.iter().all(|master| master.id != **id)).map(|(&slot, _)| slot)
+    for Master { share, .. } in masters {
+        for (&slot, importer_id) in &share.moving {
+            if share.owns(slot) && masters.iter().all(|master| master.id != *importer_id) {
+                return Some(slot);
+            }
+        }
+    }
+    None
 }
 
 /// The answer of the cluster as a node: the answers of all masters, or else the errors with their masters' addresses.
 pub fn all_answers<'a, T>(answers: impl IntoIterator<Item = (&'a str, &'a Answer<T>)>) -> Answer<Vec<&'a T>> {
-    let (mut values, mut errors) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut errors = Vec::new();
     for (address, answer) in answers {
         match answer {
             Ok(value) => values.push(value),

@@ -20,12 +20,13 @@ pub struct Server {
 
 /// Returns the server of each node, or why a lock could not use that node now.
 pub fn servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
-    // Any name will do, because a refusal is an answer too.
+    // The inspection makes the library connect. Any name will do, because a refusal is an answer too.
     let outcomes: Vec<Outcome> = match client.inspect(b"redlock") {
         Ok(seen) => seen.nodes.into_iter().map(|node| node.outcome).collect(),
         Err(error) if error.nodes.is_empty() => return Err(error),
         Err(error) => error.nodes.iter().map(|node| node.outcome.clone()).collect(),
     };
+
     let nodes = outcomes.into_iter().zip(client.contacts()?).zip(client.stats()?.nodes);
     let servers = nodes.map(|((outcome, contacts), stats)| match (outcome, contacts.server) {
         (Outcome::Failed(fault), _) if stats.is_up == 0 => Err(fault.text.into()),
@@ -43,6 +44,7 @@ pub fn await_quorum(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
     if found.iter().flatten().count() > found.len() / 2 || is_spread(client)? {
         return Ok(found);
     }
+
     match client.wait_ready(i64::try_from(client.timeouts().dial_ms).unwrap_or(i64::MAX), None) {
         Err(error) if !is_spread(client)? => Err(error),
         _ => servers(client),
@@ -56,15 +58,27 @@ pub fn is_spread(client: &Client) -> Result<bool, Error> {
 
 /// Does the work for all nodes at the same time, or in turn if the system allows no more threads.
 pub fn in_parallel<T: Send, R: Send>(nodes: impl IntoIterator<Item = T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-    // A thread that cannot be started must not take its input with it.
+    // A failed spawn drops its closure, so the inputs stay outside of the closures.
     let inputs: Vec<_> = nodes.into_iter().map(|node| Mutex::new(Some(node))).collect();
-    let run = |input: &Mutex<Option<T>>| input.lock().ok()?.take().map(&work);
+    let run = |input: &Mutex<Option<T>>| {
+        let node = input.lock().ok()?.take()?;
+        Some(work(node))
+    };
+
     thread::scope(|scope| {
-        let threads: Vec<_> = inputs.iter().map(|input| Builder::new().spawn_scoped(scope, || run(input))).collect();
-        let results = threads.into_iter().zip(&inputs).filter_map(|(thread, input)| match thread {
-            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(_) => run(input),
-        });
-        results.collect()
+        let mut threads = Vec::new();
+        for input in &inputs {
+            threads.push(Builder::new().spawn_scoped(scope, || run(input)));
+        }
+
+        let mut results = Vec::new();
+        for (thread, input) in threads.into_iter().zip(&inputs) {
+            let result = match thread {
+                Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+                Err(_) => run(input),
+            };
+            results.extend(result);
+        }
+        results
     })
 }
