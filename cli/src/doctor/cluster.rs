@@ -13,8 +13,8 @@ use serde_json::json;
 use super::clients::Clients;
 use super::exam::{Exam, examine, summary};
 use super::finding::{Finding, Severity, print_all};
-use super::findings::{clocks, of_master, of_replica, speed};
-use super::refusals::unreachable;
+use super::findings::{check_clocks, check_master, check_replica, check_round_trip};
+use super::refusals::describe_unreachable;
 use super::replicas::extend_acl_cures;
 use super::trial::Trial;
 use crate::args::Connection;
@@ -31,7 +31,7 @@ pub struct Cluster {
     /// One for each member.
     exams: Vec<Answer<Exam>>,
     /// How many slots have no master.
-    orphans: usize,
+    unserved_slots: usize,
 }
 
 struct Member {
@@ -76,20 +76,20 @@ impl Cluster {
 
         let served: BTreeSet<_> = masters.iter().flat_map(|master| &master.share.slots).collect();
         // If no master has answered, nothing is known about the slots.
-        let orphans = if served.is_empty() { 0 } else { usize::from(HASH_SLOTS) - served.len() };
-        Ok(Cluster { members, exams, orphans })
+        let unserved_slots = if served.is_empty() { 0 } else { usize::from(HASH_SLOTS) - served.len() };
+        Ok(Cluster { members, exams, unserved_slots })
     }
 
     /// Returns all findings, most severe first.
-    pub fn findings(&self, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
+    pub fn check_all(&self, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
         let mut found = Vec::new();
-        for (at, _) in self.with_master(None) {
-            found.extend(self.of_master(at, ttl, options, timeouts));
+        for (at, _) in self.members_with_master(None) {
+            found.extend(self.check_master(at, ttl, options, timeouts));
         }
         for (at, _) in self.members.iter().enumerate().filter(|(_, member)| member.master.is_some()) {
-            found.extend(self.of_replica(at, options));
+            found.extend(self.check_replica(at, options));
         }
-        found.extend(clocks(&self.exams, options));
+        found.extend(check_clocks(&self.exams, options));
 
         // A replica grants no locks, so the guarantee holds until it takes over.
         for finding in &mut found {
@@ -98,25 +98,27 @@ impl Cluster {
             }
         }
 
-        if self.orphans > 0 {
-            let message =
-                format!("no master has {} of the {HASH_SLOTS} slots: their names cannot be locked", self.orphans);
+        if self.unserved_slots > 0 {
+            let message = format!(
+                "no master has {} of the {HASH_SLOTS} slots: their names cannot be locked",
+                self.unserved_slots
+            );
             found.push(
-                Finding::new(Severity::Error, "slots", vec![], message).cure("redis-cli --cluster fix HOST:PORT"),
+                Finding::new(Severity::Error, "slots", vec![], message).with_cure("redis-cli --cluster fix HOST:PORT"),
             );
         }
 
-        let mut found = together(found);
+        let mut found = merge_findings(found);
         found.sort_by_key(|finding| Reverse(finding.severity));
         found
     }
 
-    fn of_master(&self, at: usize, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
+    fn check_master(&self, at: usize, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
         let exam = match &self.exams[at] {
             Ok(exam) => exam,
-            Err(error) => return vec![unreachable(at, error)],
+            Err(error) => return vec![describe_unreachable(at, error)],
         };
-        let mut found = of_master(at, exam, ttl, options);
+        let mut found = check_master(at, exam, ttl, options);
 
         // All CLUSTERDOWN errors have one cause, which is usually another master.
         let is_cluster_down = |finding: &Finding| finding.message.contains("CLUSTERDOWN");
@@ -125,15 +127,15 @@ impl Cluster {
             let message = "refuses all locks, because the cluster is down (CLUSTERDOWN)";
             let cure = "start the master that has failed, or let its replica take over; redis-cli --cluster check HOST:PORT \
                         shows which slots are not served";
-            found.push(Finding::new(Severity::Error, "refusal", vec![at], message).cure(cure));
+            found.push(Finding::new(Severity::Error, "refusal", vec![at], message).with_cure(cure));
         }
 
         // Each master is needed for its names, so it gets the longer timeout. The advice for the slowest master suits all.
-        let masters = self.with_master(None).filter_map(|(at, _)| self.exams[at].as_ref().ok());
+        let masters = self.members_with_master(None).filter_map(|(at, _)| self.exams[at].as_ref().ok());
         let slowest = masters.max_by_key(|exam| exam.round_trip).unwrap_or(exam);
-        let own = speed(at, exam, ttl, timeouts.query_ms());
+        let own = check_round_trip(at, exam, ttl, timeouts.query_ms());
         let is_own = |finding: &Finding| own.iter().any(|other| other.check == finding.check);
-        found.extend(speed(at, slowest, ttl, timeouts.query_ms()).into_iter().filter(is_own));
+        found.extend(check_round_trip(at, slowest, ttl, timeouts.query_ms()).into_iter().filter(is_own));
 
         found.extend(self.check_membership(at, exam));
         found
@@ -147,7 +149,7 @@ impl Cluster {
             let message =
                 format!("does not permit {user} the command ASKING: locks fail while their slot moves (NOPERM)");
             let mut finding = [Finding::new(Severity::Warning, "permission", vec![at], message)
-                .cure(format!("ACL SETUSER {user} +asking"))];
+                .with_cure(format!("ACL SETUSER {user} +asking"))];
             extend_acl_cures(exam, &mut finding);
             found.extend(finding);
         }
@@ -156,37 +158,37 @@ impl Cluster {
             let message =
                 "has a half-moved slot (MIGRATING or IMPORTING): its locks can fail until the move is finished";
             let cure = "wait if a resharding is in progress; otherwise follow \"Finishing an interrupted move\" in docs/cluster.md";
-            found.push(Finding::new(Severity::Warning, "moving-slot", vec![at], message).cure(cure));
+            found.push(Finding::new(Severity::Warning, "moving-slot", vec![at], message).with_cure(cure));
         }
 
-        if self.with_master(Some(at)).next().is_none() {
+        if self.members_with_master(Some(at)).next().is_none() {
             let message = "has no replica: nobody can lock its names while it is down, and by default the cluster then \
                            refuses all other names too";
             let cure = "add replicas with redis-cli --cluster add-node; with cluster-require-full-coverage no, the other \
                         masters keep working";
-            found.push(Finding::new(Severity::Note, "no-replica", vec![at], message).cure(cure));
+            found.push(Finding::new(Severity::Note, "no-replica", vec![at], message).with_cure(cure));
         }
         found
     }
 
-    fn of_replica(&self, at: usize, options: &Options) -> Vec<Finding> {
+    fn check_replica(&self, at: usize, options: &Options) -> Vec<Finding> {
         let exam = match &self.exams[at] {
             Ok(exam) => exam,
-            Err(error) => return vec![unreachable(at, error)],
+            Err(error) => return vec![describe_unreachable(at, error)],
         };
 
-        let mut found = of_replica(at, exam, options);
-        if exam.field("master_link_status") == "down" {
+        let mut found = check_replica(at, exam, options);
+        if exam.info_field("master_link_status") == "down" {
             let message = "is not connected to its master, so it lacks the latest locks";
             let cure =
                 "wait if it is still copying the data; otherwise see its log, and check masteruser and masterauth";
-            found.push(Finding::new(Severity::Warning, "replica-link", vec![at], message).cure(cure));
+            found.push(Finding::new(Severity::Warning, "replica-link", vec![at], message).with_cure(cure));
         }
         found
     }
 
     /// The replicas of a master with their indexes, or the masters for `None`.
-    fn with_master(&self, master: Option<usize>) -> impl Iterator<Item = (usize, &Member)> {
+    fn members_with_master(&self, master: Option<usize>) -> impl Iterator<Item = (usize, &Member)> {
         self.members.iter().enumerate().filter(move |(_, member)| member.master == master)
     }
 
@@ -203,11 +205,11 @@ impl Cluster {
                 writeln!(out, "{indent}{}: {}", member.name(), summary(exam))?;
             }
         }
-        print_all(&mut out, found, connection.quiet, |finding| self.subject(&finding.nodes))
+        print_all(&mut out, found, connection.quiet, |finding| self.name_subject(&finding.nodes))
     }
 
     /// Says whom a finding concerns: `each master: `, or `master 10.0.0.1:6379: `.
-    fn subject(&self, concerned: &[usize]) -> String {
+    fn name_subject(&self, concerned: &[usize]) -> String {
         let mut words = Vec::new();
         for (is_replica, all) in [(false, "each master"), (true, "each replica")] {
             let is_of_kind = |at: &usize| self.members[*at].master.is_some() == is_replica;
@@ -223,7 +225,7 @@ impl Cluster {
 
     /// The cluster is node 1, and is described by its slowest master.
     fn to_json(&self, url: &str, found: &[Finding]) -> serde_json::Value {
-        let exams = self.with_master(None).map(|(at, master)| (master.address.as_str(), &self.exams[at]));
+        let exams = self.members_with_master(None).map(|(at, master)| (master.address.as_str(), &self.exams[at]));
         let slowest = |exams: &Vec<&Exam>| exams.iter().max_by_key(|exam| exam.round_trip).map(|exam| exam.to_json());
         let mut node =
             masters::to_json(("url", url), &masters::all_answers(exams), |all| slowest(all).unwrap_or_default());
@@ -233,10 +235,10 @@ impl Cluster {
         };
         let master = |(at, master)| {
             let mut master = member((at, master));
-            master["replicas"] = self.with_master(Some(at)).map(member).collect();
+            master["replicas"] = self.members_with_master(Some(at)).map(member).collect();
             master
         };
-        node["masters"] = self.with_master(None).map(master).collect();
+        node["masters"] = self.members_with_master(None).map(master).collect();
 
         let finding = |finding: &Finding| {
             let mut object = finding.to_json();
@@ -255,7 +257,7 @@ impl Member {
 }
 
 /// Merges the findings that say the same about several members. The longest cure is kept.
-fn together(found: Vec<Finding>) -> Vec<Finding> {
+fn merge_findings(found: Vec<Finding>) -> Vec<Finding> {
     let mut merged: Vec<Finding> = Vec::new();
     for finding in found {
         let Some(other) = merged.iter_mut().find(|other| are_equivalent(other, &finding)) else {

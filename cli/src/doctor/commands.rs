@@ -44,7 +44,7 @@ pub fn try_commands(probe: &mut Probe, key: &str) -> Vec<(&'static str, String)>
     ];
     for (rule, words) in optional {
         if let Err(message) = probe.ask::<Value>(words)
-            && is_permission(&message)
+            && is_permission_error(&message)
         {
             refused.push((rule, message));
         }
@@ -53,7 +53,7 @@ pub fn try_commands(probe: &mut Probe, key: &str) -> Vec<(&'static str, String)>
 }
 
 /// Whether an error is about a missing permission, also inside a script.
-pub fn is_permission(message: &str) -> bool {
+pub fn is_permission_error(message: &str) -> bool {
     message.contains("NOPERM")
         || message.contains("The user executing the script can't")
         || message.contains("ACL failure")

@@ -49,7 +49,7 @@ pub struct Exam {
     /// The lock types that do not work. None is tried on a node that refuses writes.
     pub failed_trials: Vec<(Feature, Failure)>,
     /// Whether the node accepts `CLIENT TRACKING`, and so notifies waiters.
-    pub tracks: bool,
+    pub has_tracking: bool,
     /// `None` if neither CONFIG GET nor INFO is permitted.
     pub persistence: Option<Persistence>,
     /// How many masters share the keys; 0 if the server is not in cluster mode.
@@ -59,7 +59,7 @@ pub struct Exam {
     /// Set if the only node is a cluster whose masters the locks would be spread over, but the user may not ask for them.
     pub hidden_masters: Option<HiddenMasters>,
     /// The default user may do everything once it is enabled; `None` if this cannot be read.
-    pub default_user_is_able: Option<bool>,
+    pub is_default_user_unrestricted: Option<bool>,
     /// `min-replicas-max-lag`, for which a replaced master still accepts writes; `None` if this cannot be read.
     pub replica_lag_s: Option<u64>,
     /// After how many milliseconds Sentinel or the cluster takes the node for failed, with the name of that setting;
@@ -124,7 +124,7 @@ impl Persistence {
 }
 
 impl Exam {
-    pub fn server(&self) -> String {
+    pub fn server_version(&self) -> String {
         if let Some(version) = self.info.get("valkey_version") {
             format!("Valkey {version}")
         } else if let Some(version) = self.info.get("redis_version") {
@@ -141,28 +141,28 @@ impl Exam {
 
     /// `standalone`, `cluster` or `sentinel`.
     pub fn mode(&self) -> &str {
-        let of_valkey = self.field("server_mode");
-        if of_valkey.is_empty() { self.field("redis_mode") } else { of_valkey }
+        let of_valkey = self.info_field("server_mode");
+        if of_valkey.is_empty() { self.info_field("redis_mode") } else { of_valkey }
     }
 
     /// Whether the node reports cluster mode without being a member, as Envoy does. Clients leave the routing to it.
     pub fn is_cluster_proxy(&self) -> bool {
-        self.mode() == "cluster" && self.field("role").is_empty()
+        self.mode() == "cluster" && self.info_field("role").is_empty()
     }
 
-    pub fn field(&self, name: &str) -> &str {
+    pub fn info_field(&self, name: &str) -> &str {
         self.info.get(name).map_or("", String::as_str)
     }
 
     pub fn to_json(&self) -> serde_json::Value {
-        json!({ "server": self.server(), "round_trip_us": self.round_trip.as_micros() })
+        json!({ "server": self.server_version(), "round_trip_us": self.round_trip.as_micros() })
     }
 }
 
 /// Describes a server in one line.
 pub fn summary(exam: &Answer<Exam>) -> String {
     match exam {
-        Ok(exam) => format!("{}, round trip {:.2} ms", exam.server(), exam.round_trip.as_secs_f64() * 1_000.0),
+        Ok(exam) => format!("{}, round trip {:.2} ms", exam.server_version(), exam.round_trip.as_secs_f64() * 1_000.0),
         Err(error) => error.clone(),
     }
 }
@@ -202,14 +202,14 @@ pub fn examine(
     }
 
     let hello = probe.ask::<Value>(&["HELLO", "3"]);
-    let tracks = hello.is_ok() && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
+    let has_tracking = hello.is_ok() && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
     let config = read_config(&mut probe);
     let number = |name: &str| config.get(name)?.parse::<u64>().ok();
 
     let cluster_size = read_cluster_size(&mut probe);
     let is_cluster_enabled = info.get("cluster_enabled").is_some_and(|enabled| enabled == "1");
     let is_cluster = is_cluster_enabled || hello.is_ok_and(|hello| says_cluster_mode(&hello));
-    let failure_detection = match down_after_ms(sentinel, timeouts) {
+    let failure_detection = match read_down_after_ms(sentinel, timeouts) {
         Some(time_ms) => Some((DOWN_AFTER, time_ms)),
         None if is_cluster_enabled => number(NODE_TIMEOUT).map(|time_ms| (NODE_TIMEOUT, time_ms)),
         None => None,
@@ -220,12 +220,15 @@ pub fn examine(
         clock: clock.ok().flatten(),
         refused,
         failed_trials,
-        tracks,
+        has_tracking,
         persistence: Persistence::from_config(&config).or(Persistence::from_info(&info)),
         cluster_size,
         has_other_hosts: !node.members.is_empty(),
-        hidden_masters: hidden_masters(&mut probe, settings, is_cluster, cluster_size),
-        default_user_is_able: probe.ask(&["ACL", "GETUSER", "default"]).ok().map(|user| is_able(&user)),
+        hidden_masters: detect_hidden_masters(&mut probe, settings, is_cluster, cluster_size),
+        is_default_user_unrestricted: probe
+            .ask(&["ACL", "GETUSER", "default"])
+            .ok()
+            .map(|user| has_all_permissions(&user)),
         replica_lag_s: number("min-replicas-max-lag"),
         failure_detection,
         sync_delay_s: number("repl-diskless-sync-delay"),
@@ -277,7 +280,7 @@ fn says_cluster_mode(hello: &Value) -> bool {
 
 /// Finds out whether the server has fellow masters that the user may not list. A user who may access only certain keys gets
 /// no MOVED for others, so the server's mode and `cluster_size` count too.
-fn hidden_masters(
+fn detect_hidden_masters(
     probe: &mut Probe,
     settings: &Settings,
     is_cluster: bool,
@@ -297,7 +300,7 @@ fn hidden_masters(
 }
 
 /// After how many milliseconds the node's Sentinels take it for failed, if they tell.
-fn down_after_ms(sentinel: Option<&Contact>, timeouts: Timeouts) -> Option<u64> {
+fn read_down_after_ms(sentinel: Option<&Contact>, timeouts: Timeouts) -> Option<u64> {
     let sentinel = sentinel?;
     let master = sentinel.login.master.as_deref()?;
 
@@ -307,7 +310,7 @@ fn down_after_ms(sentinel: Option<&Contact>, timeouts: Timeouts) -> Option<u64> 
 }
 
 /// Whether a user has all permissions for commands and keys, according to `ACL GETUSER`.
-fn is_able(user: &Value) -> bool {
+fn has_all_permissions(user: &Value) -> bool {
     let text = |value: &Value| match value {
         Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Value::VerbatimString { text, .. } | Value::SimpleString(text) => text.clone(),

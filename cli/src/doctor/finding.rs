@@ -43,7 +43,7 @@ impl Finding {
         Finding { severity, check, nodes, message: message.into(), cure: None }
     }
 
-    pub fn cure(mut self, cure: impl Into<String>) -> Finding {
+    pub fn with_cure(mut self, cure: impl Into<String>) -> Finding {
         self.cure = Some(cure.into());
         self
     }

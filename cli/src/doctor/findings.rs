@@ -9,10 +9,10 @@ use super::clock::Clock;
 use super::exam::{Exam, HiddenMasters, Persistence, has_hash_tag};
 use super::finding::{Finding, Severity};
 use super::lock_types::check_lock_types;
-use super::outage::failover_ttl;
-use super::proxy::{USE_HASH_TAG, proxy};
-use super::refusals::{permissions, refusals, unreachable};
-use super::replicas::{connected, extend_acl_cures, replicas};
+use super::outage::check_failover_ttl;
+use super::proxy::{USE_HASH_TAG, check_proxy};
+use super::refusals::{check_permissions, check_refusals, describe_unreachable};
+use super::replicas::{check_replication, extend_acl_cures, replica_count};
 use crate::duration::Milliseconds;
 
 /// Under the strict guard, nodes whose clocks differ by more than this do not vote.
@@ -23,7 +23,7 @@ const RATE_NOISE_PPM: i64 = 2_000;
 const ROUND_TRIPS: u128 = 100;
 
 /// Returns all findings, most severe first.
-pub fn findings(
+pub fn check_all(
     exams: &[Result<Exam, String>],
     ttl: Milliseconds,
     options: &Options,
@@ -36,56 +36,56 @@ pub fn findings(
     let mut found = Vec::new();
     for (node, exam) in exams.iter().enumerate() {
         match exam {
-            Err(error) => found.push(unreachable(node, error)),
+            Err(error) => found.push(describe_unreachable(node, error)),
             // A Sentinel has no keys, so no other check applies.
-            Ok(exam) if exam.mode() == "sentinel" => found.push(sentinel(node)),
+            Ok(exam) if exam.mode() == "sentinel" => found.push(describe_sentinel_as_node(node)),
             Ok(exam) => {
-                found.extend(role(node, exam, options));
-                found.extend(of_master(node, exam, ttl, options));
-                found.extend(speed(node, exam, ttl, node_timeout_ms));
-                found.extend(proxy(node, exam, options));
+                found.extend(check_role(node, exam, options));
+                found.extend(check_master(node, exam, ttl, options));
+                found.extend(check_round_trip(node, exam, ttl, node_timeout_ms));
+                found.extend(check_proxy(node, exam, options));
             }
         }
     }
 
-    found.extend(twins(exams));
-    found.extend(clocks(exams, options));
-    found.extend(number_of_nodes(exams.len()));
+    found.extend(check_duplicates(exams));
+    found.extend(check_clocks(exams, options));
+    found.extend(check_node_count(exams.len()));
 
-    let mut found = together(found);
+    let mut found = merge_findings(found);
     found.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     found
 }
 
 /// The findings about the settings of a server that grants locks.
-pub fn of_master(node: usize, exam: &Exam, ttl: Milliseconds, options: &Options) -> Vec<Finding> {
-    let mut found = replicas(node, exam);
-    found.extend(failover_ttl(node, exam, ttl));
-    found.extend(memory(node, exam));
-    found.extend(data(node, exam, options));
-    found.extend(unguarded(node, exam, options));
-    found.extend(replay(node, exam));
-    found.extend(permissions(node, exam, options));
-    found.extend(refusals(node, exam, options));
+pub fn check_master(node: usize, exam: &Exam, ttl: Milliseconds, options: &Options) -> Vec<Finding> {
+    let mut found = check_replication(node, exam);
+    found.extend(check_failover_ttl(node, exam, ttl));
+    found.extend(check_eviction(node, exam));
+    found.extend(check_persistence(node, exam, options));
+    found.extend(check_restart_guard(node, exam, options));
+    found.extend(check_default_user(node, exam));
+    found.extend(check_permissions(node, exam, options));
+    found.extend(check_refusals(node, exam, options));
     found.extend(check_lock_types(node, exam, options));
-    found.extend(io_threads(node, exam).or_else(|| version(node, exam)));
+    found.extend(check_io_threads(node, exam).or_else(|| check_version(node, exam)));
 
     extend_acl_cures(exam, &mut found);
     found
 }
 
 /// The findings about the settings that a replica would keep as a master.
-pub fn of_replica(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
-    let mut found = Vec::from_iter(memory(node, exam));
-    found.extend(data(node, exam, options));
-    found.extend(replay(node, exam));
-    found.extend(permissions(node, exam, options));
-    found.extend(io_threads(node, exam).or_else(|| version(node, exam)));
+pub fn check_replica(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
+    let mut found = Vec::from_iter(check_eviction(node, exam));
+    found.extend(check_persistence(node, exam, options));
+    found.extend(check_default_user(node, exam));
+    found.extend(check_permissions(node, exam, options));
+    found.extend(check_io_threads(node, exam).or_else(|| check_version(node, exam)));
     found
 }
 
 /// Merges equal findings of several nodes.
-fn together(found: Vec<Finding>) -> Vec<Finding> {
+fn merge_findings(found: Vec<Finding>) -> Vec<Finding> {
     let mut merged: Vec<Finding> = Vec::new();
     for finding in found {
         let same = merged.iter_mut().find(|other| {
@@ -99,12 +99,12 @@ fn together(found: Vec<Finding>) -> Vec<Finding> {
     merged
 }
 
-fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
+fn check_role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     let mut found = Vec::new();
-    let role = exam.field("role");
+    let role = exam.info_field("role");
     if role == "slave" || role == "replica" {
-        let message = format!("is a replica of {}:{}", exam.field("master_host"), exam.field("master_port"));
-        found.push(Finding::new(Severity::Error, "replica", vec![node], message).cure(
+        let message = format!("is a replica of {}:{}", exam.info_field("master_host"), exam.info_field("master_port"));
+        found.push(Finding::new(Severity::Error, "replica", vec![node], message).with_cure(
             "use the address of its master, such as the primary endpoint of a hosted service. Only if this server is \
                  meant to be an independent node: REPLICAOF NO ONE, CONFIG REWRITE",
         ));
@@ -112,8 +112,9 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     if role == "active-replica" {
         let message = "is an active replica: it shares its keys with its peers, so it is not independent of them";
         found.push(
-            Finding::new(Severity::Error, "replica", vec![node], message)
-                .cure("active-replica no in its configuration file, then restart it; or use an independent master"),
+            Finding::new(Severity::Error, "replica", vec![node], message).with_cure(
+                "active-replica no in its configuration file, then restart it; or use an independent master",
+            ),
         );
     }
 
@@ -126,43 +127,46 @@ fn role(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
         };
         let message = format!("does not permit {user} the command CLUSTER NODES, which finds {masters} (NOPERM)");
         let cure = format!("ACL SETUSER {user} +cluster|nodes +asking; also on every other member of the cluster");
-        found.push(Finding::new(severity, "permission", vec![node], message).cure(cure));
+        found.push(Finding::new(severity, "permission", vec![node], message).with_cure(cure));
     } else if exam.cluster_size > 1 && !exam.is_cluster_proxy() && !has_hash_tag(options) {
         let message = format!("is one of {} masters of a cluster, which keep different locks", exam.cluster_size);
-        found.push(Finding::new(Severity::Error, "cluster", vec![node], message).cure(USE_HASH_TAG));
+        found.push(Finding::new(Severity::Error, "cluster", vec![node], message).with_cure(USE_HASH_TAG));
     }
     found
 }
 
-fn sentinel(node: usize) -> Finding {
+fn describe_sentinel_as_node(node: usize) -> Finding {
     Finding::new(Severity::Error, "sentinel", vec![node], "is a Sentinel: it holds no keys")
-        .cure("redis+sentinel://HOST:PORT/NAME as URL; redis-cli -p PORT SENTINEL MASTERS shows the names")
+        .with_cure("redis+sentinel://HOST:PORT/NAME as URL; redis-cli -p PORT SENTINEL MASTERS shows the names")
 }
 
 /// Some versions replay the transactions of their append-only file as the default user, and drop what that user may not
 /// do. A lock that replaces an expired key is in one transaction with the deletion of that key.
-fn replay(node: usize, exam: &Exam) -> Option<Finding> {
+fn check_default_user(node: usize, exam: &Exam) -> Option<Finding> {
     let appends = matches!(exam.persistence, Some(Persistence::Nearly | Persistence::AtLeastNearly | Persistence::All));
-    let version = |name| {
-        let mut parts = exam.field(name).split('.').map_while(|part| part.parse::<u32>().ok());
+    let parse_version = |name| {
+        let mut parts = exam.info_field(name).split('.').map_while(|part| part.parse::<u32>().ok());
         Some((parts.next()?, parts.next()?, parts.next().unwrap_or(0)))
     };
-    let is_concerned = match (version("valkey_version"), version("redis_version")) {
+    let is_concerned = match (parse_version("valkey_version"), parse_version("redis_version")) {
         (Some(valkey), _) => valkey < (9, 1, 2),
         (None, Some(redis)) => ((7, 0, 0)..(8, 5, 0)).contains(&redis),
         (None, None) => false,
     };
-    if !appends || !is_concerned || exam.default_user_is_able != Some(false) {
+    if !appends || !is_concerned || exam.is_default_user_unrestricted != Some(false) {
         return None;
     }
 
     let message = "may lose locks when it restarts, because its default user lacks permissions";
-    Some(Finding::new(Severity::Error, "default-user", vec![node], message).cure("ACL SETUSER default off ~* &* +@all"))
+    Some(
+        Finding::new(Severity::Error, "default-user", vec![node], message)
+            .with_cure("ACL SETUSER default off ~* &* +@all"),
+    )
 }
 
-fn memory(node: usize, exam: &Exam) -> Option<Finding> {
-    let policy = exam.field("maxmemory_policy");
-    let has_limit = exam.field("maxmemory").parse::<u64>().unwrap_or(0) > 0;
+fn check_eviction(node: usize, exam: &Exam) -> Option<Finding> {
+    let policy = exam.info_field("maxmemory_policy");
+    let has_limit = exam.info_field("maxmemory").parse::<u64>().unwrap_or(0) > 0;
     if policy.is_empty() || policy == "noeviction" {
         return None;
     }
@@ -175,12 +179,12 @@ fn memory(node: usize, exam: &Exam) -> Option<Finding> {
     };
     Some(
         Finding::new(severity, "eviction", vec![node], message)
-            .cure(format!("CONFIG SET maxmemory-policy noeviction, CONFIG REWRITE{}", on_replicas_too(exam))),
+            .with_cure(format!("CONFIG SET maxmemory-policy noeviction, CONFIG REWRITE{}", replica_reminder(exam))),
     )
 }
 
 /// A node that restarts without its data grants its locks again, unless a guard ignores its votes.
-fn data(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
+fn check_persistence(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     let persistence = exam.persistence?;
     let loss = match persistence {
         Persistence::None => "keeps no data on disk",
@@ -208,7 +212,7 @@ fn data(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     };
 
     let message = format!("{loss}; {consequence}");
-    Some(Finding::new(severity, "persistence", vec![node], message).cure(persistence_cure(exam, persistence)))
+    Some(Finding::new(severity, "persistence", vec![node], message).with_cure(persistence_cure(exam, persistence)))
 }
 
 fn persistence_cure(exam: &Exam, persistence: Persistence) -> String {
@@ -221,11 +225,11 @@ fn persistence_cure(exam: &Exam, persistence: Persistence) -> String {
     };
 
     // After a failover, the strict guard would make every new client wait for --max-ttl.
-    if connected(exam) > 0 {
+    if replica_count(exam) > 0 {
         format!(
             "let a replica take over instead of restarting a failed master, as hosted services usually do; or {commands}, \
              CONFIG REWRITE{}",
-            on_replicas_too(exam)
+            replica_reminder(exam)
         )
     } else {
         format!("--restart-guard strict --max-ttl TIME in every client; or {commands}, CONFIG REWRITE")
@@ -233,14 +237,14 @@ fn persistence_cure(exam: &Exam, persistence: Persistence) -> String {
 }
 
 /// Turning the restart guard off is safe only if the node never loses a write.
-fn unguarded(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
+fn check_restart_guard(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     if options.restart_guard != RestartGuard::Off {
         return None;
     }
 
-    let event = if connected(exam) > 0 {
+    let event = if replica_count(exam) > 0 {
         "a failover"
-    } else if exam.persistence != Some(Persistence::All) || io_threads(node, exam).is_some() {
+    } else if exam.persistence != Some(Persistence::All) || check_io_threads(node, exam).is_some() {
         "a crash"
     } else {
         return None;
@@ -249,17 +253,17 @@ fn unguarded(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     let message =
         format!("may lose locks in {event}, and the restart guard is off: a waiter can then become a second holder");
     let cure = "unset REDLOCK_RESTART_GUARD, and remove --restart-guard off or restart-guard in the configuration file";
-    Some(Finding::new(Severity::Warning, "restart-guard", vec![node], message).cure(cure))
+    Some(Finding::new(Severity::Warning, "restart-guard", vec![node], message).with_cure(cure))
 }
 
 /// A replica keeps its own settings when it is promoted.
-fn on_replicas_too(exam: &Exam) -> &'static str {
-    if connected(exam) > 0 { ", also on every replica" } else { "" }
+fn replica_reminder(exam: &Exam) -> &'static str {
+    if replica_count(exam) > 0 { ", also on every replica" } else { "" }
 }
 
 /// With I/O threads, a reply can leave before the append-only file is written. Not every version was tried, so this is
 /// usually a note, which leaves the exit status alone. Redis 8.6.3 gets a warning with any settings.
-fn io_threads(node: usize, exam: &Exam) -> Option<Finding> {
+fn check_io_threads(node: usize, exam: &Exam) -> Option<Finding> {
     let valkey = exam.info.get("valkey_version");
     let version = valkey.or(exam.info.get("redis_version"))?;
     let major: u32 = version.split('.').next()?.parse().ok()?;
@@ -271,11 +275,11 @@ fn io_threads(node: usize, exam: &Exam) -> Option<Finding> {
     let message = "uses io-threads, so it may confirm a lock before it is on disk, and lose it in a crash (seen on Redis 8.6.3, \
                    Redis 8.8.0 and Valkey 9.1.0)";
     let cure = "io-threads 1 in its configuration file, then restart it; or --restart-guard strict --max-ttl TIME";
-    Some(Finding::new(severity, "server-defect", vec![node], message).cure(cure))
+    Some(Finding::new(severity, "server-defect", vec![node], message).with_cure(cure))
 }
 
-fn version(node: usize, exam: &Exam) -> Option<Finding> {
-    let version = exam.field("redis_version");
+fn check_version(node: usize, exam: &Exam) -> Option<Finding> {
+    let version = exam.info_field("redis_version");
     let parts: Vec<u64> = version.split('.').map_while(|part| part.parse().ok()).collect();
     if exam.info.contains_key("valkey_version") || parts.is_empty() {
         return None;
@@ -285,12 +289,14 @@ fn version(node: usize, exam: &Exam) -> Option<Finding> {
         let message = "Redis 8.6.3 crashes when any client uses SET ... IFEQ ... PX on keys that expire";
         return Some(
             Finding::new(Severity::Warning, "server-defect", vec![node], message)
-                .cure("upgrade the server; until then, no client may use SET ... IFEQ (libredlock does not)"),
+                .with_cure("upgrade the server; until then, no client may use SET ... IFEQ (libredlock does not)"),
         );
     }
     if parts[0] < 6 {
         let message = format!("Redis {version} is older than 6.0: not tested, and waiters have to poll");
-        return Some(Finding::new(Severity::Warning, "server-version", vec![node], message).cure("upgrade the server"));
+        return Some(
+            Finding::new(Severity::Warning, "server-version", vec![node], message).with_cure("upgrade the server"),
+        );
     }
     None
 }
@@ -299,7 +305,7 @@ fn is_slow(exam: &Exam, node_timeout_ms: u64) -> bool {
     exam.round_trip.as_millis() * 2 > u128::from(node_timeout_ms)
 }
 
-pub fn speed(node: usize, exam: &Exam, ttl: Milliseconds, node_timeout_ms: u64) -> Vec<Finding> {
+pub fn check_round_trip(node: usize, exam: &Exam, ttl: Milliseconds, node_timeout_ms: u64) -> Vec<Finding> {
     let mut found = Vec::new();
     let round_trip = exam.round_trip;
     if is_slow(exam, node_timeout_ms) {
@@ -310,7 +316,7 @@ pub fn speed(node: usize, exam: &Exam, ttl: Milliseconds, node_timeout_ms: u64) 
         );
         found.push(
             Finding::new(Severity::Warning, "node-timeout", vec![node], message)
-                .cure(format!("--node-timeout {}ms", round_trip.as_millis() * 4)),
+                .with_cure(format!("--node-timeout {}ms", round_trip.as_millis() * 4)),
         );
     }
 
@@ -318,13 +324,13 @@ pub fn speed(node: usize, exam: &Exam, ttl: Milliseconds, node_timeout_ms: u64) 
         let message = format!("a TTL of {ttl} is too short for a round trip of {} ms", round_trip.as_millis());
         found.push(
             Finding::new(Severity::Warning, "ttl", vec![node], message)
-                .cure(format!("use a TTL of {} s or more", round_trip.as_millis() * ROUND_TRIPS / 1_000 + 1)),
+                .with_cure(format!("use a TTL of {} s or more", round_trip.as_millis() * ROUND_TRIPS / 1_000 + 1)),
         );
     }
     found
 }
 
-fn twins(exams: &[Result<Exam, String>]) -> Vec<Finding> {
+fn check_duplicates(exams: &[Result<Exam, String>]) -> Vec<Finding> {
     let mut by_run_id: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (node, exam) in exams.iter().enumerate() {
         if let Ok(exam) = exam
@@ -337,10 +343,10 @@ fn twins(exams: &[Result<Exam, String>]) -> Vec<Finding> {
     let message = "are the same server, which would count more than once toward the quorum";
     let cure = "remove all but one of these URLs from the list of every client";
     let duplicates = by_run_id.into_values().filter(|nodes| nodes.len() > 1);
-    duplicates.map(|nodes| Finding::new(Severity::Error, "same-server", nodes, message).cure(cure)).collect()
+    duplicates.map(|nodes| Finding::new(Severity::Error, "same-server", nodes, message).with_cure(cure)).collect()
 }
 
-pub fn clocks(exams: &[Result<Exam, String>], options: &Options) -> Vec<Finding> {
+pub fn check_clocks(exams: &[Result<Exam, String>], options: &Options) -> Vec<Finding> {
     let mut measured: Vec<(usize, &Clock)> = Vec::new();
     for (node, exam) in exams.iter().enumerate() {
         if let Ok(Exam { clock: Some(clock), .. }) = exam {
@@ -371,7 +377,7 @@ fn check_clock_offset(node: usize, clock: &Clock, median: &Clock, options: &Opti
         if ahead_us > 0 { "ahead of" } else { "behind" }
     );
     let cure = "synchronise it with NTP or PTP: chronyc tracking on the node";
-    Some(Finding::new(severity, "clock-offset", vec![node], message).cure(cure))
+    Some(Finding::new(severity, "clock-offset", vec![node], message).with_cure(cure))
 }
 
 fn check_clock_rate(node: usize, clock: &Clock, options: &Options) -> Option<Finding> {
@@ -385,18 +391,18 @@ fn check_clock_rate(node: usize, clock: &Clock, options: &Options) -> Option<Fin
         clock.rate_ppm
     );
     let cure = "let NTP discipline it: chronyc tracking on the node; or raise drift_ppm in every client";
-    Some(Finding::new(Severity::Error, "clock-rate", vec![node], message).cure(cure))
+    Some(Finding::new(Severity::Error, "clock-rate", vec![node], message).with_cure(cure))
 }
 
-fn number_of_nodes(count: usize) -> Option<Finding> {
+fn check_node_count(count: usize) -> Option<Finding> {
     match count {
         1 => Some(
             Finding::new(Severity::Note, "node-count", vec![], "with a single node, nobody can lock while it is down")
-                .cure("three or five nodes keep working while a minority fails"),
+                .with_cure("three or five nodes keep working while a minority fails"),
         ),
         _ if count.is_multiple_of(2) => {
             let message = format!("{count} nodes tolerate no more failures than {}", count - 1);
-            Some(Finding::new(Severity::Note, "node-count", vec![], message).cure("use an odd number of nodes"))
+            Some(Finding::new(Severity::Note, "node-count", vec![], message).with_cure("use an odd number of nodes"))
         }
         _ => None,
     }

@@ -2,10 +2,10 @@
 
 use redlock::engine::Options;
 
-use super::commands::is_permission;
+use super::commands::is_permission_error;
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
-use super::refusals::{allow_keys, is_about_keys};
+use super::refusals::{is_about_keys, key_permission_cure};
 use super::trial::{Failure, Feature};
 
 /// Returns one finding for each reason of a failure, which names all features that have failed for it.
@@ -30,11 +30,14 @@ fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failu
     let verdict = if failure.is_proven { "do not work" } else { "may not work" };
     let message = format!("{} {verdict}: {}", enumerate(&names), failure.reason);
 
-    if is_permission(&failure.reason) {
+    if is_permission_error(&failure.reason) {
         let user = exam.acl_user();
-        let cure =
-            if is_about_keys(&failure.reason) { allow_keys(user, options) } else { allow_commands(user, features) };
-        return Finding::new(severity, "permission", vec![node], message).cure(cure);
+        let cure = if is_about_keys(&failure.reason) {
+            key_permission_cure(user, options)
+        } else {
+            command_permission_cure(user, features)
+        };
+        return Finding::new(severity, "permission", vec![node], message).with_cure(cure);
     }
 
     let cure = if !failure.is_proven {
@@ -44,12 +47,12 @@ fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failu
     } else {
         "do not use them on this node; if it is a proxy, enable hash tags there, or connect to the server itself"
     };
-    Finding::new(severity, "lock-type", vec![node], message).cure(cure)
+    Finding::new(severity, "lock-type", vec![node], message).with_cure(cure)
 }
 
 /// Returns the command that permits all that these features need. Up to Redis 7.0, a script's error does not say which
 /// command was refused.
-fn allow_commands(user: &str, features: &[Feature]) -> String {
+fn command_permission_cure(user: &str, features: &[Feature]) -> String {
     let mut rules = Vec::new();
     for rule in features.iter().flat_map(|&feature| acl_rules(feature).split(' ')) {
         if !rules.contains(&rule) {

@@ -2,7 +2,7 @@
 
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
-use super::replicas::connected;
+use super::replicas::replica_count;
 use crate::duration::Milliseconds;
 use crate::run::GRACE;
 
@@ -20,19 +20,21 @@ const RECONNECTING_S: u64 = 4;
 const LEAST_USEFUL_TTL_S: u64 = 40;
 
 /// Returns a note with the TTL that a job needs, if the node has replicas.
-pub fn failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
-    if connected(exam) == 0 {
+pub fn check_failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
+    if replica_count(exam) == 0 {
         return None;
     }
-    let Some((setting, detection_ms)) = exam.failure_detection else { return short_ttl(node, exam, ttl) };
+    let Some((setting, detection_ms)) = exam.failure_detection else {
+        return check_ttl_for_unknown_outage(node, exam, ttl);
+    };
 
     let mut recovery_s = FOLLOWING_S.saturating_add(exam.sync_delay_s.unwrap_or(SYNC_DELAY_S));
     if exam.info.contains_key("min_slaves_good_slaves") {
         recovery_s = recovery_s.max(OLD_MASTER_S);
     }
     let outage_s = detection_ms.div_ceil(1_000).saturating_add(PROMOTION_S).saturating_add(recovery_s);
-    let job_s = ttl_s(outage_s);
-    let run_s = ttl_s(outage_s.saturating_add(GRACE.0 / 1_000));
+    let job_s = ttl_for_outage_s(outage_s);
+    let run_s = ttl_for_outage_s(outage_s.saturating_add(GRACE.0 / 1_000));
 
     let mut message = format!(
         "a failover takes about {outage_s} s ({setting} {detection_ms}), so a job needs a TTL of {job_s} s to keep its \
@@ -46,15 +48,15 @@ pub fn failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Findi
     };
 
     // The advice is for clients that wait for replicas, whether or not this one does yet.
-    if connected(exam) <= exam.min_replicas.max(1) {
+    if replica_count(exam) <= exam.min_replicas.max(1) {
         cure += ". With min_replicas and no spare replica, the outage lasts until the failed server is back as a \
                  replica: add 1.5 times that time, or add a replica";
     }
-    Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).cure(cure))
+    Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).with_cure(cure))
 }
 
 /// The length of a failover is unknown, as at a hosted service. Without `min_replicas`, another finding recommends a TTL.
-fn short_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
+fn check_ttl_for_unknown_outage(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
     if exam.min_replicas == 0 || ttl.0 / 1_000 >= LEAST_USEFUL_TTL_S {
         return None;
     }
@@ -62,10 +64,10 @@ fn short_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
     let message =
         format!("has replicas, and a TTL of {ttl} may not outlast a failover: running jobs would lose their locks");
     let cure = "two replicas, and REDLOCK_TTL=90s in the environment of every client";
-    Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).cure(cure))
+    Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).with_cure(cure))
 }
 
 /// A lock is extended after a third of its TTL, so two thirds must cover the outage.
-fn ttl_s(outage_s: u64) -> u64 {
+fn ttl_for_outage_s(outage_s: u64) -> u64 {
     outage_s.saturating_add(RECONNECTING_S).saturating_mul(3).div_ceil(2)
 }

@@ -12,7 +12,7 @@ pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such a
 
 /// A sharding proxy sends a script to the server of its first key, so the other keys are set where nobody looks for them. It
 /// shares its connections between clients, so it cannot track keys for one, even if it passes INFO and TIME on.
-pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
+pub fn check_proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     let is_cluster = exam.cluster_size > 0 || exam.hidden_masters.is_some();
     if is_cluster || has_hash_tag(options) {
         return None;
@@ -23,7 +23,7 @@ pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
         "is a proxy that calls itself a cluster, as Envoy does since 1.37: a semaphore gets too many holders if other \
          clients reach the server directly or through an older Envoy, and so does a multi-lock if the proxy spreads keys \
          over several servers"
-    } else if !exam.tracks || exam.field("run_id").is_empty() || has_odd_clock {
+    } else if !exam.has_tracking || exam.info_field("run_id").is_empty() || has_odd_clock {
         "may be a proxy, such as Envoy or twemproxy: if it spreads keys over several servers, the names of a multi-lock \
          can get a second holder"
     } else {
@@ -31,5 +31,5 @@ pub fn proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     };
 
     let cure = format!("behind such a proxy, enable hash tags there and use {USE_HASH_TAG}");
-    Some(Finding::new(Severity::Note, "proxy", vec![node], message).cure(cure))
+    Some(Finding::new(Severity::Note, "proxy", vec![node], message).with_cure(cure))
 }

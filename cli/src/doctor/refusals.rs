@@ -2,7 +2,7 @@
 
 use redlock::engine::{Options, RestartGuard};
 
-use super::commands::{TIME_IN_SCRIPTS, is_permission};
+use super::commands::{TIME_IN_SCRIPTS, is_permission_error};
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use crate::probe::code;
@@ -38,14 +38,14 @@ const CURES: [(&[&str], &str); 15] = [
     (&["cannot resolve"], "correct the name in the URL, or the name server: getent hosts NAME"),
 ];
 
-pub fn unreachable(node: usize, error: &str) -> Finding {
+pub fn describe_unreachable(node: usize, error: &str) -> Finding {
     let cure = CURES.iter().find(|(words, _)| words.iter().any(|word| error.contains(word)));
     let cure =
         cure.map_or("start the server, or open its port to this machine: redis-cli -u URL PING", |(_, cure)| cure);
-    Finding::new(Severity::Error, "unreachable", vec![node], error).cure(cure)
+    Finding::new(Severity::Error, "unreachable", vec![node], error).with_cure(cure)
 }
 
-pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
+pub fn check_permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     let mut found = Vec::from_iter(check_key_permissions(node, exam, options));
     found.extend(check_command_permissions(node, exam, options));
     found.extend(check_info(node, exam));
@@ -54,19 +54,19 @@ pub fn permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> 
 }
 
 fn check_key_permissions(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
-    if !exam.refused.iter().any(|(_, message)| is_permission(message) && is_about_keys(message)) {
+    if !exam.refused.iter().any(|(_, message)| is_permission_error(message) && is_about_keys(message)) {
         return None;
     }
 
     if options.key_prefix.is_empty() {
         let message = "permits only certain key names, so that the other permissions could not be checked";
         let cure = "--prefix TEXT, with a prefix that the user may access: ACL GETUSER on the node shows them";
-        return Some(Finding::new(Severity::Warning, "key-permission", vec![node], message).cure(cure));
+        return Some(Finding::new(Severity::Warning, "key-permission", vec![node], message).with_cure(cure));
     }
 
     let message = format!("does not permit keys that begin with {}", String::from_utf8_lossy(&options.key_prefix));
-    let cure = allow_keys(exam.acl_user(), options);
-    Some(Finding::new(Severity::Error, "key-permission", vec![node], message).cure(cure))
+    let cure = key_permission_cure(exam.acl_user(), options);
+    Some(Finding::new(Severity::Error, "key-permission", vec![node], message).with_cure(cure))
 }
 
 /// Returns one finding for each severity, whose cure permits all refused commands of that severity.
@@ -86,7 +86,7 @@ fn check_command_permissions(node: usize, exam: &Exam, options: &Options) -> Vec
         (Severity::Note, "fencing tokens, other lock types or the queue of waiters need"),
     ] {
         let refused = exam.refused.iter().filter(|(permission, message)| {
-            is_permission(message) && !is_about_keys(message) && severity_of(permission) == severity
+            is_permission_error(message) && !is_about_keys(message) && severity_of(permission) == severity
         });
         let mut commands: Vec<&str> = Vec::new();
         for command in refused.flat_map(|(permission, _)| permission.split(" +")) {
@@ -98,7 +98,7 @@ fn check_command_permissions(node: usize, exam: &Exam, options: &Options) -> Vec
         if !commands.is_empty() {
             let message = format!("does not permit {user} all commands that {need} (NOPERM)");
             let cure = format!("ACL SETUSER {user} +{}", commands.join(" +"));
-            found.push(Finding::new(severity, "permission", vec![node], message).cure(cure));
+            found.push(Finding::new(severity, "permission", vec![node], message).with_cure(cure));
         }
     }
     found
@@ -108,26 +108,26 @@ fn check_info(node: usize, exam: &Exam) -> Option<Finding> {
     if exam.info.is_empty() {
         let message = "does not permit INFO: restarts, replicas, lost data and servers listed twice cannot be detected";
         let cure = format!("ACL SETUSER {} +info", exam.acl_user());
-        return Some(Finding::new(Severity::Warning, "hidden-info", vec![node], message).cure(cure));
+        return Some(Finding::new(Severity::Warning, "hidden-info", vec![node], message).with_cure(cure));
     }
 
-    if exam.field("run_id").is_empty() {
+    if exam.info_field("run_id").is_empty() {
         let message = "has no run_id in INFO: its restarts cannot be detected";
         let cure = "connect to the server itself if a proxy hides it; or use one that has it";
-        return Some(Finding::new(Severity::Warning, "no-run-id", vec![node], message).cure(cure));
+        return Some(Finding::new(Severity::Warning, "no-run-id", vec![node], message).with_cure(cure));
     }
     None
 }
 
 fn check_tracking(node: usize, exam: &Exam) -> Option<Finding> {
-    if exam.tracks {
+    if exam.has_tracking {
         return None;
     }
 
     let message = "does not notify clients when a key changes (CLIENT TRACKING): waiters have to poll";
     let cure =
         format!("ACL SETUSER {} +client|tracking +client|caching; not available before Redis 6", exam.acl_user());
-    Some(Finding::new(Severity::Note, "tracking", vec![node], message).cure(cure))
+    Some(Finding::new(Severity::Note, "tracking", vec![node], message).with_cure(cure))
 }
 
 /// Whether a missing permission is that for a key, and not for a command.
@@ -137,18 +137,18 @@ pub fn is_about_keys(message: &str) -> bool {
 }
 
 /// Returns the command that permits all keys of the client's locks.
-pub fn allow_keys(user: &str, options: &Options) -> String {
+pub fn key_permission_cure(user: &str, options: &Options) -> String {
     let prefix = String::from_utf8_lossy(&options.key_prefix);
     format!("ACL SETUSER {user} ~{prefix}* ~{{{prefix}*")
 }
 
 /// Commands that fail although the user may call them.
-pub fn refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
+pub fn check_refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     // A replica has a finding of its own, and a cluster may keep the key of this examination on another master.
     let is_explained = |message: &str| {
-        is_permission(message)
+        is_permission_error(message)
             || matches!(code(message), "MOVED" | "ASK" | "TRYAGAIN")
-            || matches!(exam.field("role"), "slave" | "replica")
+            || matches!(exam.info_field("role"), "slave" | "replica")
     };
 
     let mut found: Vec<Finding> = Vec::new();
@@ -164,7 +164,7 @@ pub fn refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
             _ => command.split_whitespace().next().unwrap_or_default().to_uppercase(),
         };
         let finding =
-            Finding::new(Severity::Error, "refusal", vec![node], format!("refuses {name}: {message}")).cure(cure);
+            Finding::new(Severity::Error, "refusal", vec![node], format!("refuses {name}: {message}")).with_cure(cure);
         if !found.iter().any(|other| other.message == finding.message) {
             found.push(finding);
         }
@@ -209,7 +209,7 @@ mod tests {
             ("cannot resolve host: name or service not known (db1)", "getent"),
             ("connection refused", "start the server"),
         ] {
-            let found = unreachable(0, error).cure.expect("a cure");
+            let found = describe_unreachable(0, error).cure.expect("a cure");
             assert!(found.contains(cure), "{error}: {found}");
         }
     }

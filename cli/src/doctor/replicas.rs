@@ -1,6 +1,6 @@
 //! Whether locks survive a failover to a node's replicas.
 
-use super::commands::is_permission;
+use super::commands::is_permission_error;
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
 
@@ -13,8 +13,8 @@ const SET_MIN_REPLICAS: &str = "two replicas, with REDLOCK_MIN_REPLICAS=1 and a 
 const STOPS_WRITES: &str = "min-replicas-to-write also stops the application's own writes while no replica is there";
 
 /// Returns the findings about the replicas of a node. A node that is a replica itself has another finding.
-pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
-    if !matches!(exam.field("role"), "master" | "") {
+pub fn check_replication(node: usize, exam: &Exam) -> Vec<Finding> {
+    if !matches!(exam.info_field("role"), "master" | "") {
         return Vec::new();
     }
 
@@ -22,10 +22,10 @@ pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
     let stops_alone = exam.info.contains_key("min_slaves_good_slaves");
     let mut found = Vec::new();
     match &exam.confirmations {
-        Some(confirmations) => found.extend(confirmed(node, exam, confirmations)),
-        None => found.extend(unconfirmed(node, exam, stops_alone)),
+        Some(confirmations) => found.extend(check_confirmations(node, exam, confirmations)),
+        None => found.extend(check_unawaited_replicas(node, exam, stops_alone)),
     }
-    found.extend(single_replica(node, exam));
+    found.extend(check_single_replica(node, exam));
 
     if stops_alone
         && let Some(lag_s) = exam.replica_lag_s
@@ -36,29 +36,29 @@ pub fn replicas(node: usize, exam: &Exam) -> Vec<Finding> {
         );
         found.push(
             Finding::new(Severity::Warning, "replica-lag", vec![node], message)
-                .cure(format!("CONFIG SET min-replicas-max-lag {REPLICA_LAG_MAX_S}, CONFIG REWRITE")),
+                .with_cure(format!("CONFIG SET min-replicas-max-lag {REPLICA_LAG_MAX_S}, CONFIG REWRITE")),
         );
     }
     found
 }
 
 /// The number of replicas that follow the node.
-pub fn connected(exam: &Exam) -> u64 {
-    exam.field("connected_slaves").parse().unwrap_or(0)
+pub fn replica_count(exam: &Exam) -> u64 {
+    exam.info_field("connected_slaves").parse().unwrap_or(0)
 }
 
 /// Adds "also on every replica" to each cure with `ACL SETUSER`, because users are not replicated.
 pub fn extend_acl_cures(exam: &Exam, found: &mut [Finding]) {
     for cure in found.iter_mut().filter_map(|finding| finding.cure.as_mut()) {
-        if cure.starts_with("ACL SETUSER") && (connected(exam) > 0 || exam.min_replicas > 0) {
+        if cure.starts_with("ACL SETUSER") && (replica_count(exam) > 0 || exam.min_replicas > 0) {
             cure.insert_str(cure.find(';').unwrap_or(cure.len()), "; also on every replica");
         }
     }
 }
 
 /// No setting makes a master with one replica both safe and available.
-fn single_replica(node: usize, exam: &Exam) -> Option<Finding> {
-    if connected(exam) != 1 {
+fn check_single_replica(node: usize, exam: &Exam) -> Option<Finding> {
+    if replica_count(exam) != 1 {
         return None;
     }
 
@@ -66,12 +66,12 @@ fn single_replica(node: usize, exam: &Exam) -> Option<Finding> {
                    server is away, which can take minutes in every maintenance. Without it, a failover can give a lock a \
                    second holder";
     let cure = format!("add a second replica, and use REDLOCK_MIN_REPLICAS=1. Note that {STOPS_WRITES}");
-    Some(Finding::new(Severity::Note, "one-replica", vec![node], message).cure(cure))
+    Some(Finding::new(Severity::Note, "one-replica", vec![node], message).with_cure(cure))
 }
 
 /// The finding about replicas for a client without `min_replicas`.
-fn unconfirmed(node: usize, exam: &Exam, stops_alone: bool) -> Option<Finding> {
-    if connected(exam) == 0 {
+fn check_unawaited_replicas(node: usize, exam: &Exam, stops_alone: bool) -> Option<Finding> {
+    if replica_count(exam) == 0 {
         return None;
     }
 
@@ -88,48 +88,47 @@ fn unconfirmed(node: usize, exam: &Exam, stops_alone: bool) -> Option<Finding> {
             ),
         )
     };
-    Some(Finding::new(severity, "has-replicas", vec![node], message).cure(cure))
+    Some(Finding::new(severity, "has-replicas", vec![node], message).with_cure(cure))
 }
 
 /// The finding about replicas for a client with `min_replicas`. `confirmations` is the node's answer to `WAIT`.
-fn confirmed(node: usize, exam: &Exam, confirmations: &Result<u64, String>) -> Option<Finding> {
+fn check_confirmations(node: usize, exam: &Exam, confirmations: &Result<u64, String>) -> Option<Finding> {
     let needed = exam.min_replicas;
     let error = |message: String| Finding::new(Severity::Error, "min-replicas", vec![node], message);
 
     match confirmations {
-        Err(message) if is_permission(message) => {
+        Err(message) if is_permission_error(message) => {
             let user = exam.acl_user();
             let message = format!("does not permit {user} the command WAIT, which min_replicas needs (NOPERM)");
-            Some(error(message).cure(format!("ACL SETUSER {user} +wait")))
+            Some(error(message).with_cure(format!("ACL SETUSER {user} +wait")))
         }
-        Err(message) => Some(
-            error(format!("refuses WAIT, which min_replicas needs: {message}"))
-                .cure("use a server that has the command, or --min-replicas 0 if the service confirms writes itself"),
-        ),
+        Err(message) => {
+            Some(error(format!("refuses WAIT, which min_replicas needs: {message}")).with_cure(
+                "use a server that has the command, or --min-replicas 0 if the service confirms writes itself",
+            ))
+        }
         Ok(count) if *count < needed => {
-            let cure = if connected(exam) < needed {
+            let cure = if replica_count(exam) < needed {
                 "start its replicas, or lower REDLOCK_MIN_REPLICAS or --min-replicas"
             } else {
                 "check its replicas with INFO replication; distant ones need a --node-timeout of twice their delay"
             };
-            Some(error(format!("grants no locks: {count} of {needed} replicas confirmed a write")).cure(cure))
+            Some(error(format!("grants no locks: {count} of {needed} replicas confirmed a write")).with_cure(cure))
         }
-        Ok(_) if connected(exam) > needed => {
+        Ok(_) if replica_count(exam) > needed => {
             let message = format!(
                 "has {} replicas, of which {needed} must confirm: promoting one that lags behind can grant a lock twice",
-                connected(exam)
+                replica_count(exam)
             );
             let cure = "keep this recommended setup, and pause the master's writes before a planned Sentinel failover: \
                         see docs/failover.md";
-            Some(Finding::new(Severity::Note, "min-replicas", vec![node], message).cure(cure))
+            Some(Finding::new(Severity::Note, "min-replicas", vec![node], message).with_cure(cure))
         }
         Ok(_) if needed > 1 => {
             let message = format!("needs all of its {needed} replicas: nobody can lock or extend while one is away");
-            Some(
-                Finding::new(Severity::Note, "min-replicas", vec![node], message).cure(
-                    "REDLOCK_MIN_REPLICAS=1, unless you prefer that outage to the gaps that docs/failover.md lists",
-                ),
-            )
+            Some(Finding::new(Severity::Note, "min-replicas", vec![node], message).with_cure(
+                "REDLOCK_MIN_REPLICAS=1, unless you prefer that outage to the gaps that docs/failover.md lists",
+            ))
         }
         Ok(_) => None,
     }

@@ -18,12 +18,12 @@ fn healthy(number: usize) -> Exam {
         clock: Some(Clock { offset_us: 0, rate_ppm: 0, uncertainty_us: 50 }),
         refused: Vec::new(),
         failed_trials: Vec::new(),
-        tracks: true,
+        has_tracking: true,
         persistence: Some(Persistence::All),
         cluster_size: 0,
         has_other_hosts: false,
         hidden_masters: None,
-        default_user_is_able: Some(true),
+        is_default_user_unrestricted: Some(true),
         replica_lag_s: Some(10),
         failure_detection: None,
         sync_delay_s: Some(5),
@@ -39,7 +39,7 @@ fn judged(options: &Options, change: impl FnOnce(&mut Exam)) -> Vec<(Severity, &
     let mut exams: Vec<_> = (0..3).map(healthy).collect();
     change(&mut exams[1]);
     let exams: Vec<_> = exams.into_iter().map(Ok).collect();
-    let found = findings(&exams, TTL, options, Timeouts::new(&Config::new(1), Patience::Full));
+    let found = check_all(&exams, TTL, options, Timeouts::new(&Config::new(1), Patience::Full));
     assert!(found.iter().all(|finding| finding.nodes == [1] && finding.cure.is_some()), "{found:?}");
     found.iter().map(|finding| (finding.severity, finding.check)).collect()
 }
@@ -85,7 +85,7 @@ fn the_ttl_for_a_failover_covers_each_part_of_the_outage() {
         let mut exam = Exam { failure_detection: Some(("down-after-milliseconds", 5_000)), ..healthy(0) };
         exam.info.insert("connected_slaves".to_owned(), replicas.to_owned());
         exam.info.extend(stops_alone.then(|| ("min_slaves_good_slaves".to_owned(), "1".to_owned())));
-        failover_ttl(0, &exam, TTL).map(|finding| format!("{}\n{}", finding.message, finding.cure.unwrap()))
+        check_failover_ttl(0, &exam, TTL).map(|finding| format!("{}\n{}", finding.message, finding.cure.unwrap()))
     };
     let spare = advice("2", false).unwrap();
     assert!(["about 14 s", "TTL of 27 s", "REDLOCK_TTL=35s"].iter().all(|words| spare.contains(words)), "{spare}");
@@ -96,7 +96,8 @@ fn the_ttl_for_a_failover_covers_each_part_of_the_outage() {
 
 #[test]
 fn a_node_that_may_be_a_proxy_needs_a_hash_tag() {
-    let signs: [fn(&mut Exam); 3] = [|exam| exam.clock = None, |exam| exam.tracks = false, |exam| exam.info.clear()];
+    let signs: [fn(&mut Exam); 3] =
+        [|exam| exam.clock = None, |exam| exam.has_tracking = false, |exam| exam.info.clear()];
     for sign in signs {
         for (prefix, is_advised) in [("", true), ("{}:}", true), ("{locks}:", false)] {
             let options = Options { key_prefix: prefix.into(), ..Options::default() };
