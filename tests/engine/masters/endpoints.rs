@@ -4,6 +4,7 @@ use modelled::core::report::Status;
 use modelled::core::slot::HASH_SLOTS;
 use modelled::engine::{Options, Redlock};
 use modelled::explore::explore_long;
+use modelled::fixture::Proxy;
 use modelled::servers::deployment::{self, BALANCER, Deployment, Path, Preference};
 use modelled::servers::{self, cluster};
 
@@ -84,6 +85,22 @@ fn the_preference_is_not_asked_for_with_a_tag_or_the_address_of_a_member() {
             masters.iter().for_each(|&master| try_lock(&handle, &name_on(master)).and_then(|it| it.unlock()).unwrap());
         }
         assert_eq!(deployment::slots_requests(), 0);
+    });
+}
+
+#[test]
+fn the_round_for_the_preference_does_not_use_up_the_connect_timeout() {
+    explore_long(2, || {
+        let masters = cluster::form(3);
+        servers::accept_passwords(masters[0], &["secret"]);
+        // The timeout covers the three usual rounds, but no fourth.
+        let balancer = Proxy::to(masters[0] as u16);
+        balancer.delay_to_server(270);
+        let options = Options { connect_timeout_ms: 1_000, password: Some("secret".into()), ..Options::default() };
+
+        let handle = Redlock::new(&[balancer.url()], &options).expect("a valid URL");
+        try_lock(&handle, &name_on(masters[0])).expect("a free lock");
+        assert_eq!(deployment::slots_requests(), 1);
     });
 }
 
