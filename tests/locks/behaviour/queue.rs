@@ -176,3 +176,41 @@ fn without_the_queue_no_key_but_the_lock_is_written() {
         waiting.join().expect("no panic").expect("ours");
     });
 }
+
+#[test]
+fn threads_stop_using_the_queue_after_a_visitor_has_left() {
+    let cluster = Cluster::start(1);
+    let busy = connect(&cluster);
+    let is_over = AtomicBool::new(false);
+    let take_turn = |handle: &Redlock| {
+        let lease = handle.lock(&request("visited", 30_000)).expect("its turn");
+        thread::sleep(Duration::from_millis(1));
+        lease.unlock().expect("ours");
+    };
+
+    // A lock needs one script, and a turn in the queue needs two more.
+    let scripts = || calls(&cluster[0], "eval") + calls(&cluster[0], "evalsha");
+    let acquired = || busy.stats().expect("an open handle").acquired;
+    let bypasses_queue = || {
+        let scripts_before = scripts();
+        let acquired_before = acquired();
+        thread::sleep(Duration::from_millis(200));
+        scripts() - scripts_before < 2 * (acquired() - acquired_before)
+    };
+
+    thread::scope(|scope| {
+        let _stop = OnDrop(|| is_over.store(true, Ordering::Relaxed));
+        for _ in 0..3 {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    take_turn(&busy);
+                }
+            });
+        }
+        assert!(bypasses_queue());
+
+        take_turn(&connect(&cluster));
+        assert!(!bypasses_queue(), "the visitor may return");
+        assert!(wait_for(Duration::from_secs(8), bypasses_queue));
+    });
+}
