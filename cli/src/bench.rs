@@ -42,17 +42,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     let servers = nodes::await_quorum(&redlock)?;
     let begun = Instant::now();
     let until = begun + options.duration.duration();
-    let workers: Vec<Result<Vec<Duration>, Failure>> = thread::scope(|scope| {
-        let redlock: &Redlock = &redlock;
-        let start = |worker| thread::Builder::new().spawn_scoped(scope, move || pairs(redlock, worker, until));
-        let others: Vec<_> = (1..options.threads).map(start).collect();
-        let own = pairs(redlock, 0, until).map_err(Failure::from);
-        let finish = |worker: io::Result<thread::ScopedJoinHandle<'_, Result<_, Error>>>| {
-            let worker = worker.map_err(|error| Failure::system("cannot start a thread", error))?;
-            Ok(worker.join().unwrap_or_else(|_| Ok(Vec::new()))?)
-        };
-        std::iter::once(own).chain(others.into_iter().map(finish)).collect()
-    });
+    let workers = run_workers(&redlock, options.threads, until);
     let took = begun.elapsed();
     let samples = Samples::new(workers.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
     let masters = masters::discover_once(&redlock, masters::known(&redlock)?);
@@ -71,6 +61,27 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Measures in this many threads, including the current one. Returns the samples of each.
+fn run_workers(redlock: &Redlock, threads: u16, until: Instant) -> Vec<Result<Vec<Duration>, Failure>> {
+    thread::scope(|scope| {
+        let mut others = Vec::new();
+        for worker in 1..threads {
+            others.push(thread::Builder::new().spawn_scoped(scope, move || pairs(redlock, worker, until)));
+        }
+
+        let mut results = vec![pairs(redlock, 0, until).map_err(Failure::from)];
+        for other in others {
+            let result = match other {
+                Ok(thread) => thread.join().unwrap_or_else(|_| Ok(Vec::new())).map_err(Failure::from),
+                Err(error) => Err(Failure::system("cannot start a thread", error)),
+            };
+            results.push(result);
+        }
+        results
+    })
+}
+
+/// Locks and unlocks repeatedly, and returns how long each cycle has taken.
 fn pairs(redlock: &Redlock, worker: u16, until: Instant) -> Result<Vec<Duration>, Error> {
     let resource = format!("redlock-bench:{}:{worker}", std::process::id()).into_bytes();
     let request = LockRequest { resource, ttl_ms: TTL_MS, wait_ms: 1_000, ..LockRequest::default() };

@@ -12,7 +12,7 @@ use serde::de::{self, Deserializer};
 /// Ten years: longer than any useful duration, and far from any overflow.
 const MOST_SECONDS: f64 = 315_360_000.0;
 
-/// The first number that probably meant milliseconds, with what it means here.
+/// The warning about the first number without a unit that was probably meant as milliseconds.
 static DOUBT: Mutex<Option<String>> = Mutex::new(None);
 
 /// A duration in whole milliseconds.
@@ -20,14 +20,16 @@ static DOUBT: Mutex<Option<String>> = Mutex::new(None);
 pub struct Milliseconds(pub u64);
 
 impl Milliseconds {
-    /// Such as `8 h 20 min`.
+    /// Formats the duration like `8 h 20 min`.
     fn in_words(self) -> String {
-        let (hours, minutes, seconds) = (self.0 / 3_600_000, self.0 / 60_000 % 60, self.0 / 1_000 % 60);
+        let hours = self.0 / 3_600_000;
+        let minutes = self.0 / 60_000 % 60;
+        let seconds = self.0 / 1_000 % 60;
         let parts = [(hours, "h"), (minutes, "min"), (seconds, "s")].into_iter().filter(|(count, _)| *count > 0);
         parts.map(|(count, unit)| format!("{count} {unit}")).collect::<Vec<_>>().join(" ")
     }
 
-    /// This time as the type of the standard library.
+    /// Converts this time to a `Duration`.
     pub fn duration(self) -> Duration {
         Duration::from_millis(self.0)
     }
@@ -37,7 +39,7 @@ impl Milliseconds {
         DOUBT.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// For waits, which the library takes as signed milliseconds.
+    /// Returns signed milliseconds, in which the library takes waits.
     pub fn signed(self) -> i64 {
         i64::try_from(self.0).unwrap_or(i64::MAX)
     }
@@ -69,7 +71,7 @@ fn looks_like_milliseconds(number: u64) -> bool {
 }
 
 impl<'de> Deserialize<'de> for Milliseconds {
-    /// From a string with a unit or from a number of seconds.
+    /// Reads a duration from a string with a unit or from a number of seconds.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Milliseconds, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "expected a number of seconds, or a time in quotes, such as \"5m\" or \"1h30m\"")]

@@ -13,7 +13,7 @@ const NAMED_MAX: usize = 3;
 /// See [`is_blocked`].
 const BLOCKED: &str = "blocked by keys of which no owner has a quorum";
 
-/// What the answers say about a lock.
+/// The state of a lock according to the nodes' answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
     /// A quorum of nodes has the same token.
@@ -35,11 +35,13 @@ impl State {
 }
 
 pub fn state(seen: &Inspection) -> State {
-    let (holders, is_held) = seen.holder.as_ref().map_or((0, false), |holder| (holder.node_count, holder.is_quorum));
-    match is_held {
-        true => State::Held,
-        false if holders > 0 && holders + silent(seen).count() > seen.nodes.len() / 2 => State::Unknown,
-        false => State::Free,
+    let Some(holder) = &seen.holder else { return State::Free };
+    if holder.is_quorum {
+        State::Held
+    } else if holder.node_count > 0 && holder.node_count + silent(seen).count() > seen.nodes.len() / 2 {
+        State::Unknown
+    } else {
+        State::Free
     }
 }
 
@@ -71,7 +73,7 @@ fn silent(seen: &Inspection) -> impl Iterator<Item = String> {
     nodes.map(|(number, _)| (number + 1).to_string())
 }
 
-/// `node 1 does not answer`
+/// Names the silent nodes, as in `node 1 does not answer`.
 fn silence(seen: &Inspection) -> String {
     match &silent(seen).collect::<Vec<_>>()[..] {
         [one] => format!("node {one} does not answer"),
@@ -105,7 +107,7 @@ pub fn describe_holder(seen: &Inspection) -> String {
     format!("{state}, {}: {token}{nodes}", left(holder.remaining_ms))
 }
 
-/// Everybody who holds the lock, if this cannot be a single client.
+/// The holders of a read lock, or of a lock that has more than one. Empty for other locks.
 pub fn several(seen: &Inspection) -> &[Holder] {
     if is_shared(seen) || seen.holders.len() > 1 { &seen.holders } else { &[] }
 }
@@ -114,13 +116,16 @@ fn is_shared(seen: &Inspection) -> bool {
     seen.holder.as_ref().is_some_and(|holder| *holder.token == *SHARED)
 }
 
-/// `shared by web-3:812, web-4:99`, if there are several.
+/// Names the holders if there can be several, as in `shared by web-3:812, web-4:99`.
 pub fn holders_in_words(seen: &Inspection) -> Option<String> {
-    let holder = seen.holder.as_ref().filter(|_| !several(seen).is_empty())?;
+    if several(seen).is_empty() {
+        return None;
+    }
+    let holder = seen.holder.as_ref()?;
     Some(taken(&holder.token, who(seen)))
 }
 
-/// One of several holders, with the token by which it can be released.
+/// Describes one of several holders, with the token by which it can be released.
 pub fn describe_one(seen: &Inspection, holder: &Holder) -> String {
     let label = label_of(&holder.token);
     let taken = match is_blocked(seen) {
@@ -176,7 +181,7 @@ fn token_text(token: &[u8]) -> Option<String> {
     (*token != *SHARED).then(|| String::from_utf8_lossy(token).into_owned())
 }
 
-/// What the value of a lock's key says: `held by web-3:812`. `who`: the holders, if they have names.
+/// Describes the value of a lock's key, as in `held by web-3:812`. `who` names the holders, if they have labels.
 fn taken(token: &[u8], who: Option<String>) -> String {
     let verb = match token {
         RESTING => return "kept for its minimum hold time".to_owned(),
@@ -192,7 +197,10 @@ pub fn describe_node(node: &InspectedNode) -> String {
         (NodeOutcome::Done, Some(token)) => {
             let left =
                 node.remaining_ms.map_or("no expiry".to_owned(), |left_ms| format!("{} left", Milliseconds(left_ms)));
-            let what = token_text(token).filter(|_| **token != *RESTING).unwrap_or_else(|| taken(token, None));
+            let what = match token_text(token) {
+                Some(text) if **token != *RESTING => text,
+                _ => taken(token, None),
+            };
             format!("{}, {left}", what.escape_debug())
         }
         (NodeOutcome::Failed(fault), _) => fault.text.to_string(),

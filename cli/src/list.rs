@@ -54,8 +54,10 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
         writeln!(out, "no locks are held")?;
     }
     if !connection.quiet {
-        for (&node, error) in errors.iter().filter(|_| search.masters.is_empty()) {
-            exit::tell(format_args!("node {} {} could not be searched: {error}", node + 1, urls[node]));
+        if search.masters.is_empty() {
+            for (&node, error) in &errors {
+                exit::tell(format_args!("node {} {} could not be searched: {error}", node + 1, urls[node]));
+            }
         }
         if left_out > 0 {
             let keys = if left_out == 1 { "key" } else { "keys" };
@@ -70,7 +72,11 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
             "the list may be incomplete, because the search stopped after about {keys_max} keys: raise --max-keys"
         ));
     }
-    gap.map_or(Ok(ExitCode::SUCCESS), Err)
+
+    match gap {
+        Some(failure) => Err(failure),
+        None => Ok(ExitCode::SUCCESS),
+    }
 }
 
 /// Runs the search, and returns the names that may be locked.
@@ -86,11 +92,16 @@ fn find_names(search: &mut Search, client: &Client, keys_max: u64) -> Result<BTr
     Ok(names)
 }
 
-/// Fails unless a quorum, or any master of a cluster, was searched, and lets the user inspect the locks.
+/// Returns the errors of the nodes that could not be searched, or that forbid the user to inspect keys. Fails unless the
+/// other nodes form a quorum, or include any master of a cluster.
 fn errors(search: &Search) -> Result<Errors, Failure> {
-    let nodes = search.nodes.iter().enumerate();
-    let errors: Errors =
-        nodes.filter_map(|(at, node)| Some((at, node.values.as_ref().err().or(node.refusal())?.clone()))).collect();
+    let mut errors = Errors::new();
+    for (at, node) in search.nodes.iter().enumerate() {
+        if let Some(error) = node.values.as_ref().err().or(node.refusal()) {
+            errors.insert(at, error.clone());
+        }
+    }
+
     if search.nodes.len() - errors.len() >= search.quorum() {
         return Ok(errors);
     }
@@ -176,7 +187,9 @@ fn held(
                             locks.insert(name.to_vec(), seen);
                         }
                         (Ok(_), _) => {}
-                        (Err(error), Some(master)) => drop(errors.insert(master, cause(&error, &masters[master]))),
+                        (Err(error), Some(master)) => {
+                            errors.insert(master, cause(&error, &masters[master]));
+                        }
                         (Err(error), None) => return Err(error.into()),
                     }
                 }
@@ -185,7 +198,13 @@ fn held(
             }
         }
     }
-    // In a cluster, the semaphore `x` keeps its further permits under `{x}`.
+
+    remove_aliases(&mut locks);
+    Ok(locks)
+}
+
+/// Removes `{x}` if it only repeats holders of `x`. In a cluster, the semaphore `x` keeps its further permits there.
+fn remove_aliases(locks: &mut Locks) {
     let tokens = |seen: &Inspection| seen.holders.iter().map(|holder| holder.token.clone()).collect::<Vec<_>>();
     let aliases: Vec<Vec<u8>> = locks
         .iter()
@@ -196,7 +215,6 @@ fn held(
         .map(|(name, _)| name.clone())
         .collect();
     locks.retain(|name, _| !aliases.contains(name));
-    Ok(locks)
 }
 
 /// Why an inspection on this master has failed, without the master's address.

@@ -35,7 +35,7 @@ pub struct Pauses {
     stepped_ns: u64,
 }
 
-/// When the machine started, by the wall clock: the later, the further the clock was set forward.
+/// When the machine started, by the wall clock. Setting that clock forward increases the result.
 fn start_of_machine_ns() -> u64 {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX).saturating_sub(boottime_ns())
@@ -46,27 +46,29 @@ fn after_ms(time_ns: u64, ms: u64) -> u64 {
 }
 
 impl Pauses {
-    /// Begins to watch over a lock with this much time left.
+    /// Starts to look for pauses. `left_ms` is the remaining time of the lock.
     pub fn new(left_ms: Option<u64>) -> Pauses {
-        let (due_ns, started_ns) = (boottime_ns(), start_of_machine_ns());
+        let due_ns = boottime_ns();
+        let started_ns = start_of_machine_ns();
         let deadline_ns = after_ms(due_ns, left_ms.unwrap_or(0));
         Pauses { due_ns, deadline_ns, pause: None, started_ns, step_ns: 0, stepped_ns: 0 }
     }
 
-    /// This process sleeps until then, at most. The sleep is added to the time of the last [`Pauses::is_awake`], so that
+    /// Records that this process will sleep until `due` at most. The sleep is added to the time of the last wake-up, so that
     /// a pause since then is noticed too.
     pub fn sleeps_until(&mut self, due: Instant) {
         let left = due.saturating_duration_since(Instant::now());
         self.due_ns = self.due_ns.saturating_add(u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// This process is awake. Call this also after work that may have stopped it, such as Ctrl-Z. `left_ms` returns the
+    /// Records a wake-up. Call this also after work that may have stopped the process, such as Ctrl-Z. `left_ms` returns the
     /// lock's remaining time. It is read after the clock, because the process can be stopped between the two.
     pub fn is_awake(&mut self, left_ms: impl FnOnce() -> Option<u64>) {
         let now_ns = boottime_ns();
         let late_ns = now_ns.saturating_sub(self.due_ns);
         if let Some(left_ms @ 1..) = left_ms() {
-            (self.deadline_ns, self.pause) = (after_ms(now_ns, left_ms), None);
+            self.deadline_ns = after_ms(now_ns, left_ms);
+            self.pause = None;
         } else if late_ns > PAUSE_NS && now_ns >= self.deadline_ns {
             self.pause.get_or_insert(Milliseconds(late_ns / 1_000_000));
         }
@@ -74,7 +76,8 @@ impl Pauses {
         let started_ns = start_of_machine_ns();
         let step_ns = started_ns.saturating_sub(self.started_ns);
         if step_ns > STEP_NS {
-            (self.step_ns, self.stepped_ns) = (step_ns, now_ns);
+            self.step_ns = step_ns;
+            self.stepped_ns = now_ns;
         }
         self.started_ns = started_ns;
     }
@@ -92,7 +95,7 @@ impl Pauses {
 }
 
 /// Returns why the lock on these names was lost, such as `node 1: restarted 20 ms ago; nodes 2,3: the key was deleted`.
-/// Takes as long as the nodes need for an answer, but at most `patience`. `token`: what the keys contain, unless others
+/// Takes as long as the nodes need for an answer, but at most `patience`. `token` is the keys' value, unless others
 /// can hold the lock, too.
 pub fn reason(
     session: &mut Session,
@@ -109,7 +112,9 @@ pub fn reason(
             Ok(Some(Ok(seen))) => {
                 let reason = of_nodes(&session.redlock, token, &seen);
                 let about = if names.len() > 1 { format!("{}: ", exit::printable(name)) } else { String::new() };
-                told.extend(reason.map(|reason| about + &reason));
+                if let Some(reason) = reason {
+                    told.push(about + &reason);
+                }
             }
             Ok(Some(Err(error))) => return error.to_string(),
             Ok(None) | Err(_) => return "the nodes did not answer in time to say why".to_owned(),
@@ -129,13 +134,17 @@ fn of_nodes(redlock: &Redlock, token: Option<&[u8]>, seen: &Inspection) -> Optio
             None => reasons.push((reason, vec![(number + 1).to_string()])),
         }
     }
+    if reasons.is_empty() {
+        return None;
+    }
+
     let told = reasons
         .iter()
         .map(|(reason, nodes)| format!("node{} {}: {reason}", if nodes.len() > 1 { "s" } else { "" }, nodes.join(",")));
-    Some(told.collect::<Vec<_>>().join("; ")).filter(|told| !told.is_empty())
+    Some(told.collect::<Vec<_>>().join("; "))
 }
 
-/// `None`: the node still has the key.
+/// Says why this node no longer counts for the lock. Returns `None` if it still has the key.
 fn of_node(token: Option<&[u8]>, node: &InspectedNode, note: Option<String>) -> Option<String> {
     if let Outcome::Failed(fault) = &node.outcome {
         return Some(fault.text.to_string());
@@ -143,7 +152,7 @@ fn of_node(token: Option<&[u8]>, node: &InspectedNode, note: Option<String>) -> 
     match &node.token {
         // The note is about a restart, or a setting by which keys are evicted.
         None => note.or_else(|| Some("the key was deleted".to_owned())),
-        // What rests was released by this process after the loss.
+        // A key with the value `RESTING` was released by this process after the loss.
         Some(found) if token.is_none_or(|token| **found == *token) || **found == *RESTING => note,
         Some(found) => {
             Some(label_of(found).map_or("held by another client".to_owned(), |label| format!("held by {label}")))

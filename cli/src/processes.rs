@@ -63,7 +63,7 @@ pub struct Processes {
     sent_to_all: SigSet,
     /// The last signal that asked the job to end.
     terminating: Option<Signal>,
-    /// The same, if it came after the end of the first process.
+    /// The last terminating signal, if it came after the end of the first process.
     late: Option<Signal>,
     /// Who has got which terminating signal. An orphan must not get it again.
     reached: Vec<(Target, Signal)>,
@@ -73,14 +73,13 @@ pub struct Processes {
 
 impl Processes {
     pub fn new(first: Pid, mode: KillMode, bystanders: Bystanders) -> Processes {
-        let (sent, sent_to_all) = (SigSet::empty(), SigSet::empty());
         Processes {
             first,
             has_first_ended: false,
             mode,
             bystanders,
-            sent,
-            sent_to_all,
+            sent: SigSet::empty(),
+            sent_to_all: SigSet::empty(),
             terminating: None,
             late: None,
             reached: Vec::new(),
@@ -150,8 +149,9 @@ impl Processes {
 
     /// Sends SIGKILL or SIGSTOP to every process, whatever the mode.
     pub fn force(&self, signal: Signal) {
-        // The first group does not wait for a search.
-        let (mut reached, mut found) = (Vec::new(), vec![self.first]);
+        // The first group is signalled before the process table is read.
+        let mut found = vec![self.first];
+        let mut reached = Vec::new();
         for _ in 0..SEARCHES_MAX {
             for group in found {
                 let _ = killpg(group, signal);
@@ -190,15 +190,19 @@ impl Processes {
         self.mode == KillMode::Mixed && !self.has_first_ended
     }
 
-    /// Signals those that lack the signal and have no parent to stop them. `group_has_it`: the first group has got it in
-    /// another way.
+    /// Signals the processes that lack the signal and have no parent to stop them. `group_has_it` says that the first group
+    /// has received it in another way.
     fn send_to_unsupervised(&mut self, signal: Signal, group_has_it: bool) {
-        let (members, first_group) = (self.members(|_| true), Target::Group(self.first));
+        let members = self.members(|_| true);
+        let first_group = Target::Group(self.first);
         self.reached.retain(|&(target, _)| target == first_group || members.iter().any(|one| target.includes(one)));
         // Without a process table, the first group is all that can be reached.
         let by_group = self.mode == KillMode::Group || group_has_it || members.is_empty();
         let is_new = |target| !self.reached.contains(&(target, signal));
-        let mut targets = Vec::from_iter((by_group && is_new(first_group)).then_some(first_group));
+        let mut targets = Vec::new();
+        if by_group && is_new(first_group) {
+            targets.push(first_group);
+        }
         for process in &members {
             let target = if by_group { Target::Group(process.group) } else { Target::Process(process.id) };
             // A parent that got the signal earlier does not count, because its new children are its clean-up.

@@ -15,12 +15,12 @@ use crate::{exit, nesting};
 /// With `--quiet`, a failure of the nodes that lasts shorter is not worth a mail from cron. A longer one is an error.
 const QUIET: Duration = Duration::from_secs(10);
 
-/// On a terminal, one line that changes. Otherwise, only the first thing that is wrong.
+/// Shows a status line on a terminal. Without a terminal, prints only the first warning.
 pub struct Progress {
     is_quiet: bool,
     is_terminal: bool,
     has_line: bool,
-    /// Since when something has been wrong.
+    /// Since when the wait has had another cause than a holder.
     failing_since: Option<Instant>,
     has_told: bool,
     /// This process runs under another `redlock run`, and has not warned yet that it waits for that command's lock.
@@ -58,8 +58,10 @@ impl Progress {
             return;
         }
         let patience = if self.is_quiet { QUIET } else { Duration::ZERO };
-        let has_lasted = self.failing_since.get_or_insert_with(Instant::now).elapsed() >= patience;
-        if has_lasted && !std::mem::replace(&mut self.has_told, true) {
+        let failing_since = self.failing_since.get_or_insert_with(Instant::now);
+        let has_lasted = failing_since.elapsed() >= patience;
+        if has_lasted && !self.has_told {
+            self.has_told = true;
             exit::tell(format_args!("still {line}"));
         }
     }
@@ -84,13 +86,14 @@ impl Progress {
     }
 
     fn clear(&mut self) {
-        if std::mem::take(&mut self.has_line) {
+        if self.has_line {
+            self.has_line = false;
             let _ = write!(io::stderr(), "\r\x1b[K");
         }
     }
 }
 
-/// The width of a terminal in characters, or a usual one.
+/// The width of a terminal in characters, or 80 if it is unknown.
 pub fn width(terminal: impl AsFd) -> usize {
     terminal_size::terminal_size_of(terminal).map_or(80, |(Width(width), _)| usize::from(width))
 }

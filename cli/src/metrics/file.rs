@@ -79,15 +79,25 @@ pub fn read(path: &Path) -> Contents {
 pub fn replace(path: &Path, text: &str) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}.new", std::process::id()));
-    // A killed process with the same ID may have left it behind.
+    // A killed process with the same ID may have left the temporary file behind.
     let _ = fs::remove_file(&temporary);
-    let written = File::create_new(&temporary).and_then(|mut new| {
-        if let Ok(old) = fs::metadata(path) {
-            let _ = fchown(&new, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&new, None, Some(old.gid())));
-            let _ = new.set_permissions(old.permissions());
+
+    let result = write_and_rename(Path::new(&temporary), path, text);
+    if result.is_err() {
+        let _ = fs::remove_file(&temporary);
+    }
+    result
+}
+
+fn write_and_rename(temporary: &Path, path: &Path, text: &str) -> io::Result<()> {
+    let mut new = File::create_new(temporary)?;
+    if let Ok(old) = fs::metadata(path) {
+        if fchown(&new, Some(old.uid()), Some(old.gid())).is_err() {
+            let _ = fchown(&new, None, Some(old.gid()));
         }
-        new.write_all(text.as_bytes())?;
-        fs::rename(&temporary, path)
-    });
-    written.inspect_err(|_| drop(fs::remove_file(&temporary)))
+        let _ = new.set_permissions(old.permissions());
+    }
+
+    new.write_all(text.as_bytes())?;
+    fs::rename(temporary, path)
 }

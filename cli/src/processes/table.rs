@@ -50,7 +50,9 @@ pub fn descendants(descends: impl Fn(&Process) -> bool) -> Vec<Process> {
     let mut parents = vec![getpid()];
     while let Some(parent) = parents.pop() {
         for child in others.extract_if(.., |process| process.parent == parent) {
-            parents.extend(descends(&child).then_some(child.id));
+            if descends(&child) {
+                parents.push(child.id);
+            }
             found.push(child);
         }
     }

@@ -10,12 +10,12 @@ pub const VALUE_BYTES: usize = HOLDER_BYTES + MARK.len();
 /// Stands for a value that the user may not read. No token is empty.
 pub const UNREAD: &[u8] = b"";
 
-/// What the name of a key says, if the key belongs to a lock at all.
+/// The parsed name of a key that may belong to a lock.
 pub struct Key<'a> {
     /// The names that the lock may have, without the prefix. There can be two, because a server with hash slots has the
     /// further keys of `x` under `{x}`.
     pub names: Vec<&'a [u8]>,
-    /// It is a waiter's place in the queue. Otherwise its value is a holder's.
+    /// The key is a waiter's place in the queue. Otherwise its value is a holder's.
     pub is_waiter: bool,
 }
 
