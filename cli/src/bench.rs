@@ -40,11 +40,13 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     let settings = Settings::gather(connection)?;
     let redlock = settings.connect()?;
     let servers = nodes::await_quorum(&redlock)?;
+
     let begun = Instant::now();
     let until = begun + options.duration.duration();
     let workers = run_workers(&redlock, options.threads, until);
     let took = begun.elapsed();
     let samples = Samples::new(workers.into_iter().collect::<Result<Vec<_>, _>>()?.concat());
+
     let masters = masters::discover_once(&redlock, masters::known(&redlock)?);
     let _ = redlock.close();
     let ping = |probe: Answer<Probe>| probe?.pings(PINGS).map(Samples);
@@ -56,6 +58,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
         let all = masters::all_answers(masters.iter().map(|(address, samples)| (address.as_str(), samples)));
         vec![all.map(|all| Samples::new(all.iter().flat_map(|samples| &samples.0).copied().collect()))]
     };
+
     let nodes: Vec<_> = redlock.urls().into_iter().zip(pings).collect();
     print(connection.json, options, took, &samples, &nodes, &masters).map_err(Failure::from)?;
     Ok(ExitCode::SUCCESS)
@@ -85,6 +88,7 @@ fn run_workers(redlock: &Redlock, threads: u16, until: Instant) -> Vec<Result<Ve
 fn pairs(redlock: &Redlock, worker: u16, until: Instant) -> Result<Vec<Duration>, Error> {
     let resource = format!("redlock-bench:{}:{worker}", std::process::id()).into_bytes();
     let request = LockRequest { resource, ttl_ms: TTL_MS, wait_ms: 1_000, ..LockRequest::default() };
+
     let mut samples = Vec::new();
     while Instant::now() < until {
         let begun = Instant::now();
@@ -109,6 +113,7 @@ fn print(
         json!({ "p50": micros(samples, 50.0), "p90": micros(samples, 90.0), "p99": micros(samples, 99.0),
                 "p999": micros(samples, 99.9) })
     };
+
     if as_json {
         let fields = |samples: &Samples| json!({ "round_trip_us": percentiles(samples) });
         let mut nodes: Vec<_> =
@@ -119,12 +124,14 @@ fn print(
                 .map(|(address, result)| masters::to_json(("address", address), result, fields))
                 .collect();
         }
+
         let result = json!({
             "threads": options.threads, "pairs": samples.0.len(), "pairs_per_second": rate,
             "pair_us": percentiles(samples), "nodes": nodes,
         });
         return writeln!(out, "{result}");
     }
+
     let threads = if options.threads == 1 { "1 thread".to_owned() } else { format!("{} threads", options.threads) };
     writeln!(out, "lock + unlock, {threads}: {} cycles, {rate:.0} per second", samples.0.len())?;
     let most = samples.percentile(99.9).max(Duration::from_nanos(1));
@@ -132,6 +139,7 @@ fn print(
         let value = samples.percentile(percent);
         writeln!(out, "  p{percent:<5}{:>10.1} us  {}", micros(samples, percent), bar(value, most))?;
     }
+
     let answered = nodes.iter().chain(masters).filter_map(|(_, result)| result.as_ref().ok());
     let slowest =
         answered.map(|samples| samples.percentile(99.0)).max().unwrap_or_default().max(Duration::from_nanos(1));

@@ -25,6 +25,7 @@ impl Milliseconds {
         let hours = self.0 / 3_600_000;
         let minutes = self.0 / 60_000 % 60;
         let seconds = self.0 / 1_000 % 60;
+
         let parts = [(hours, "h"), (minutes, "min"), (seconds, "s")].into_iter().filter(|(count, _)| *count > 0);
         parts.map(|(count, unit)| format!("{count} {unit}")).collect::<Vec<_>>().join(" ")
     }
@@ -55,6 +56,7 @@ impl FromStr for Milliseconds {
         if !(0.0..=MOST_SECONDS).contains(&seconds) {
             return Err(format!("'{text}' is out of range: at most ten years"));
         }
+
         let time = Milliseconds(Duration::from_secs_f64(seconds).as_millis().try_into().unwrap_or(u64::MAX));
         if text.trim().parse().is_ok_and(looks_like_milliseconds) {
             let text = text.trim();
@@ -79,6 +81,7 @@ impl<'de> Deserialize<'de> for Milliseconds {
             Text(String),
             Number(f64),
         }
+
         let text = match Written::deserialize(deserializer)? {
             Written::Text(text) => text,
             Written::Number(seconds) => seconds.to_string(),

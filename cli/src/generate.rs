@@ -17,6 +17,7 @@ pub fn completions(shell: Shell) -> Outcome {
         .propagate_version(true)
         .args(whole.get_arguments())
         .subcommands(whole.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()));
+
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut visible, "redlock", &mut text);
     std::io::stdout().write_all(&text)?;
@@ -28,10 +29,12 @@ pub fn manual() -> Outcome {
     let mut command = Arguments::command();
     command.build();
     let page = clap_mangen::Man::new(command.clone()).title("REDLOCK").section("1").manual("redlock");
+
     let mut text = Vec::new();
     page.render_title(&mut text)?;
     page.render_name_section(&mut text)?;
     write!(text, "{}", include_str!("manual/description.roff"))?;
+
     writeln!(text, ".SH COMMANDS")?;
     for mut subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).cloned() {
         writeln!(text, ".SS {}", roff(subcommand.render_usage().to_string().trim_start_matches("Usage: ")))?;
@@ -45,6 +48,7 @@ pub fn manual() -> Outcome {
             }
         }
     }
+
     // The options for the nodes, which follow those of the program itself.
     page.render_options_section(&mut text)?;
     writeln!(text, ".SH EXIT STATUS\n{}", roff(STATUS))?;
@@ -52,6 +56,7 @@ pub fn manual() -> Outcome {
         writeln!(text, ".TP\n.B {number}\n{}", roff(meaning))?;
     }
     write!(text, "{}", include_str!("manual/context.roff"))?;
+
     std::io::stdout().write_all(&text)?;
     Ok(ExitCode::SUCCESS)
 }
@@ -61,6 +66,7 @@ fn entry(argument: &Arg) -> String {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
     let short = argument.get_short().map_or(String::new(), |short| format!("-{short}, "));
     let mut text = format!(".TP\n\\fB{}\\fR\n{}\n", roff(&format!("{short}{argument}")), roff(&help));
+
     let values = argument.get_possible_values();
     if values.iter().any(|value| value.get_help().is_some()) {
         let values = values.iter().map(|value| {
@@ -68,6 +74,7 @@ fn entry(argument: &Arg) -> String {
         });
         text += &format!(".br\n{}\n", roff(&values.collect::<Vec<_>>().join("; ")));
     }
+
     if argument.get_action().takes_values()
         && let [default] = argument.get_default_values()
     {

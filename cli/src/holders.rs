@@ -88,6 +88,7 @@ pub fn describe_holder(seen: &Inspection) -> String {
         let nodes: Vec<String> = keyed(seen).map(|(number, _)| number.to_string()).collect();
         return format!("{BLOCKED}, {}: nodes {}", left(blocked_ms(seen)), nodes.join(","));
     }
+
     let nodes = seen.nodes.iter().enumerate().filter(|(_, node)| node.token.as_ref() == Some(&holder.token));
     let nodes: Vec<String> = nodes.map(|(number, _)| (number + 1).to_string()).collect();
     // A node names only the first taken permit of a semaphore.
@@ -96,6 +97,7 @@ pub fn describe_holder(seen: &Inspection) -> String {
     } else {
         format!("{} nodes", holder.node_count)
     };
+
     let taken = taken(&holder.token, who(seen));
     let state = match state(seen) {
         State::Held => taken,
@@ -142,12 +144,14 @@ pub fn rows(seen: &Inspection) -> Vec<(String, String)> {
     if is_blocked(seen) {
         return vec![(time(blocked_ms(seen)), BLOCKED.to_owned())];
     }
+
     let row = |holder: &Holder| {
         let kind = if is_shared(seen) && *holder.token != *RESTING { SHARED } else { &holder.token };
         let taken = taken(kind, label_of(&holder.token).map(str::to_owned));
         let left = time(holder.remaining_ms);
         (left, if holder.is_quorum { taken } else { format!("unknown: {}; perhaps {taken}", silence(seen)) })
     };
+
     let may_hold = |holder: &&Holder| holder.node_count + silent(seen).count() > seen.nodes.len() / 2;
     let rows: Vec<_> = several(seen).iter().filter(may_hold).map(row).collect();
     if rows.is_empty() { seen.holder.iter().map(row).collect() } else { rows }
@@ -219,6 +223,7 @@ pub fn to_json(name: &str, seen: &Inspection) -> serde_json::Value {
             "remaining_ms": node.remaining_ms,
         })
     });
+
     json!({
         "name": name,
         "held": state(seen) == State::Held,

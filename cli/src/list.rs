@@ -33,15 +33,18 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
     let redlock = settings.connect()?;
     let urls = redlock.urls();
     let prefix = &settings.options.key_prefix;
+
     // The list prints values as owner tokens, and scripts release what it lists.
     let mode = if any_token && !prefix.is_empty() { Mode::Lenient } else { Mode::Strict };
     let mut search = Search::new(urls.len(), prefix, mode);
     let names = find_names(&mut search, &redlock, keys_max)?;
     let mut errors = errors(&search)?;
     let locks = held(&mut Session::new(redlock)?, &names, prefix, &search.masters, &mut errors)?;
+
     let left_out = search.left_out();
     let gap = gap(&search.masters, &errors);
     let is_complete = search.has_seen_all_keys && gap.is_none();
+
     let mut out = io::stdout().lock();
     if connection.json {
         let locks: Vec<_> = locks.iter().map(|(name, seen)| to_json(&String::from_utf8_lossy(name), seen)).collect();
@@ -53,6 +56,7 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
     } else if !connection.quiet && is_complete && left_out == 0 {
         writeln!(out, "no locks are held")?;
     }
+
     if !connection.quiet {
         if search.masters.is_empty() {
             for (&node, error) in &errors {
@@ -84,6 +88,7 @@ fn find_names(search: &mut Search, client: &Client, keys_max: u64) -> Result<BTr
     let budget = || Budget { keys: keys_max, until: None };
     search.advance(client, nodes::await_quorum, budget)?;
     let mut names: BTreeSet<_> = search.names().into_iter().map(<[u8]>::to_vec).collect();
+
     // A key that moves during one of two rounds stays where it is during the other.
     if search.has_met_moves && search.has_seen_all_keys && search.has_enough_answers() {
         search.advance(client, nodes::await_quorum, budget)?;
@@ -113,6 +118,7 @@ fn gap(masters: &[Master], errors: &Errors) -> Option<Failure> {
     if !masters.is_empty() && !errors.is_empty() {
         return Some(failure("the list is incomplete, because not every master could be searched", masters, errors));
     }
+
     let slot = masters::slot_out_of_sight(masters)?;
     let reason = format!("the list may be incomplete, because slot {slot} is moving to a new master: try again");
     Some(Failure::new(exit::NO_QUORUM, reason))
@@ -144,6 +150,7 @@ fn nodes_to_json(urls: &[String], masters: &[Master], errors: &Errors) -> Vec<se
     if masters.is_empty() {
         return urls.iter().enumerate().map(|(node, url)| entry("url", url, errors.get(&node))).collect();
     }
+
     let mut node = entry("url", &urls[0], (!errors.is_empty()).then(|| reasons(masters, errors)).as_ref());
     node["masters"] =
         masters.iter().enumerate().map(|(at, master)| entry("address", &master.address, errors.get(&at))).collect();
@@ -165,6 +172,7 @@ fn held(
         let slot = slot::of(&[prefix, name].concat());
         masters.iter().position(|master| master.share.owns(slot))
     };
+
     for batch in names.chunks(BATCH) {
         let mut asked = BTreeMap::new();
         for (tag, &name) in (0..).zip(batch) {
@@ -178,6 +186,7 @@ fn held(
                 Err(error) => return Err(error.into()),
             };
         }
+
         while !asked.is_empty() {
             match session.next(None)? {
                 Wake::Event(Event::Done { tag, result, .. }) => {
@@ -230,6 +239,7 @@ fn draw(out: &mut impl io::Write, locks: &Locks) -> io::Result<()> {
     const NAME_WIDTH_MAX: usize = 60;
     let names: Vec<String> = locks.keys().map(|name| exit::printable(&String::from_utf8_lossy(name))).collect();
     let width = names.iter().map(|name| name.chars().count()).max().unwrap_or(0).clamp("LOCK".len(), NAME_WIDTH_MAX);
+
     writeln!(out, "{:<width$}  {:>12}  STATE", "LOCK", "LEFT")?;
     for (name, seen) in names.iter().zip(locks.values()) {
         for (left, state) in rows(seen) {

@@ -73,6 +73,7 @@ impl Pauses {
             self.pause.get_or_insert(Milliseconds(late_ns / 1_000_000));
         }
         self.due_ns = now_ns;
+
         let started_ns = start_of_machine_ns();
         let step_ns = started_ns.saturating_sub(self.started_ns);
         if step_ns > STEP_NS {
@@ -107,6 +108,7 @@ pub fn reason(
     let until = Instant::now() + patience;
     let step = pauses.recent_step().map(|step| format!("the clock of this machine was set forward by {step}"));
     let mut told: Vec<String> = step.into_iter().collect();
+
     for name in names {
         match session.ask(name, until) {
             Ok(Some(Ok(seen))) => {
@@ -120,6 +122,7 @@ pub fn reason(
             Ok(None) | Err(_) => return "the nodes did not answer in time to say why".to_owned(),
         }
     }
+
     if told.is_empty() { "it was not extended in time".to_owned() } else { told.join("; ") }
 }
 

@@ -98,6 +98,7 @@ impl Processes {
         if self.is_stopping {
             return self.terminate(signal);
         }
+
         self.terminating = Some(signal);
         if self.is_first_in_charge() {
             self.notify(signal);
@@ -157,6 +158,7 @@ impl Processes {
                 let _ = killpg(group, signal);
                 reached.push(group);
             }
+
             found = self.groups(|_| true);
             found.retain(|group| !reached.contains(group));
             if found.is_empty() {
@@ -196,6 +198,7 @@ impl Processes {
         let members = self.members(|_| true);
         let first_group = Target::Group(self.first);
         self.reached.retain(|&(target, _)| target == first_group || members.iter().any(|one| target.includes(one)));
+
         // Without a process table, the first group is all that can be reached.
         let by_group = self.mode == KillMode::Group || group_has_it || members.is_empty();
         let is_new = |target| !self.reached.contains(&(target, signal));
@@ -203,6 +206,7 @@ impl Processes {
         if by_group && is_new(first_group) {
             targets.push(first_group);
         }
+
         for process in &members {
             let target = if by_group { Target::Group(process.group) } else { Target::Process(process.id) };
             // A parent that got the signal earlier does not count, because its new children are its clean-up.
@@ -219,6 +223,7 @@ impl Processes {
                 targets.push(target);
             }
         }
+
         for target in targets {
             self.reached.push((target, signal));
             let _ = match target {

@@ -46,6 +46,7 @@ impl Progress {
         if self.is_terminal && tcgetpgrp(io::stderr()) != Ok(getpgrp()) {
             return;
         }
+
         let line = exit::printable(line);
         if self.is_terminal && !self.is_quiet {
             // Only a single line can be replaced by the next one.
@@ -53,6 +54,7 @@ impl Progress {
             self.has_line = true;
             return;
         }
+
         if !is_trouble {
             self.failing_since = None;
             return;

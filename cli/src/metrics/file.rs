@@ -45,6 +45,7 @@ pub fn lock(path: &Path, patience: Duration) -> io::Result<Access> {
     if fs::metadata(path).is_ok_and(|file| !file.is_file()) {
         return Err(io::Error::other("not a regular file"));
     }
+
     let until = Instant::now() + patience;
     loop {
         let Ok(file) = File::create_new(path).or_else(|_| File::open(path)) else { return Ok(Access::Unsupported) };
@@ -66,6 +67,7 @@ pub fn read(path: &Path) -> Contents {
     let age = file.metadata().and_then(|file| file.modified()).ok().and_then(|time| time.elapsed().ok());
     let mut text = String::new();
     let _ = file.take(BYTES_MAX).read_to_string(&mut text);
+
     let sample = |line: &str| {
         let (key, value) = line.rsplit_once(' ')?;
         Some((key.to_owned(), value.parse().ok().filter(|value: &f64| value.is_finite() && *value >= 0.0)?))

@@ -66,6 +66,7 @@ fn session() -> Vec<Process> {
     if !fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.to_string().as_str()) {
         return Vec::new();
     }
+
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(Pid::from_raw));
     let session = getsid(None);

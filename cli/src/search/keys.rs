@@ -35,6 +35,7 @@ impl Key<'_> {
                 ([inner, Some(lock.strip_suffix(queue::SUFFIX).unwrap_or(lock))], is_waiter)
             }
         };
+
         let names: Vec<_> = locks.into_iter().filter_map(|lock| lock?.strip_prefix(prefix)).collect();
         (!names.is_empty()).then_some(Key { names, is_waiter })
     }
