@@ -60,7 +60,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
     };
 
     let nodes: Vec<_> = redlock.urls().into_iter().zip(pings).collect();
-    print(connection.json, options, took, &samples, &nodes, &masters).map_err(Failure::from)?;
+    print_report(connection.json, options, took, &samples, &nodes, &masters).map_err(Failure::from)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -69,10 +69,10 @@ fn run_workers(redlock: &Redlock, threads: u16, until: Instant) -> Vec<Result<Ve
     thread::scope(|scope| {
         let mut others = Vec::new();
         for worker in 1..threads {
-            others.push(thread::Builder::new().spawn_scoped(scope, move || pairs(redlock, worker, until)));
+            others.push(thread::Builder::new().spawn_scoped(scope, move || measure_cycles(redlock, worker, until)));
         }
 
-        let mut results = vec![pairs(redlock, 0, until).map_err(Failure::from)];
+        let mut results = vec![measure_cycles(redlock, 0, until).map_err(Failure::from)];
         for other in others {
             let result = match other {
                 Ok(thread) => thread.join().unwrap_or_else(|_| Ok(Vec::new())).map_err(Failure::from),
@@ -85,7 +85,7 @@ fn run_workers(redlock: &Redlock, threads: u16, until: Instant) -> Vec<Result<Ve
 }
 
 /// Locks and unlocks repeatedly, and returns how long each cycle has taken.
-fn pairs(redlock: &Redlock, worker: u16, until: Instant) -> Result<Vec<Duration>, Error> {
+fn measure_cycles(redlock: &Redlock, worker: u16, until: Instant) -> Result<Vec<Duration>, Error> {
     let resource = format!("redlock-bench:{}:{worker}", std::process::id()).into_bytes();
     let request = LockRequest { resource, ttl_ms: TTL_MS, wait_ms: 1_000, ..LockRequest::default() };
 
@@ -98,7 +98,7 @@ fn pairs(redlock: &Redlock, worker: u16, until: Instant) -> Result<Vec<Duration>
     Ok(samples)
 }
 
-fn print(
+fn print_report(
     as_json: bool,
     options: &Bench,
     took: Duration,

@@ -13,7 +13,7 @@ use serde::de::{self, Deserializer};
 const MOST_SECONDS: f64 = 315_360_000.0;
 
 /// The warning about the first number without a unit that was probably meant as milliseconds.
-static DOUBT: Mutex<Option<String>> = Mutex::new(None);
+static UNIT_WARNING: Mutex<Option<String>> = Mutex::new(None);
 
 /// A duration in whole milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,8 +36,8 @@ impl Milliseconds {
     }
 
     /// Returns a warning about a plain number that was probably meant as milliseconds, once.
-    pub fn doubt() -> Option<String> {
-        DOUBT.lock().unwrap_or_else(PoisonError::into_inner).take()
+    pub fn take_unit_warning() -> Option<String> {
+        UNIT_WARNING.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Returns signed milliseconds, in which the library takes waits.
@@ -61,7 +61,7 @@ impl FromStr for Milliseconds {
         if text.trim().parse().is_ok_and(looks_like_milliseconds) {
             let text = text.trim();
             let warning = format!("a time of {text} means {}: write {text}ms for milliseconds", time.in_words());
-            DOUBT.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(warning);
+            UNIT_WARNING.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(warning);
         }
         Ok(time)
     }

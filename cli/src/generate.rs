@@ -37,23 +37,23 @@ pub fn manual() -> Outcome {
 
     writeln!(text, ".SH COMMANDS")?;
     for mut subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).cloned() {
-        writeln!(text, ".SS {}", roff(subcommand.render_usage().to_string().trim_start_matches("Usage: ")))?;
+        writeln!(text, ".SS {}", escape_roff(subcommand.render_usage().to_string().trim_start_matches("Usage: ")))?;
         let about = subcommand.get_long_about().or(subcommand.get_about());
-        writeln!(text, "{}", roff(&about.map(ToString::to_string).unwrap_or_default()))?;
+        writeln!(text, "{}", escape_roff(&about.map(ToString::to_string).unwrap_or_default()))?;
         for argument in
             subcommand.get_arguments().filter(|argument| !argument.is_global_set() && !argument.is_hide_set())
         {
             if !matches!(argument.get_id().as_str(), "help" | "version") {
-                write!(text, "{}", entry(argument))?;
+                write!(text, "{}", argument_entry(argument))?;
             }
         }
     }
 
     // The options for the nodes, which follow those of the program itself.
     page.render_options_section(&mut text)?;
-    writeln!(text, ".SH EXIT STATUS\n{}", roff(STATUS))?;
+    writeln!(text, ".SH EXIT STATUS\n{}", escape_roff(STATUS))?;
     for (number, meaning) in STATUSES {
-        writeln!(text, ".TP\n.B {number}\n{}", roff(meaning))?;
+        writeln!(text, ".TP\n.B {number}\n{}", escape_roff(meaning))?;
     }
     write!(text, "{}", include_str!("manual/context.roff"))?;
 
@@ -62,28 +62,28 @@ pub fn manual() -> Outcome {
 }
 
 /// An option or an argument of a command: its names, its meaning, and its values.
-fn entry(argument: &Arg) -> String {
+fn argument_entry(argument: &Arg) -> String {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
     let short = argument.get_short().map_or(String::new(), |short| format!("-{short}, "));
-    let mut text = format!(".TP\n\\fB{}\\fR\n{}\n", roff(&format!("{short}{argument}")), roff(&help));
+    let mut text = format!(".TP\n\\fB{}\\fR\n{}\n", escape_roff(&format!("{short}{argument}")), escape_roff(&help));
 
     let values = argument.get_possible_values();
     if values.iter().any(|value| value.get_help().is_some()) {
         let values = values.iter().map(|value| {
             format!("{}: {}", value.get_name(), value.get_help().map(ToString::to_string).unwrap_or_default())
         });
-        text += &format!(".br\n{}\n", roff(&values.collect::<Vec<_>>().join("; ")));
+        text += &format!(".br\n{}\n", escape_roff(&values.collect::<Vec<_>>().join("; ")));
     }
 
     if argument.get_action().takes_values()
         && let [default] = argument.get_default_values()
     {
-        text += &format!("[default: {}]\n", roff(&default.to_string_lossy()));
+        text += &format!("[default: {}]\n", escape_roff(&default.to_string_lossy()));
     }
     text
 }
 
 /// Escapes text for roff.
-fn roff(text: &str) -> String {
+fn escape_roff(text: &str) -> String {
     text.replace('\\', "\\e").replace('-', "\\-").replace("\n\n", "\n.PP\n")
 }

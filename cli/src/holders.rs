@@ -38,7 +38,7 @@ pub fn state(seen: &Inspection) -> State {
     let Some(holder) = &seen.holder else { return State::Free };
     if holder.is_quorum {
         State::Held
-    } else if holder.node_count > 0 && holder.node_count + silent(seen).count() > seen.nodes.len() / 2 {
+    } else if holder.node_count > 0 && holder.node_count + silent_nodes(seen).count() > seen.nodes.len() / 2 {
         State::Unknown
     } else {
         State::Free
@@ -47,35 +47,35 @@ pub fn state(seen: &Inspection) -> State {
 
 /// Whether nobody holds the lock, and yet too few nodes are without a key for anyone to acquire it.
 pub fn is_blocked(seen: &Inspection) -> bool {
-    state(seen) == State::Free && keyed(seen).count() > spare(seen)
+    state(seen) == State::Free && nodes_with_key(seen).count() > spare_node_count(seen)
 }
 
 /// How many nodes a quorum can do without.
-fn spare(seen: &Inspection) -> usize {
+fn spare_node_count(seen: &Inspection) -> usize {
     (seen.nodes.len() - 1) / 2
 }
 
 /// The nodes that have a key, with their numbers.
-fn keyed(seen: &Inspection) -> impl Iterator<Item = (usize, &InspectedNode)> {
+fn nodes_with_key(seen: &Inspection) -> impl Iterator<Item = (usize, &InspectedNode)> {
     (1..).zip(&seen.nodes).filter(|(_, node)| node.token.is_some())
 }
 
 /// The time until a quorum of nodes has no key. `None`: never.
 fn blocked_ms(seen: &Inspection) -> Option<u64> {
-    let mut lives: Vec<u64> = keyed(seen).map(|(_, node)| node.remaining_ms.unwrap_or(u64::MAX)).collect();
+    let mut lives: Vec<u64> = nodes_with_key(seen).map(|(_, node)| node.remaining_ms.unwrap_or(u64::MAX)).collect();
     lives.sort_unstable();
-    lives.into_iter().nth_back(spare(seen)).filter(|&left_ms| left_ms != u64::MAX)
+    lives.into_iter().nth_back(spare_node_count(seen)).filter(|&left_ms| left_ms != u64::MAX)
 }
 
 /// The numbers of the nodes that have not answered.
-fn silent(seen: &Inspection) -> impl Iterator<Item = String> {
+fn silent_nodes(seen: &Inspection) -> impl Iterator<Item = String> {
     let nodes = seen.nodes.iter().enumerate().filter(|(_, node)| node.outcome != NodeOutcome::Done);
     nodes.map(|(number, _)| (number + 1).to_string())
 }
 
 /// Names the silent nodes, as in `node 1 does not answer`.
-fn silence(seen: &Inspection) -> String {
-    match &silent(seen).collect::<Vec<_>>()[..] {
+fn describe_silent_nodes(seen: &Inspection) -> String {
+    match &silent_nodes(seen).collect::<Vec<_>>()[..] {
         [one] => format!("node {one} does not answer"),
         several => format!("nodes {} do not answer", several.join(",")),
     }
@@ -85,8 +85,8 @@ fn silence(seen: &Inspection) -> String {
 pub fn describe_holder(seen: &Inspection) -> String {
     let Some(holder) = &seen.holder else { return "free".to_owned() };
     if is_blocked(seen) {
-        let nodes: Vec<String> = keyed(seen).map(|(number, _)| number.to_string()).collect();
-        return format!("{BLOCKED}, {}: nodes {}", left(blocked_ms(seen)), nodes.join(","));
+        let nodes: Vec<String> = nodes_with_key(seen).map(|(number, _)| number.to_string()).collect();
+        return format!("{BLOCKED}, {}: nodes {}", describe_time_left(blocked_ms(seen)), nodes.join(","));
     }
 
     let nodes = seen.nodes.iter().enumerate().filter(|(_, node)| node.token.as_ref() == Some(&holder.token));
@@ -98,15 +98,15 @@ pub fn describe_holder(seen: &Inspection) -> String {
         format!("{} nodes", holder.node_count)
     };
 
-    let taken = taken(&holder.token, who(seen));
+    let taken = describe_value(&holder.token, holder_names(seen));
     let state = match state(seen) {
         State::Held => taken,
         State::Free => "free, but a minority of the nodes has a key".to_owned(),
-        State::Unknown => format!("unknown: {}; perhaps {taken}", silence(seen)),
+        State::Unknown => format!("unknown: {}; perhaps {taken}", describe_silent_nodes(seen)),
     };
     let token = if several(seen).is_empty() { shown_token(holder) } else { String::new() };
     // The time comes first: while waiting, the line is cut at the width of the terminal.
-    format!("{state}, {}: {token}{nodes}", left(holder.remaining_ms))
+    format!("{state}, {}: {token}{nodes}", describe_time_left(holder.remaining_ms))
 }
 
 /// The holders of a read lock, or of a lock that has more than one. Empty for other locks.
@@ -124,7 +124,7 @@ pub fn holders_in_words(seen: &Inspection) -> Option<String> {
         return None;
     }
     let holder = seen.holder.as_ref()?;
-    Some(taken(&holder.token, who(seen)))
+    Some(describe_value(&holder.token, holder_names(seen)))
 }
 
 /// Describes one of several holders, with the token by which it can be released.
@@ -132,14 +132,14 @@ pub fn describe_one(seen: &Inspection, holder: &Holder) -> String {
     let label = label_of(&holder.token);
     let taken = match is_blocked(seen) {
         true => format!("key of {}", label.unwrap_or("an unnamed owner")),
-        false => taken(&holder.token, label.map(str::to_owned)),
+        false => describe_value(&holder.token, label.map(str::to_owned)),
     };
     let nodes = if holder.node_count == 1 { "1 node".to_owned() } else { format!("{} nodes", holder.node_count) };
-    format!("{taken}, {}: {}{nodes}", left(holder.remaining_ms), shown_token(holder))
+    format!("{taken}, {}: {}{nodes}", describe_time_left(holder.remaining_ms), shown_token(holder))
 }
 
 /// The time left and the state, for a table with one row for each holder.
-pub fn rows(seen: &Inspection) -> Vec<(String, String)> {
+pub fn table_rows(seen: &Inspection) -> Vec<(String, String)> {
     let time = |left_ms: Option<u64>| left_ms.map_or("-".to_owned(), |left_ms| Milliseconds(left_ms).to_string());
     if is_blocked(seen) {
         return vec![(time(blocked_ms(seen)), BLOCKED.to_owned())];
@@ -147,12 +147,15 @@ pub fn rows(seen: &Inspection) -> Vec<(String, String)> {
 
     let row = |holder: &Holder| {
         let kind = if is_shared(seen) && *holder.token != *RESTING { SHARED } else { &holder.token };
-        let taken = taken(kind, label_of(&holder.token).map(str::to_owned));
+        let taken = describe_value(kind, label_of(&holder.token).map(str::to_owned));
         let left = time(holder.remaining_ms);
-        (left, if holder.is_quorum { taken } else { format!("unknown: {}; perhaps {taken}", silence(seen)) })
+        (
+            left,
+            if holder.is_quorum { taken } else { format!("unknown: {}; perhaps {taken}", describe_silent_nodes(seen)) },
+        )
     };
 
-    let may_hold = |holder: &&Holder| holder.node_count + silent(seen).count() > seen.nodes.len() / 2;
+    let may_hold = |holder: &&Holder| holder.node_count + silent_nodes(seen).count() > seen.nodes.len() / 2;
     let rows: Vec<_> = several(seen).iter().filter(may_hold).map(row).collect();
     if rows.is_empty() { seen.holder.iter().map(row).collect() } else { rows }
 }
@@ -161,7 +164,7 @@ fn shown_token(holder: &Holder) -> String {
     token_text(&holder.token).map_or(String::new(), |token| format!("token {}, ", token.escape_debug()))
 }
 
-fn left(remaining_ms: Option<u64>) -> String {
+fn describe_time_left(remaining_ms: Option<u64>) -> String {
     match remaining_ms {
         Some(left_ms) => format!("{} left", Milliseconds(left_ms)),
         None => "no expiry (not set by a Redlock client)".to_owned(),
@@ -169,7 +172,7 @@ fn left(remaining_ms: Option<u64>) -> String {
 }
 
 /// Names those who hold the lock, as far as they have labels: `web-3:812, web-4:99 and 3 others`.
-pub fn who(seen: &Inspection) -> Option<String> {
+pub fn holder_names(seen: &Inspection) -> Option<String> {
     let holders = &seen.holders;
     let names: Vec<&str> = holders.iter().filter_map(|holder| label_of(&holder.token)).take(NAMED_MAX).collect();
     let others = match holders.len() - names.len() {
@@ -186,7 +189,7 @@ fn token_text(token: &[u8]) -> Option<String> {
 }
 
 /// Describes the value of a lock's key, as in `held by web-3:812`. `who` names the holders, if they have labels.
-fn taken(token: &[u8], who: Option<String>) -> String {
+fn describe_value(token: &[u8], who: Option<String>) -> String {
     let verb = match token {
         RESTING => return "kept for its minimum hold time".to_owned(),
         SHARED => "shared",
@@ -203,7 +206,7 @@ pub fn describe_node(node: &InspectedNode) -> String {
                 node.remaining_ms.map_or("no expiry".to_owned(), |left_ms| format!("{} left", Milliseconds(left_ms)));
             let what = match token_text(token) {
                 Some(text) if **token != *RESTING => text,
-                _ => taken(token, None),
+                _ => describe_value(token, None),
             };
             format!("{}, {left}", what.escape_debug())
         }

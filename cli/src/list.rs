@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::args::Connection;
 use crate::client::Client;
 use crate::exit::{self, Failure, Outcome};
-use crate::holders::{State, is_blocked, rows, state, to_json};
+use crate::holders::{State, is_blocked, state, table_rows, to_json};
 use crate::masters::{self, Master};
 use crate::nodes;
 use crate::probe::is_refusal;
@@ -38,11 +38,11 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
     let mode = if any_token && !prefix.is_empty() { Mode::Lenient } else { Mode::Strict };
     let mut search = Search::new(urls.len(), prefix, mode);
     let names = find_names(&mut search, &redlock, keys_max)?;
-    let mut errors = errors(&search)?;
-    let locks = held(&mut Session::new(redlock)?, &names, prefix, &search.masters, &mut errors)?;
+    let mut errors = collect_errors(&search)?;
+    let locks = inspect_locks(&mut Session::new(redlock)?, &names, prefix, &search.masters, &mut errors)?;
 
     let left_out = search.left_out();
-    let gap = gap(&search.masters, &errors);
+    let gap = incompleteness(&search.masters, &errors);
     let is_complete = search.has_seen_all_keys && gap.is_none();
 
     let mut out = io::stdout().lock();
@@ -99,7 +99,7 @@ fn find_names(search: &mut Search, client: &Client, keys_max: u64) -> Result<BTr
 
 /// Returns the errors of the nodes that could not be searched, or that forbid the user to inspect keys. Fails unless the
 /// other nodes form a quorum, or include any master of a cluster.
-fn errors(search: &Search) -> Result<Errors, Failure> {
+fn collect_errors(search: &Search) -> Result<Errors, Failure> {
     let mut errors = Errors::new();
     for (at, node) in search.nodes.iter().enumerate() {
         if let Some(error) = node.values.as_ref().err().or(node.refusal()) {
@@ -110,13 +110,17 @@ fn errors(search: &Search) -> Result<Errors, Failure> {
     if search.nodes.len() - errors.len() >= search.quorum() {
         return Ok(errors);
     }
-    Err(failure("cannot list the locks", &search.masters, &errors))
+    Err(search_failure("cannot list the locks", &search.masters, &errors))
 }
 
 /// Says which part of a cluster the list lacks, if any.
-fn gap(masters: &[Master], errors: &Errors) -> Option<Failure> {
+fn incompleteness(masters: &[Master], errors: &Errors) -> Option<Failure> {
     if !masters.is_empty() && !errors.is_empty() {
-        return Some(failure("the list is incomplete, because not every master could be searched", masters, errors));
+        return Some(search_failure(
+            "the list is incomplete, because not every master could be searched",
+            masters,
+            errors,
+        ));
     }
 
     let slot = masters::slot_out_of_sight(masters)?;
@@ -125,7 +129,7 @@ fn gap(masters: &[Master], errors: &Errors) -> Option<Failure> {
 }
 
 /// Names the nodes or masters that could not be searched.
-fn reasons(masters: &[Master], errors: &Errors) -> String {
+fn describe_errors(masters: &[Master], errors: &Errors) -> String {
     let reason = |(&at, error): (&usize, &String)| match masters.get(at) {
         Some(master) => format!("master {}: {error}", master.address),
         None => format!("node {}: {error}", at + 1),
@@ -133,7 +137,7 @@ fn reasons(masters: &[Master], errors: &Errors) -> String {
     errors.iter().map(reason).collect::<Vec<_>>().join("; ")
 }
 
-fn failure(what: &str, masters: &[Master], errors: &Errors) -> Failure {
+fn search_failure(what: &str, masters: &[Master], errors: &Errors) -> Failure {
     let (code, advice) = match errors.values().any(|error| is_refusal(error)) {
         true if !masters.is_empty() => {
             (exit::CONFIG, format!("; the user needs {PERMISSIONS}, and in a cluster {CLUSTER_PERMISSIONS}"))
@@ -141,7 +145,7 @@ fn failure(what: &str, masters: &[Master], errors: &Errors) -> Failure {
         true => (exit::CONFIG, format!("; the user needs {PERMISSIONS}")),
         false => (exit::NO_QUORUM, String::new()),
     };
-    Failure::new(code, format!("{what}: {}{advice}", reasons(masters, errors)))
+    Failure::new(code, format!("{what}: {}{advice}", describe_errors(masters, errors)))
 }
 
 /// A cluster is one node, which has answered if all of its masters have.
@@ -151,7 +155,7 @@ fn nodes_to_json(urls: &[String], masters: &[Master], errors: &Errors) -> Vec<se
         return urls.iter().enumerate().map(|(node, url)| entry("url", url, errors.get(&node))).collect();
     }
 
-    let mut node = entry("url", &urls[0], (!errors.is_empty()).then(|| reasons(masters, errors)).as_ref());
+    let mut node = entry("url", &urls[0], (!errors.is_empty()).then(|| describe_errors(masters, errors)).as_ref());
     node["masters"] =
         masters.iter().enumerate().map(|(at, master)| entry("address", &master.address, errors.get(&at))).collect();
     vec![node]
@@ -159,7 +163,7 @@ fn nodes_to_json(urls: &[String], masters: &[Master], errors: &Errors) -> Vec<se
 
 /// Inspects the locks that were found, and returns those that may be held, or are blocked. One of a cluster's `masters`
 /// that fails is added to the `errors`, and is not asked again.
-fn held(
+fn inspect_locks(
     session: &mut Session,
     names: &BTreeSet<Vec<u8>>,
     prefix: &[u8],
@@ -197,7 +201,7 @@ fn held(
                         }
                         (Ok(_), _) => {}
                         (Err(error), Some(master)) => {
-                            errors.insert(master, cause(&error, &masters[master]));
+                            errors.insert(master, failure_reason(&error, &masters[master]));
                         }
                         (Err(error), None) => return Err(error.into()),
                     }
@@ -227,7 +231,7 @@ fn remove_aliases(locks: &mut Locks) {
 }
 
 /// Why an inspection on this master has failed, without the master's address.
-fn cause(error: &Error, master: &Master) -> String {
+fn failure_reason(error: &Error, master: &Master) -> String {
     let Some(NodeOutcome::Failed(fault)) = error.nodes.first().map(|node| &node.outcome) else {
         return error.to_string();
     };
@@ -242,7 +246,7 @@ fn draw(out: &mut impl io::Write, locks: &Locks) -> io::Result<()> {
 
     writeln!(out, "{:<width$}  {:>12}  STATE", "LOCK", "LEFT")?;
     for (name, seen) in names.iter().zip(locks.values()) {
-        for (left, state) in rows(seen) {
+        for (left, state) in table_rows(seen) {
             writeln!(out, "{name:<width$}  {left:>12}  {state}")?;
         }
     }

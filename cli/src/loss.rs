@@ -36,7 +36,7 @@ pub struct Pauses {
 }
 
 /// When the machine started, by the wall clock. Setting that clock forward increases the result.
-fn start_of_machine_ns() -> u64 {
+fn boot_wall_time_ns() -> u64 {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX).saturating_sub(boottime_ns())
 }
@@ -49,21 +49,21 @@ impl Pauses {
     /// Starts to look for pauses. `left_ms` is the remaining time of the lock.
     pub fn new(left_ms: Option<u64>) -> Pauses {
         let due_ns = boottime_ns();
-        let started_ns = start_of_machine_ns();
+        let started_ns = boot_wall_time_ns();
         let deadline_ns = after_ms(due_ns, left_ms.unwrap_or(0));
         Pauses { due_ns, deadline_ns, pause: None, started_ns, step_ns: 0, stepped_ns: 0 }
     }
 
     /// Records that this process will sleep until `due` at most. The sleep is added to the time of the last wake-up, so that
     /// a pause since then is noticed too.
-    pub fn sleeps_until(&mut self, due: Instant) {
+    pub fn record_sleep(&mut self, due: Instant) {
         let left = due.saturating_duration_since(Instant::now());
         self.due_ns = self.due_ns.saturating_add(u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
     }
 
     /// Records a wake-up. Call this also after work that may have stopped the process, such as Ctrl-Z. `left_ms` returns the
     /// lock's remaining time. It is read after the clock, because the process can be stopped between the two.
-    pub fn is_awake(&mut self, left_ms: impl FnOnce() -> Option<u64>) {
+    pub fn record_wakeup(&mut self, left_ms: impl FnOnce() -> Option<u64>) {
         let now_ns = boottime_ns();
         let late_ns = now_ns.saturating_sub(self.due_ns);
         if let Some(left_ms @ 1..) = left_ms() {
@@ -74,7 +74,7 @@ impl Pauses {
         }
         self.due_ns = now_ns;
 
-        let started_ns = start_of_machine_ns();
+        let started_ns = boot_wall_time_ns();
         let step_ns = started_ns.saturating_sub(self.started_ns);
         if step_ns > STEP_NS {
             self.step_ns = step_ns;
@@ -98,7 +98,7 @@ impl Pauses {
 /// Returns why the lock on these names was lost, such as `node 1: restarted 20 ms ago; nodes 2,3: the key was deleted`.
 /// Takes as long as the nodes need for an answer, but at most `patience`. `token` is the keys' value, unless others
 /// can hold the lock, too.
-pub fn reason(
+pub fn find_reason(
     session: &mut Session,
     names: &[&str],
     token: Option<&[u8]>,
@@ -112,7 +112,7 @@ pub fn reason(
     for name in names {
         match session.ask(name, until) {
             Ok(Some(Ok(seen))) => {
-                let reason = of_nodes(&session.redlock, token, &seen);
+                let reason = reasons_of_nodes(&session.redlock, token, &seen);
                 let about = if names.len() > 1 { format!("{}: ", exit::printable(name)) } else { String::new() };
                 if let Some(reason) = reason {
                     told.push(about + &reason);
@@ -126,12 +126,12 @@ pub fn reason(
     if told.is_empty() { "it was not extended in time".to_owned() } else { told.join("; ") }
 }
 
-fn of_nodes(redlock: &Redlock, token: Option<&[u8]>, seen: &Inspection) -> Option<String> {
+fn reasons_of_nodes(redlock: &Redlock, token: Option<&[u8]>, seen: &Inspection) -> Option<String> {
     let notes = redlock.node_notes().unwrap_or_default();
     let mut reasons: Vec<(String, Vec<String>)> = Vec::new();
     for (number, node) in seen.nodes.iter().enumerate() {
         let note = notes.get(number).map(|note| note.to_string()).filter(|note| !note.is_empty());
-        let Some(reason) = of_node(token, node, note) else { continue };
+        let Some(reason) = reason_of_node(token, node, note) else { continue };
         match reasons.iter_mut().find(|(other, _)| *other == reason) {
             Some((_, nodes)) => nodes.push((number + 1).to_string()),
             None => reasons.push((reason, vec![(number + 1).to_string()])),
@@ -148,7 +148,7 @@ fn of_nodes(redlock: &Redlock, token: Option<&[u8]>, seen: &Inspection) -> Optio
 }
 
 /// Says why this node no longer counts for the lock. Returns `None` if it still has the key.
-fn of_node(token: Option<&[u8]>, node: &InspectedNode, note: Option<String>) -> Option<String> {
+fn reason_of_node(token: Option<&[u8]>, node: &InspectedNode, note: Option<String>) -> Option<String> {
     if let Outcome::Failed(fault) = &node.outcome {
         return Some(fault.text.to_string());
     }
@@ -171,17 +171,17 @@ mod tests {
     fn paused_while_awake(left_ms: u64) -> Pauses {
         let mut pauses = Pauses::new(Some(left_ms));
         std::thread::sleep(Duration::from_nanos(PAUSE_NS + 1));
-        pauses.sleeps_until(Instant::now());
-        pauses.is_awake(|| None);
+        pauses.record_sleep(Instant::now());
+        pauses.record_wakeup(|| None);
         pauses
     }
 
     #[test]
     fn a_pause_beyond_the_deadline_explains_a_loss_until_the_lock_is_extended() {
         let mut pauses = paused_while_awake(100);
-        pauses.is_awake(|| Some(0));
+        pauses.record_wakeup(|| Some(0));
         assert!(pauses.explanation().is_some());
-        pauses.is_awake(|| Some(100));
+        pauses.record_wakeup(|| Some(100));
         assert_eq!(pauses.explanation(), None);
     }
 

@@ -128,7 +128,7 @@ impl Processes {
     }
 
     /// Notes that the first process has been reaped, after which its ID may belong to another process.
-    pub fn first_has_ended(&mut self) {
+    pub fn record_first_ended(&mut self) {
         self.has_first_ended = true;
     }
 
@@ -149,7 +149,7 @@ impl Processes {
     }
 
     /// Sends SIGKILL or SIGSTOP to every process, whatever the mode.
-    pub fn force(&self, signal: Signal) {
+    pub fn signal_every_process(&self, signal: Signal) {
         // The first group is signalled before the process table is read.
         let mut found = vec![self.first];
         let mut reached = Vec::new();

@@ -50,7 +50,11 @@ impl Progress {
         let line = exit::printable(line);
         if self.is_terminal && !self.is_quiet {
             // Only a single line can be replaced by the next one.
-            let _ = write!(io::stderr(), "\r\x1b[K{}", cut(&format!("redlock: {line}"), width(io::stderr())));
+            let _ = write!(
+                io::stderr(),
+                "\r\x1b[K{}",
+                truncate_line(&format!("redlock: {line}"), terminal_width(io::stderr()))
+            );
             self.has_line = true;
             return;
         }
@@ -68,14 +72,14 @@ impl Progress {
         }
     }
 
-    /// Whether [`Progress::check_holders`] may have anything to say.
+    /// Whether [`Progress::warn_of_self_deadlock`] may have anything to say.
     pub fn wants_holders(&self) -> bool {
         self.may_wait_for_itself
     }
 
     /// Warns once if the job that started this process holds the lock, even with `--quiet`. The wait goes on, because
     /// the job may have started this process in the background.
-    pub fn check_holders(&mut self, seen: &Inspection, name: &str, limit: u64) {
+    pub fn warn_of_self_deadlock(&mut self, seen: &Inspection, name: &str, limit: u64) {
         if self.may_wait_for_itself && nesting::holds_all(seen, limit) {
             self.may_wait_for_itself = false;
             self.clear();
@@ -96,12 +100,12 @@ impl Progress {
 }
 
 /// The width of a terminal in characters, or 80 if it is unknown.
-pub fn width(terminal: impl AsFd) -> usize {
+pub fn terminal_width(terminal: impl AsFd) -> usize {
     terminal_size::terminal_size_of(terminal).map_or(80, |(Width(width), _)| usize::from(width))
 }
 
 /// Shortens a line so that it does not wrap.
-pub fn cut(line: &str, width: usize) -> String {
+pub fn truncate_line(line: &str, width: usize) -> String {
     line.chars().take(width.saturating_sub(1)).collect()
 }
 

@@ -45,7 +45,7 @@ fn starts_shell(arguments: &str) -> bool {
 /// Returns the descendants that are still in this session, parents before their children. `descends` says whether to
 /// include the children of a process. The list is empty on macOS, and in a sandbox without its own `/proc`.
 pub fn descendants(descends: impl Fn(&Process) -> bool) -> Vec<Process> {
-    let mut others = session();
+    let mut others = session_members();
     let mut found: Vec<Process> = Vec::new();
     let mut parents = vec![getpid()];
     while let Some(parent) = parents.pop() {
@@ -60,7 +60,7 @@ pub fn descendants(descends: impl Fn(&Process) -> bool) -> Vec<Process> {
 }
 
 /// Returns the other processes of this session.
-fn session() -> Vec<Process> {
+fn session_members() -> Vec<Process> {
     let own = getpid();
     // The `/proc` of another PID namespace has other processes under the same numbers.
     if !fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.to_string().as_str()) {

@@ -22,7 +22,7 @@ pub struct Key<'a> {
 impl Key<'_> {
     /// Returns `None` for a key outside the prefix, and for one that stands for neither a holder nor a waiter.
     pub fn parse<'a>(key: &'a [u8], prefix: &[u8]) -> Option<Key<'a>> {
-        let (locks, is_waiter) = match in_queue(key) {
+        let (locks, is_waiter) = match split_place_key(key) {
             None if key.ends_with(counter::SUFFIX) => return None,
             None => ([Some(key), None], false),
             Some((lock, ticket)) => {
@@ -42,7 +42,7 @@ impl Key<'_> {
 }
 
 /// Splits `LOCK:redlock-queue:TICKET`.
-fn in_queue(key: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_place_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, ticket) = key.split_last_chunk::<TICKET_BYTES>()?;
     Some((rest.strip_suffix(b":")?.strip_suffix(queue::SUFFIX)?, ticket))
 }
