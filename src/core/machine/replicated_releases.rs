@@ -114,11 +114,16 @@ impl Machine {
             } else {
                 node.answered_releases.repeat_all();
             }
-            if node.answered_releases.has_more_to_repeat() {
-                // Start the timer that discards releases whose keys have expired. Without it, the releases for the new
-                // master would be kept forever if the node became unreachable.
-                node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
-            }
+            self.limit_repetition(now, at);
+        }
+    }
+
+    /// Starts the timer that discards releases whose keys have expired. Without it, the releases for a new master would be
+    /// kept forever if the node became unreachable.
+    pub(super) fn limit_repetition(&mut self, now: Now, at: NodeId) {
+        let node = &mut self.nodes[at];
+        if node.answered_releases.has_more_to_repeat() {
+            node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
         }
     }
 

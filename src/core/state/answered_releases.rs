@@ -78,13 +78,28 @@ impl AnsweredReleases {
             return self.repeat_all();
         }
         self.covered.extend(self.uncovered.drain(..std::mem::take(&mut self.coverable)));
+        self.trim_covered();
+        if self.uncovered.is_empty() {
+            *wait = Due::default();
+        }
+    }
+
+    /// Records an answered release that no `WAIT` will confirm. It is kept for as long as a covered one.
+    pub fn remember(&mut self, release: &Arc<PendingRelease>) {
+        self.covered.push_back(Arc::clone(release));
+        self.trim_covered();
+    }
+
+    /// Records a release that a master has answered which is known to be replaced.
+    pub fn repeat_first(&mut self, release: &Arc<PendingRelease>) {
+        self.to_repeat.push_front(Arc::clone(release));
+    }
+
+    fn trim_covered(&mut self) {
         let newest_ns = self.covered.back().map_or(0, |newest| newest.since_mono_ns);
         let is_old = |release: &Arc<PendingRelease>| release.since_mono_ns.saturating_add(COVERED_NS) < newest_ns;
         while self.covered.len() > COVERED_MAX || self.covered.front().is_some_and(is_old) {
             self.covered.pop_front();
-        }
-        if self.uncovered.is_empty() {
-            *wait = Due::default();
         }
     }
 

@@ -1,0 +1,107 @@
+//! Moves to a new master when a Sentinel announces it, although the old one still answers.
+//!
+//! The announcement comes about a second after the promotion, so the new master lacks what the old one has done in that
+//! second. The client makes up for its own part. It repeats its recent releases there (`replicated_releases.rs`), and
+//! restores the keys of its leases as after any failover (`renew.rs`).
+//!
+//! A node with `min_replicas` does not listen, because a replaced master gives itself away through `WAIT`.
+
+use super::{Context, Machine};
+use crate::core::operation::LeaseId;
+use crate::core::quorum::NodeSet;
+use crate::core::request::{Fault, FaultKind, NodeId, Reply};
+use crate::core::state::node::LinkState;
+use crate::core::state::pending::ReplyTo;
+use crate::core::time::{NS_PER_MS, Now};
+use crate::core::validity::ttl_until;
+
+/// The longest usual time from a promotion until the client has moved. The new master may lack all releases of that time.
+const UNANNOUNCED_NS: u64 = 3_000 * NS_PER_MS;
+
+impl Machine {
+    /// Makes the node remember its releases, because the host may call [`Machine::leave_replaced_master`] for it.
+    #[doc(hidden)]
+    pub fn expect_announcements(&mut self, at: NodeId) {
+        self.nodes[at].search.expects_announcements = true;
+    }
+
+    /// Begins to close the node's connection gracefully, because a Sentinel has announced another master.
+    #[doc(hidden)]
+    #[cold]
+    pub fn leave_replaced_master(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let node = &mut self.nodes[at];
+        if node.link() != LinkState::Up {
+            return;
+        }
+
+        node.leave(cx.now, self.timeouts.needed_reply_ns());
+        node.last_fault = Some(Fault::new(FaultKind::Refused, "the Sentinels have replaced the master"));
+        node.search.insist(cx.now, self.timeouts.connection_ns());
+        node.search.is_moving = true;
+
+        // From now on, these releases are unfinished work, for which the driver and the close wait.
+        node.answered_releases.repeat_all();
+        node.answered_releases.forget_expired(cx.now);
+        self.limit_repetition(cx.now, at);
+
+        if self.nodes[at].connection.in_flight.is_empty() || self.nodes[at].is_suspect() {
+            self.finish_leaving(cx, at);
+        }
+        self.run(cx);
+    }
+
+    /// Repeats the latest releases on the new connection, before any other request. Their keys would make a later lease of
+    /// the same lock seem lost, or the lock seem busy. Older releases follow as there is room.
+    #[cold]
+    pub(super) fn finish_move(&mut self, now: Now, at: NodeId) {
+        self.nodes[at].search.is_moving = false;
+        self.repeat_releases(now, at);
+
+        while self.nodes[at].connection.in_flight.len() < self.config.limits.in_flight / 4
+            && let Some(release) = self.nodes[at].answered_releases.next_to_repeat(now)
+        {
+            self.release_on(now, NodeSet::of(at), &release, None);
+            if release.since_mono_ns.saturating_add(UNANNOUNCED_NS) < now.mono_ns {
+                break;
+            }
+        }
+    }
+
+    /// Handles a reply from a node that expects announcements. If it has deleted a key, the release is remembered.
+    #[inline(never)]
+    pub(super) fn remember_release(&mut self, now: Now, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
+        if let (ReplyTo::Release { release, .. }, Reply::Done) = (reply_to, reply)
+            && !release.is_callers_token
+        {
+            let node = &mut self.nodes[from];
+            if node.search.is_moving {
+                node.answered_releases.repeat_first(release);
+                self.limit_repetition(now, from);
+            } else {
+                node.answered_releases.remember(release);
+            }
+        }
+
+        self.repeat_releases(now, from);
+    }
+
+    /// Called before a lease is released during a move. The new master may never have had its key, so the release would
+    /// report a loss. A renewal therefore goes first, after which the release fails only if another client has the lock.
+    #[cold]
+    pub(super) fn renew_before_release(&mut self, now: Now, lease_id: LeaseId) {
+        let limit = self.counter_limit(self.median_time_us(now));
+        for at in 0..self.nodes.len() {
+            let Some(lease) = self.leases.get(lease_id) else { return };
+            // A request with the caller's token would have to wait for its turn (`reused_tokens.rs`).
+            let is_renewable = lease.is_held(now) && lease.bounds.holds(at) && !lease.is_callers_token;
+            // A release that finds no room behind the renewal would be sent before it.
+            let has_room = self.nodes[at].parked.len() + 2 <= self.nodes[at].limits.in_flight;
+
+            if self.nodes[at].search.is_moving && is_renewable && has_room {
+                let ttl_ms = ttl_until(now.lease_ns, lease.bounds.of(at), self.config.drift_ppm);
+                let renewal = lease.extend_request(ttl_ms, limit, Some(now));
+                self.ask(now, at, renewal, ReplyTo::Nobody);
+            }
+        }
+    }
+}
