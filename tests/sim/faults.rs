@@ -336,6 +336,7 @@ impl World {
         let is_open = |conn: &&mut Conn| conn.server == node && conn.is_server_open && !conn.is_to_replica;
         self.conns.iter_mut().filter(is_open).for_each(|conn| conn.is_to_former = true);
         self.at(self.now + lag_ns, Event::Demote(node as u8));
+        self.plan_announcements(node);
     }
 
     /// A master that was replaced becomes a replica. It closes its connections, or keeps them.

@@ -193,6 +193,7 @@ impl World {
                     self.conns[conn].unanswered -= 1;
                     self.clients[client].note_news(&reply);
                     self.note_freed_lock(client, kind, &reply, about);
+                    self.note_stale_release(conn, kind, &reply, about);
                     let before = about.and_then(|(_, token)| self.before_release(client, kind, &reply, token));
                     self.note_temporary_refusal(conn, kind, &reply);
                     if let (RequestKind::Release, Reply::Done, Some((_, token))) = (kind, &reply, about) {
@@ -403,6 +404,7 @@ impl World {
         self.check_ends(client);
         self.check_departures(client);
         self.check_cleanliness(client);
+        self.check_moved_releases(client);
         self.check_perseverance(client);
         self.check_blocking_minority(client);
         self.arm(client);

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use redlock::core::invalidation::Invalidation;
 use redlock::core::request::{Bytes, Lineage, Reply, Request, RequestKind, ServerInfo};
 
+use crate::announcements::Move;
 use crate::busy::Proof;
 use crate::places::Renewals;
 use crate::refusals::TrackedRead;
@@ -56,6 +57,7 @@ pub struct Conn {
     pub is_to_former: bool,
     /// It was made after that replacement.
     pub is_misled: bool,
+    pub announced_move: Move,
     /// The slot has left the server to which the connection leads.
     pub is_redirected: bool,
     /// The server to which the connection leads has become a replica of the node's master.
@@ -107,6 +109,7 @@ impl Conn {
             is_server_open: false,
             is_to_former: false,
             is_misled: false,
+            announced_move: Move::default(),
             is_redirected: false,
             is_to_replica: false,
             is_being_left: false,

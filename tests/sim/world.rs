@@ -39,6 +39,8 @@ pub enum Event {
     Expire(u8),
     /// A master that was replaced stops taking writes.
     Demote(u8),
+    /// A Sentinel tells the client of this connection that its master was replaced.
+    Announce(u32),
     /// A `WAIT` on this connection may be over.
     Unblock(u32),
     /// The faults end.
@@ -148,7 +150,11 @@ impl World {
         });
         let clients = knobs.clients.iter().enumerate().map(|(client, of_client)| {
             let chance = Rng::new(rng.bits());
-            Client::new(client, of_client.clone(), chance)
+            let mut client = Client::new(client, of_client.clone(), chance);
+            if knobs.announces {
+                (0..knobs.node_count).for_each(|node| client.machine.expect_announcements(node));
+            }
+            client
         });
         let mut servers: Vec<usize> = (0..knobs.node_count).collect();
         if knobs.has_twins {
@@ -283,6 +289,7 @@ impl World {
             Event::NodeStart(node) => self.start_node(node as usize),
             Event::NodeResume(node) => self.resume_node(node as usize),
             Event::Expire(node) => self.expire(node as usize),
+            Event::Announce(conn) => self.announce_move(conn as usize),
             Event::Demote(node) => self.demote(node as usize),
             Event::Unblock(conn) => self.end_wait(conn as usize),
             Event::Calm => self.calm(),
