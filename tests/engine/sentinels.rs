@@ -45,7 +45,7 @@ fn quick_sentinels_get_a_handshake_for_every_third_question() {
             assert!((19..=24).contains(&servers::handshakes()), "{} with {count}", servers::handshakes());
             name_master(&cluster, NEW);
             assert!(waiter.join().expect("no panic") < ms(61_100));
-            assert_eq!(servers::open_connections(), 1, "only that to the master");
+            assert_eq!(servers::open_connections(), 2, "only that to the master, and the subscription");
         });
     }
 }

@@ -92,6 +92,40 @@ fn a_lease_that_extends_itself_survives_the_crash_of_its_master() {
     lease.unlock().expect("released");
 }
 
+/// The old master grants locks for ten more seconds, and keeps its connections.
+#[test]
+fn the_documented_user_hears_of_a_planned_failover() {
+    let page = include_str!("../../docs/permissions.md");
+    let user = page.lines().find(|line| line.starts_with("user locker ")).expect("the user for the Sentinels");
+    let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
+    let replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
+    assert!(wait_for(SOON, || replica.cli(&["INFO", "replication"]).contains("link_status:up")));
+    let sentinel = Sentinel::start(&master, &format!("{user}\nsentinel down-after-milliseconds main 30000"));
+
+    let login = "sentinel_username=locker&sentinel_password=s3cret";
+    let handle = connect_with(&[format!("redis+sentinel://127.0.0.1:{}/main?{login}", sentinel.port())], &options());
+    // This keeps the Sentinel from demoting the old master, so only its announcement can move the client.
+    assert_eq!(master.cli(&["ACL", "SETUSER", "default", "-slaveof", "-replicaof", "-client"]), "OK");
+    assert!(wait_for(SOON, || sentinel.cli(None, &["SENTINEL", "FAILOVER", "main"]) == "OK"));
+
+    let has_moved = || {
+        let key = resource("announced");
+        let _lease = lock(&handle, &key);
+        master.get(&key).is_none()
+    };
+    assert!(wait_for(SOON, has_moved));
+    assert!(master.cli(&["INFO", "replication"]).contains("role:master"));
+    assert_eq!(sentinel.cli(None, &["ACL", "LOG"]).trim(), "");
+}
+
+#[test]
+fn a_sentinel_that_needs_no_password_accepts_any() {
+    let master = Node::start(&[]);
+    let sentinel = Sentinel::start(&master, "");
+    let url = format!("redis+sentinel://127.0.0.1:{}/main?sentinel_password=needless", sentinel.port());
+    lock(&connect_with(&[url], &options()), &resource("watched")).unlock().expect("released");
+}
+
 /// The Sentinel is cut off from the others, and has not heard of the failover.
 #[test]
 fn a_sentinel_that_names_a_dead_master_is_not_asked_for_ever() {

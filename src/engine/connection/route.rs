@@ -16,12 +16,15 @@ use crate::redis::handshake::Login;
 use crate::redis::url::SEVERAL;
 use cluster::ClusterDiscovery;
 use hosts::HostChoice;
+use passes::Passes;
 use path::Path;
 pub(super) use seed::Seed;
-pub(super) use sentinels::SentinelDiscovery;
+use sentinels::Next;
+pub(super) use sentinels::{Answer, Failover, SentinelDiscovery};
 
 mod cluster;
 mod hosts;
+mod passes;
 mod path;
 mod seed;
 mod sentinels;
@@ -37,6 +40,7 @@ pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 /// Where the next connection to a node goes.
 pub(super) struct Route {
     path: Path,
+    passes: Passes,
     /// `Some` if the hosts in the URL are Sentinels. They then choose where connections start, instead of `cluster`.
     pub(super) sentinels: Option<Box<SentinelDiscovery>>,
     pub(super) cluster: ClusterDiscovery,
@@ -75,22 +79,42 @@ impl Route {
 
     fn new(mut cluster: ClusterDiscovery, hosts: HostChoice) -> Route {
         let path = Path::starting_at(cluster.start_at_seed());
-        Route { path, sentinels: None, cluster, hosts, replica_since_mono_ns: None, has_met_master: false }
+        Route {
+            path,
+            passes: Passes::default(),
+            sentinels: None,
+            cluster,
+            hosts,
+            replica_since_mono_ns: None,
+            has_met_master: false,
+        }
     }
 
     /// Returns the endpoint for a new connection attempt: the target of a pending redirection, or else the start
     /// address (seed) whose turn it is.
-    pub(super) fn depart(&mut self) -> Arc<Endpoint> {
+    pub(super) fn depart(&mut self, now: Now) -> Arc<Endpoint> {
+        self.passes.note_dial(now);
         if let Some(pending) = self.path.pending.take() {
             return pending;
         }
 
-        let start = match &self.sentinels {
-            Some(sentinels) => sentinels.current_seed().clone(),
+        let start = match &mut self.sentinels {
+            Some(sentinels) => sentinels.start_at_seed(self.passes.is_retry()),
             None => self.cluster.start_at_seed(),
         };
         self.path = Path::starting_at(start);
-        Arc::clone(&self.path.start.endpoint)
+        self.endpoint()
+    }
+
+    /// The endpoint of the current connection.
+    pub(super) fn endpoint(&self) -> Arc<Endpoint> {
+        Arc::clone(&self.path.dialled().endpoint)
+    }
+
+    /// The time limit for the current connection, given the connect timeout.
+    pub(super) fn time_limit_ns(&self, connect_timeout_ns: u64) -> u64 {
+        let second_opinion_ns = self.sentinels.as_ref().and_then(|sentinels| sentinels.second_opinion_ns());
+        connect_timeout_ns.min(second_opinion_ns.unwrap_or(u64::MAX))
     }
 
     /// Lets the next connection to one of several masters try its last address, and the URL at once if that fails.
@@ -115,12 +139,13 @@ impl Route {
         Ok(())
     }
 
-    /// Directs the next connection to the master that a Sentinel has known for `master_for_s` seconds.
-    pub(super) fn follow_sentinel(&mut self, master: &ServerAddress, master_for_s: u64) {
-        if let Some(sentinels) = &mut self.sentinels {
-            sentinels.note_answer(master_for_s);
+    /// Directs the next connection to a master or to another Sentinel, after an answer that took `took_ns`.
+    pub(super) fn follow_sentinel(&mut self, answer: Answer, took_ns: u64) {
+        if let Some(sentinels) = &mut self.sentinels
+            && let Next::Master(master) = sentinels.note_answer(answer, took_ns)
+        {
+            self.redirect(&master);
         }
-        self.redirect(master);
     }
 
     fn redirect(&mut self, address: &ServerAddress) {
@@ -223,10 +248,16 @@ impl Route {
     ) -> Result<(), Fault> {
         self.path.arrive();
         self.hosts.keep_endpoint_type(self.path.dialled());
-        if let Some(sentinels) = &self.sentinels {
-            return sentinels.accept_master(info);
+        match &self.sentinels {
+            Some(sentinels) => sentinels.accept_master(info)?,
+            None => self.accept_server(now, info, members)?,
         }
 
+        self.passes = Passes::default();
+        Ok(())
+    }
+
+    fn accept_server(&mut self, now: Now, info: &ServerInfo, members: Option<Vec<ServerAddress>>) -> Result<(), Fault> {
         if members.is_none() && self.cluster.has_several_hosts() && !self.is_redirected() {
             // The user probably meant the hosts as independent nodes, so using only one of them would be unsafe.
             return Err(Fault::new(FaultKind::Permanent, SEVERAL));
@@ -240,7 +271,7 @@ impl Route {
     ///
     /// The result is `Ok` even for a replica in two cases: a master was reached before, or the first replica was reached at
     /// least `FAILOVER_NS` ago. It is then left to the state machine to reject the replica, and to decide whether that is a
-    /// configuration error.
+    /// configuration error. But the other addresses of the host's name are tried first.
     fn check_role(&mut self, now: Now, info: &ServerInfo) -> Result<(), Fault> {
         if !info.is_replica {
             self.has_met_master = true;
@@ -248,7 +279,9 @@ impl Route {
         }
 
         let since_mono_ns = *self.replica_since_mono_ns.get_or_insert(now.mono_ns);
-        if self.has_met_master || now.mono_ns.saturating_sub(since_mono_ns) >= FAILOVER_NS {
+        let is_for_machine = self.has_met_master || now.mono_ns.saturating_sub(since_mono_ns) >= FAILOVER_NS;
+        let has_other_address = self.is_direct() && self.passes.has_another(self.path.start.endpoint.address_count());
+        if is_for_machine && !has_other_address {
             return Ok(());
         }
         Err(Fault::new(FaultKind::Refused, "is a replica; every node must be an independent master"))
@@ -256,11 +289,43 @@ impl Route {
 
     /// After a failed connection, selects the address of the next one. Returns true if that address is to be tried at once,
     /// and false if the failure must be reported first.
-    pub(super) fn select_another(&mut self, fault: &Fault) -> bool {
-        match &mut self.sentinels {
-            Some(_) if self.path.is_redirected() => false,
-            Some(sentinels) => sentinels.select_next_seed(),
-            None => self.select_another_member(fault),
+    pub(super) fn select_another(&mut self, fault: &Fault, has_timed_out: bool) -> bool {
+        // A host name may stand for many Sentinels, members or servers. If the one that has answered was of no use, the
+        // name's next address has its turn. The endpoint itself sees to that after an address that has not answered.
+        let has_start_answered = if self.is_redirected() {
+            self.cluster.has_started_at_seed() || self.sentinels.is_some()
+        } else {
+            matches!(fault.kind, FaultKind::Refused | FaultKind::Permanent)
+        };
+        if has_start_answered {
+            self.path.start.endpoint.was_wrong();
+        }
+
+        if self.sentinels.is_some() {
+            return self.select_another_sentinel(has_start_answered);
+        }
+        if self.select_another_member(fault) {
+            return true;
+        }
+        // After a timeout, the calls that wait have no time for another pass.
+        has_start_answered && !has_timed_out && self.passes.repeat(self.path.start.endpoint.address_count())
+    }
+
+    fn select_another_sentinel(&mut self, has_answered: bool) -> bool {
+        let Some(sentinels) = &mut self.sentinels else { return false };
+        if self.path.is_redirected() {
+            sentinels.note_failed_master();
+            // The second pass does not return to that master on one Sentinel's word, so a third would add nothing.
+            return sentinels.is_choice_uncertain() && self.passes.repeat(2);
+        }
+
+        match sentinels.note_failure(has_answered) {
+            Next::Sentinel => true,
+            Next::Master(master) => {
+                self.redirect(&master);
+                true
+            }
+            Next::Failure => false,
         }
     }
 
@@ -284,13 +349,14 @@ impl Route {
     pub(super) fn has_another(&self) -> bool {
         match &self.sentinels {
             _ if self.is_redirected() => false,
-            Some(sentinels) => sentinels.has_next_seed(),
+            Some(sentinels) => sentinels.has_alternative(),
             None => self.cluster.has_next_seed(),
         }
     }
 
     /// Returns the failure to report when there is nothing left to try after `fault`.
-    pub(super) fn conclude(&mut self, fault: Fault) -> Fault {
+    pub(super) fn conclude(&mut self, now: Now, fault: Fault) -> Fault {
+        self.passes = Passes::after_failure(now);
         self.hosts.add_unreported(self.explain(fault), self.has_fallback())
     }
 

@@ -117,6 +117,10 @@ impl ClusterDiscovery {
         self.origin = Origin::Moved;
     }
 
+    pub(super) fn has_started_at_seed(&self) -> bool {
+        self.origin == Origin::Seed
+    }
+
     /// Whether the current attempt has begun at a hint, so that the URL must be tried before a failure is reported.
     pub(super) fn has_started_at_hint(&self) -> bool {
         self.origin == Origin::Hint

@@ -1,25 +1,71 @@
 //! Finds a node's master through the Sentinels in its URL.
+//!
+//! A *pass* asks them one after another, until `choice.rs` finds an answer conclusive or each has had its turn. The client
+//! never learns of further Sentinels, because their addresses may belong to another set later.
 
+use super::passes::ADDRESSES_TRIED_MAX;
 use super::seed::Seed;
 use crate::core::request::{Fault, FaultKind, ServerInfo};
+use crate::core::time::NS_PER_MS;
+use crate::redis::cluster::ServerAddress;
 use crate::redis::handshake::Login;
+use choice::Prior;
+pub(in crate::engine) use choice::{Answer, Failover};
 
-/// The Sentinels of a route, and which of them it asks next.
+mod choice;
+
+/// A new client gives a second opinion this many times as long as its first answer took, but at least the minimum.
+const SECOND_OPINION_FACTOR: u64 = 3;
+const SECOND_OPINION_MIN_NS: u64 = 100 * NS_PER_MS;
+
+/// The Sentinels of a route, what they have said, and which of them it asks next.
 pub(in crate::engine) struct SentinelDiscovery {
     pub(in crate::engine) login: Login,
     seeds: Vec<Seed>,
     /// The index in `seeds` of the Sentinel that is asked next. They take turns, because one that is cut off from the
     /// others keeps reporting the old master after a failover.
     current: usize,
-    /// How many Sentinels have failed in a row during the current pass.
-    failed: usize,
-    /// For how many seconds the last Sentinel has known the server that it named as the master.
-    master_for_s: u64,
+    pass: Pass,
+    prior: Prior,
+    /// The last pass has stopped at the first answer, or its answers have differed.
+    is_choice_uncertain: bool,
+}
+
+/// The results of the current pass.
+#[derive(Default)]
+struct Pass {
+    answers: Vec<Answer>,
+    /// How many Sentinels have had their turn.
+    asked: usize,
+    /// How many of them have not even answered with an error.
+    unreachable: usize,
+    /// How long the last answer took.
+    took_ns: u64,
+}
+
+/// What follows a Sentinel's turn.
+pub(super) enum Next {
+    /// Another Sentinel is asked.
+    Sentinel,
+    Master(ServerAddress),
+    /// No Sentinel has named a master.
+    Failure,
 }
 
 impl SentinelDiscovery {
     pub(super) fn new(seeds: Vec<Seed>, login: Login) -> SentinelDiscovery {
-        SentinelDiscovery { login, seeds, current: 0, failed: 0, master_for_s: 0 }
+        let prior = Prior { has_single_host: seeds.len() == 1, ..Prior::default() };
+        SentinelDiscovery { login, seeds, current: 0, pass: Pass::default(), prior, is_choice_uncertain: false }
+    }
+
+    /// The most questions of a pass, for a URL with this many hosts. A single one usually stands for several Sentinels.
+    pub(in crate::engine) fn questions_max(hosts: usize) -> usize {
+        if hosts == 1 { ADDRESSES_TRIED_MAX } else { hosts }
+    }
+
+    /// The hosts in the URL.
+    pub(in crate::engine) fn seeds(&self) -> &[Seed] {
+        &self.seeds
     }
 
     /// Whether the URL lists more than one host.
@@ -27,37 +73,114 @@ impl SentinelDiscovery {
         self.seeds.len() > 1
     }
 
-    /// The Sentinel whose turn it is.
-    pub(super) fn current_seed(&self) -> &Seed {
-        &self.seeds[self.current]
+    /// The index of the Sentinel whose turn it is.
+    pub(in crate::engine) fn current(&self) -> usize {
+        self.current
     }
 
-    /// Records that this Sentinel has named a master.
-    pub(super) fn note_answer(&mut self, master_for_s: u64) {
-        self.master_for_s = master_for_s;
-        self.failed = 0;
+    /// The answer that the client believes, or would believe if the current pass ended now.
+    pub(in crate::engine) fn choice(&self) -> Option<&Answer> {
+        self.prior.best(&self.pass.answers).or(self.prior.chosen.as_ref())
+    }
+
+    /// Begins the next Sentinel's turn, and returns its address. `is_retry`: the attempt follows a failed one.
+    pub(super) fn start_at_seed(&mut self, is_retry: bool) -> Seed {
+        self.prior.is_retry = is_retry;
+        self.seeds[self.current].clone()
+    }
+
+    /// The time limit for the next Sentinel, if a new client has one answer and no reason to doubt it.
+    pub(super) fn second_opinion_ns(&self) -> Option<u64> {
+        match &self.pass.answers[..] {
+            [only] if only.is_sound() && self.prior.chosen.is_none() => {
+                Some(self.pass.took_ns.saturating_mul(SECOND_OPINION_FACTOR).max(SECOND_OPINION_MIN_NS))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the pass would go on to another Sentinel or to a master if the current Sentinel timed out.
+    pub(super) fn has_alternative(&self) -> bool {
+        !self.pass.answers.is_empty() || self.has_turn_after(self.pass.asked + 1, self.pass.unreachable + 1)
+    }
+
+    /// A single host is asked again only while it answers, or has further addresses.
+    fn has_turn_after(&self, asked: usize, unreachable: usize) -> bool {
+        let is_anybody_left = self.has_several_hosts() || unreachable < self.seeds[0].endpoint.address_count();
+        is_anybody_left && asked < SentinelDiscovery::questions_max(self.seeds.len())
+    }
+
+    /// Ends the current Sentinel's turn with its answer.
+    pub(super) fn note_answer(&mut self, answer: Answer, took_ns: u64) -> Next {
+        self.end_turn();
+        if self.prior.is_conclusive(&self.pass.answers, &answer) {
+            self.is_choice_uncertain = self.pass.answers.iter().all(|other| other.master != answer.master);
+            return self.choose(answer);
+        }
+
+        self.pass.answers.push(answer);
+        self.pass.took_ns = took_ns;
+        self.continue_pass()
+    }
+
+    /// Ends the current Sentinel's turn with its failure.
+    pub(super) fn note_failure(&mut self, has_answered: bool) -> Next {
+        self.end_turn();
+        if !has_answered {
+            self.pass.unreachable += 1;
+        }
+        self.continue_pass()
+    }
+
+    fn end_turn(&mut self) {
+        if !self.has_several_hosts() {
+            // The addresses of a single name take turns like the hosts of a list.
+            self.seeds[0].endpoint.was_wrong();
+        }
         self.current = (self.current + 1) % self.seeds.len();
+        self.pass.asked += 1;
     }
 
-    /// Fails unless the server that the Sentinels have named is a master. Adds to `info` for how long they have known it
-    /// as one.
+    fn continue_pass(&mut self) -> Next {
+        if self.has_turn_after(self.pass.asked, self.pass.unreachable) {
+            return Next::Sentinel;
+        }
+
+        let answers = std::mem::take(&mut self.pass).answers;
+        let Some(best) = self.prior.best(&answers) else { return Next::Failure };
+        self.is_choice_uncertain = answers.iter().any(|other| other.master != best.master);
+        self.choose(best.clone())
+    }
+
+    fn choose(&mut self, answer: Answer) -> Next {
+        let master = answer.master.clone();
+        self.pass = Pass::default();
+        self.prior = Prior { chosen: Some(answer), failover: None, has_failed: false, ..self.prior };
+        Next::Master(master)
+    }
+
+    /// Fails unless the chosen server is a master. Adds to `info` for how long the Sentinels have known it as one.
     pub(super) fn accept_master(&self, info: &mut ServerInfo) -> Result<(), Fault> {
         if info.is_replica {
             return Err(Fault::new(FaultKind::Refused, "is a replica, which the Sentinels still call the master"));
         }
-        info.master_for_s = self.master_for_s;
+        info.master_for_s = self.prior.chosen.as_ref().map_or(0, |chosen| chosen.master_for_s);
         Ok(())
     }
 
-    /// Selects the next Sentinel after the failure of one. Returns false if the pass is over.
-    pub(super) fn select_next_seed(&mut self) -> bool {
-        self.current = (self.current + 1) % self.seeds.len();
-        self.failed = (self.failed + 1) % self.seeds.len();
-        self.failed != 0
+    /// Records that the chosen server was of no use.
+    pub(super) fn note_failed_master(&mut self) {
+        self.prior.has_failed = true;
     }
 
-    /// Whether the pass goes on after the current Sentinel.
-    pub(super) fn has_next_seed(&self) -> bool {
-        self.failed + 1 < self.seeds.len()
+    /// Whether another pass might choose another master than the one that has failed.
+    pub(super) fn is_choice_uncertain(&self) -> bool {
+        self.is_choice_uncertain
+    }
+
+    /// Records what the Sentinel with the index `announcer` has said. It is asked first, because the others may lag.
+    pub(in crate::engine) fn note_failover(&mut self, failover: Failover, announcer: usize) {
+        self.prior.failover = Some(failover);
+        self.current = announcer;
     }
 }

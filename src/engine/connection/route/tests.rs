@@ -2,6 +2,7 @@
 
 use super::path::HOPS_MAX;
 use super::*;
+use crate::redis::sentinel::Description;
 
 fn place(port: u16) -> ServerAddress {
     ServerAddress { host: "127.0.0.1".into(), name: None, port }
@@ -21,7 +22,7 @@ fn refusal() -> Fault {
 
 /// The port to which the next connection goes.
 fn port(route: &mut Route) -> u16 {
-    let shown = format!("{:?}", route.depart());
+    let shown = format!("{:?}", route.depart(Now::default()));
     let port = shown.split_once("port: ").and_then(|(_, rest)| rest.split([',', ' ']).next()?.parse().ok());
     port.unwrap_or_else(|| panic!("{shown}"))
 }
@@ -43,9 +44,9 @@ fn every_connection_starts_at_the_url_and_is_sent_on_a_few_times() {
 fn a_server_that_does_not_name_the_host_means_its_own() {
     let mut route = through(1..2);
     for (host, expected) in [("", "127.0.0.1"), ("10.0.0.1", "10.0.0.1"), ("", "127.0.0.1")] {
-        route.depart();
+        route.depart(Now::default());
         route.follow_member(&ServerAddress { host: host.into(), name: None, port: 2 }).unwrap();
-        let next = format!("{:?}", route.depart());
+        let next = format!("{:?}", route.depart(Now::default()));
         assert!(next.contains(&format!("{expected:?}")), "{next}");
     }
 }
@@ -72,7 +73,7 @@ fn each_sentinel_is_asked_once_before_a_failure_is_reported() {
     let refused = Fault::new(FaultKind::Unreachable, "connection refused (127.0.0.1:3)");
     for (sentinel, is_last) in [(1, false), (2, false), (3, true), (1, false)] {
         assert!(port(&mut route) == sentinel && route.sentinel_login().is_some());
-        assert_eq!(route.select_another(&refusal()), !is_last);
+        assert_eq!(route.select_another(&refusal(), false), !is_last);
         if is_last {
             let text = route.explain(refused.clone()).text;
             assert_eq!(&*text, "no Sentinel reports the master's address; connection refused (127.0.0.1:3)");
@@ -83,15 +84,17 @@ fn each_sentinel_is_asked_once_before_a_failure_is_reported() {
             );
         }
     }
-    // The second Sentinel answers. The next connection asks another one, in case this answer is out of date.
-    assert_eq!(port(&mut route), 2);
-    route.follow_sentinel(&place(7), 61);
+    // Two Sentinels answer. The next connection asks another one, in case these answers are out of date.
+    for sentinel in [2, 3] {
+        assert_eq!(port(&mut route), sentinel);
+        route.follow_sentinel(Answer::new(place(7), 61, &Description::default()), 0);
+    }
     assert_eq!(port(&mut route), 7);
     let mut master = ServerInfo::default();
     route.arrive(Now::default(), &mut master, None).expect("a master");
     assert_eq!(master.master_for_s, 61);
-    assert!(route.sentinel_login().is_none() && !route.select_another(&refusal()));
-    assert_eq!(port(&mut route), 3);
+    assert!(route.sentinel_login().is_none() && !route.select_another(&refusal(), false));
+    assert_eq!(port(&mut route), 1);
 }
 
 #[test]
@@ -102,7 +105,7 @@ fn members_of_a_cluster_are_asked_while_nobody_in_the_url_answers() {
     let members = [5, 1, 6].map(place).to_vec();
     route.arrive(Now::default(), &mut master, Some(members)).expect("a master");
     let fail = |route: &mut Route, expected: u16, is_last: bool| {
-        assert_eq!((port(route), route.select_another(&refusal())), (expected, !is_last));
+        assert_eq!((port(route), route.select_another(&refusal(), false)), (expected, !is_last));
     };
     for member in [5, 6] {
         fail(&mut route, 1, false);
@@ -127,7 +130,7 @@ fn members_of_a_cluster_are_asked_while_nobody_in_the_url_answers() {
 #[test]
 fn several_hosts_that_are_no_cluster_are_refused() {
     let mut route = through(1..3);
-    route.depart();
+    route.depart(Now::default());
     let fault = route.arrive(Now::default(), &mut ServerInfo::default(), None).expect_err("independent servers");
     assert!(fault.kind == FaultKind::Permanent && fault.text.contains("one URL for each"), "{fault:?}");
 }
@@ -139,6 +142,6 @@ fn members_are_called_by_name_if_the_url_has_one() {
         let member = ServerAddress { host: "10.0.0.1".into(), name: Some("one.example".into()), port: 1 };
         assert_eq!(route.seed_at(&member).host, expected);
         route.follow_member(&member).unwrap();
-        assert!(format!("{:?}", route.depart()).contains(expected));
+        assert!(format!("{:?}", route.depart(Now::default())).contains(expected));
     }
 }

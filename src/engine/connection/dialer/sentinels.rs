@@ -1,0 +1,79 @@
+//! The dialer of a master that Sentinels name.
+
+use super::{Dialer, Phase};
+use crate::core::time::Now;
+use crate::engine::connection::registration::Registration;
+use crate::engine::connection::route::Answer;
+use crate::redis::cluster::ServerAddress;
+
+impl Dialer {
+    /// Passes the answer of the Sentinel whose handshake has just ended to the route.
+    pub(super) fn hear_sentinel(
+        &mut self,
+        now: Now,
+        registration: &mut Registration,
+        master: &ServerAddress,
+        master_for_s: u64,
+    ) {
+        let Phase::Greeting { handshake, since_mono_ns, .. } = &self.phase else { return };
+        let Some(sentinel) = self.route.sentinels.as_ref().map(|sentinels| sentinels.current()) else { return };
+        let answer = Answer::new(master.clone(), master_for_s, handshake.master_description());
+        let took_ns = now.mono_ns.saturating_sub(*since_mono_ns);
+
+        self.keep_sentinel(now);
+        self.route.follow_sentinel(answer, took_ns);
+
+        let choice = self.route.sentinels.as_ref().and_then(|sentinels| sentinels.choice());
+        if self.subscription.is_some() && choice.is_some_and(|choice| choice.master == *master) {
+            self.reserve_for_subscription(registration, sentinel);
+        }
+    }
+
+    /// Saves the connection to the Sentinel with this index, so that subscribing needs no further handshake.
+    fn reserve_for_subscription(&mut self, registration: &mut Registration, sentinel: usize) {
+        let mut spare = None;
+        if !self.kept.reserve_current() {
+            registration.withdraw();
+            if let Phase::Greeting { channel, .. } = self.take_phase() {
+                spare = Some(channel);
+            }
+        }
+
+        if let Some(subscription) = &mut self.subscription {
+            subscription.prepare(sentinel, spare);
+        }
+    }
+
+    /// Begins to listen for the failover of the master that has just been reached.
+    pub(super) fn subscribe(&mut self, now: Now) {
+        if let Some(subscription) = &mut self.subscription
+            && let Some(sentinels) = &self.route.sentinels
+        {
+            subscription.begin(now, sentinels, self.kept.take_reserved());
+        }
+    }
+
+    /// Reads the subscription if that is due. Returns whether it has announced that the connected master was replaced.
+    pub(in crate::engine) fn poll_subscription(&mut self, now: Now) -> bool {
+        match (&mut self.subscription, &mut self.route.sentinels) {
+            (Some(subscription), Some(sentinels)) => subscription.poll(now, sentinels),
+            _ => false,
+        }
+    }
+
+    /// Ends the subscription together with the connection to the master. Its last messages may say where to go next.
+    pub(super) fn finish_subscription(&mut self, now: Now) {
+        if let Some(subscription) = &mut self.subscription
+            && let Some(sentinels) = &mut self.route.sentinels
+        {
+            subscription.read(now, sentinels);
+        }
+        self.end_subscription();
+    }
+
+    pub(super) fn end_subscription(&mut self) {
+        if let Some(subscription) = &mut self.subscription {
+            subscription.end();
+        }
+    }
+}

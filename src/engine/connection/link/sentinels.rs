@@ -1,0 +1,28 @@
+//! The link to a master whose Sentinels announce its failovers. `subscription.rs` listens to them.
+
+use super::Link;
+use crate::core::time::Now;
+
+impl Link {
+    /// Lets the link listen for failovers, if its URL has Sentinels.
+    pub(in crate::engine) fn listen_to_sentinels(&mut self) {
+        if self.dialer.route.sentinels.is_some() {
+            self.dialer.subscription = Some(Box::default());
+        }
+    }
+
+    /// Whether the link listens for failovers whenever it is connected.
+    pub(crate) fn has_subscription(&self) -> bool {
+        self.dialer.subscription.is_some()
+    }
+
+    /// Reads the subscription if that is due. Returns true, once, if the connected master was replaced.
+    pub(crate) fn poll_subscription(&mut self, now: Now) -> bool {
+        self.dialer.poll_subscription(now)
+    }
+
+    /// When a client that is not idle must call [`Link::poll_subscription`], on the wait clock.
+    pub(crate) fn subscription_mono_ns(&self) -> Option<u64> {
+        self.dialer.subscription.as_ref()?.wake_mono_ns()
+    }
+}

@@ -1,0 +1,55 @@
+//! Limits how often one connection attempt starts again at the URL before it reports its failure.
+//!
+//! An address that has led nowhere gives way to the next one at once, so that one useless Sentinel, member or server
+//! fails no call. That does not apply to a *retry*, which closely follows a failed attempt. Retries take the addresses in
+//! turn anyway, and further passes would multiply the load on servers that are in the middle of a failover.
+
+use crate::core::time::{NS_PER_MS, Now};
+
+/// How many addresses of one host name an attempt tries after they have answered.
+pub(super) const ADDRESSES_TRIED_MAX: usize = 3;
+
+/// An attempt is a retry if it begins within this time after a failure. That is twice the longest back-off.
+const RETRY_NS: u64 = 2_000 * NS_PER_MS;
+
+/// The passes of the current connection attempt.
+#[derive(Default)]
+pub(super) struct Passes {
+    /// When the last attempt failed, on the wait clock, until the next one begins.
+    failed_mono_ns: Option<u64>,
+    is_retry: bool,
+    /// How many passes have followed the first.
+    repeated: usize,
+}
+
+impl Passes {
+    /// The state after an attempt that has failed now.
+    pub(super) fn after_failure(now: Now) -> Passes {
+        Passes { failed_mono_ns: Some(now.mono_ns), ..Passes::default() }
+    }
+
+    /// Records that a connection is being opened.
+    pub(super) fn note_dial(&mut self, now: Now) {
+        if let Some(failed_mono_ns) = self.failed_mono_ns.take() {
+            self.is_retry = now.mono_ns.saturating_sub(failed_mono_ns) < RETRY_NS;
+        }
+    }
+
+    pub(super) fn is_retry(&self) -> bool {
+        self.is_retry
+    }
+
+    /// Whether another pass may follow, if `useful` passes in all can have different results.
+    pub(super) fn has_another(&self, useful: usize) -> bool {
+        !self.is_retry && self.repeated + 1 < useful.min(ADDRESSES_TRIED_MAX)
+    }
+
+    /// Begins another pass if there is one. Returns whether it did.
+    pub(super) fn repeat(&mut self, useful: usize) -> bool {
+        if !self.has_another(useful) {
+            return false;
+        }
+        self.repeated += 1;
+        true
+    }
+}

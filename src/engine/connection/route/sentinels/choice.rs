@@ -1,0 +1,108 @@
+//! Decides which Sentinel to believe. These rules use no I/O and no clock.
+//!
+//! One Sentinel may be new, cut off, or part of another set with the same name. So the client goes to another master than
+//! last time only when a failover to it was announced, when two Sentinels name it, or when there is nobody left to ask.
+
+use crate::redis::cluster::ServerAddress;
+use crate::redis::sentinel::Description;
+
+/// What one Sentinel has said about the master.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::engine) struct Answer {
+    pub(in crate::engine) master: ServerAddress,
+    /// For how many seconds the Sentinel has known that server as the master.
+    pub(super) master_for_s: u64,
+    /// See [`Description::epoch`].
+    epoch: u64,
+    /// The Sentinel knows no others.
+    is_alone: bool,
+    /// The Sentinel cannot reach the master that it names.
+    is_down: bool,
+}
+
+impl Answer {
+    pub(in crate::engine) fn new(master: ServerAddress, master_for_s: u64, description: &Description) -> Answer {
+        let is_alone = description.other_sentinels == Some(0);
+        let is_down = description.is_down && description.is_of(&master);
+        Answer { master, master_for_s, epoch: description.epoch, is_alone, is_down }
+    }
+
+    /// Whether the answer itself gives no reason for doubt.
+    pub(super) fn is_sound(&self) -> bool {
+        !self.is_alone && !self.is_down
+    }
+
+    /// Whether `description` shows a failover that has come after this answer.
+    pub(in crate::engine) fn is_outdated_by(&self, description: &Description) -> bool {
+        let is_from_other_set = description.other_sentinels == Some(0) && !self.is_alone;
+        let has_other_master = !description.is_of(&self.master) || description.is_failing_over;
+        description.epoch > self.epoch && has_other_master && !is_from_other_set
+    }
+}
+
+/// A failover of which the subscription has told.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::engine) enum Failover {
+    /// This server has replaced the client's master.
+    To(ServerAddress),
+    /// The failover came before the subscription began.
+    Missed,
+}
+
+/// What the client knows before it asks the Sentinels.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Prior {
+    /// The answer that it has chosen last. `None` for a new client.
+    pub(super) chosen: Option<Answer>,
+    /// The failover that was announced since.
+    pub(super) failover: Option<Failover>,
+    /// The connection attempt to the chosen master has failed.
+    pub(super) has_failed: bool,
+    /// This attempt follows a failed one, as during an outage.
+    pub(super) is_retry: bool,
+    /// The URL has only one host.
+    pub(super) has_single_host: bool,
+}
+
+impl Prior {
+    /// Whether the `new` answer can be believed without asking further. `earlier` are the other answers of this pass.
+    pub(super) fn is_conclusive(&self, earlier: &[Answer], new: &Answer) -> bool {
+        // A pod can return as a set of its own, even at the address of the master that the client expects.
+        if new.is_alone && self.chosen.as_ref().is_some_and(|chosen| !chosen.is_alone) {
+            return false;
+        }
+
+        // During an outage, the Sentinels are busy and the next attempt follows soon, so each attempt asks only one.
+        let may_return = self.is_retry || !self.has_failed && !new.is_down;
+        match &self.failover {
+            Some(Failover::To(master)) if *master == new.master => true,
+            // This Sentinel may not have heard of the failover yet.
+            Some(_) if self.is_unchanged(new) => false,
+            None if earlier.is_empty() && self.is_unchanged(new) && may_return => true,
+            _ if !new.is_sound() => false,
+            // A load balancer may choose the same Sentinel again, so a second answer would prove little.
+            _ if self.chosen.is_none() && self.has_single_host => true,
+            _ => earlier.iter().any(|other| other.master == new.master && other.is_sound()),
+        }
+    }
+
+    /// The answer to believe if none is conclusive. Of equal ones, it is the first.
+    pub(super) fn best<'a>(&self, answers: &'a [Answer]) -> Option<&'a Answer> {
+        let rank = |answer: &&Answer| {
+            let votes =
+                answers.iter().filter(|it| it.master == answer.master && it.is_alone == answer.is_alone).count();
+            let is_expected = self.is_unchanged(answer) != (self.has_failed || self.failover.is_some());
+            // Lone Sentinels are no majority, but may be the same one behind a load balancer.
+            let votes_of_peers = if answer.is_alone { 0 } else { votes };
+            (!answer.is_alone, answer.epoch, votes_of_peers, !answer.is_down, is_expected, votes)
+        };
+        answers.iter().rev().max_by_key(rank)
+    }
+
+    fn is_unchanged(&self, answer: &Answer) -> bool {
+        self.chosen.as_ref().is_some_and(|chosen| chosen.master == answer.master)
+    }
+}
+
+#[cfg(test)]
+mod tests;

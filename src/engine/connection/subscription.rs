@@ -1,0 +1,258 @@
+//! Listens to one Sentinel while the client is connected to the master.
+//!
+//! After a planned failover, the old master grants locks for ten more seconds, and nothing on its connection says that it
+//! was replaced. The subscription is only a hint to ask the Sentinels again. So its failures are never reported, and are
+//! no reason to leave the master, which may be all that is left.
+//!
+//! Its socket is not in the poll set, which has one descriptor for each node. The client reads it before each call, and at
+//! intervals while it holds or awaits a lock. For an idle client, the messages wait in the socket.
+
+use std::mem;
+
+use super::channel::Channel;
+use super::route::{Answer, Failover, SentinelDiscovery};
+use crate::core::request::{Fault, FaultKind};
+use crate::core::time::{NS_PER_MS, Now};
+use crate::net::stream::{Progress, Stream};
+use crate::redis::auth::Auth;
+use crate::redis::handshake::Login;
+use crate::redis::sentinel::{self, Message};
+
+/// The least time between two polls of a client that is awake anyway.
+const POLL_INTERVAL_NS: u64 = 5 * NS_PER_MS;
+/// After this time, a client that holds or awaits a lock wakes up to poll.
+const WAKE_INTERVAL_NS: u64 = 250 * NS_PER_MS;
+
+/// The time between two connections doubles from the first value to the second. It is also the time limit for subscribing.
+const PAUSE_MIN_MS: u64 = 2_000;
+const PAUSE_MAX_MS: u64 = 32_000;
+/// The pause after a forbidden command is long, because each adds an entry to the Sentinel's ACL LOG.
+const FORBIDDEN_PAUSE_MS: u64 = 3_600_000;
+
+/// The most reads in one poll, so that a flood of messages does not hold up the calls.
+const READS_PER_POLL: usize = 16;
+
+/// The subscription of one node. All times are on the wait clock.
+#[derive(Default)]
+pub(super) struct Subscription {
+    stage: Stage,
+    /// The index of the Sentinel that was used last.
+    sentinel: usize,
+    polled_mono_ns: u64,
+    next_dial_mono_ns: u64,
+    forbidden_until_mono_ns: u64,
+    pause_ms: u64,
+}
+
+#[derive(Default)]
+enum Stage {
+    /// There is no master to listen for.
+    #[default]
+    Off,
+    /// A Sentinel has named the master on this connection, but the master has not been reached yet.
+    Prepared(Channel),
+    /// The next connection is not due yet.
+    Resting,
+    Connecting(Stream),
+    /// The commands have been queued.
+    Open(Listener),
+}
+
+impl Subscription {
+    /// Records the index of a Sentinel that has named the master, and takes its connection unless the dialer keeps that.
+    pub(super) fn prepare(&mut self, sentinel: usize, channel: Option<Channel>) {
+        self.sentinel = sentinel;
+        self.abort_for(channel.map_or(Stage::Off, Stage::Prepared));
+    }
+
+    /// Begins to listen. `kept` is the connection to that Sentinel if the dialer has kept it.
+    pub(super) fn begin(&mut self, now: Now, sentinels: &SentinelDiscovery, kept: Option<Channel>) {
+        let channel = match mem::replace(&mut self.stage, Stage::Resting) {
+            Stage::Prepared(channel) => Some(channel),
+            _ => kept,
+        };
+        self.polled_mono_ns = now.mono_ns;
+        self.pause_ms = 0;
+        self.next_dial_mono_ns = self.forbidden_until_mono_ns;
+
+        let Some(mut channel) = channel else { return };
+        if now.mono_ns < self.forbidden_until_mono_ns {
+            return channel.abandon();
+        }
+        self.next_dial_mono_ns = now.mono_after_ms(PAUSE_MIN_MS);
+        self.stage = Stage::Open(Listener::subscribe(channel, &sentinels.login));
+    }
+
+    /// Stops listening until [`Subscription::begin`] is called again.
+    pub(super) fn end(&mut self) {
+        self.abort_for(Stage::Off);
+    }
+
+    /// Goes on to the `next` stage. The connection ends for the Sentinel even if a forked child has its descriptor too.
+    fn abort_for(&mut self, next: Stage) {
+        match mem::replace(&mut self.stage, next) {
+            Stage::Off | Stage::Resting => {}
+            Stage::Connecting(mut stream) => stream.abandon(),
+            Stage::Prepared(mut channel) | Stage::Open(Listener { mut channel, .. }) => channel.abandon(),
+        }
+    }
+
+    /// When a client that is not idle must call [`Subscription::poll`].
+    pub(super) fn wake_mono_ns(&self) -> Option<u64> {
+        let regular_mono_ns = self.polled_mono_ns.saturating_add(WAKE_INTERVAL_NS);
+        match self.stage {
+            Stage::Off | Stage::Prepared(_) => None,
+            Stage::Resting => Some(regular_mono_ns.max(self.next_dial_mono_ns)),
+            Stage::Connecting(_) | Stage::Open(_) => Some(regular_mono_ns),
+        }
+    }
+
+    /// Reads and connects without blocking, unless it did so a moment ago. Returns whether the master was replaced.
+    pub(super) fn poll(&mut self, now: Now, sentinels: &mut SentinelDiscovery) -> bool {
+        if now.mono_ns < self.polled_mono_ns.saturating_add(POLL_INTERVAL_NS) {
+            return false;
+        }
+        self.polled_mono_ns = now.mono_ns;
+
+        if self.read(now, sentinels) {
+            return true;
+        }
+        self.continue_connecting(now, &sentinels.login);
+
+        let lacks_subscription = match &self.stage {
+            Stage::Off | Stage::Prepared(_) => false,
+            Stage::Resting | Stage::Connecting(_) => true,
+            Stage::Open(listener) => !listener.is_subscribed,
+        };
+        if lacks_subscription && now.mono_ns >= self.next_dial_mono_ns {
+            self.dial_next(now, sentinels);
+        }
+        false
+    }
+
+    /// Reads what has arrived. If that announces a failover, tells `sentinels`, stops listening and returns true.
+    pub(super) fn read(&mut self, now: Now, sentinels: &mut SentinelDiscovery) -> bool {
+        let Stage::Open(listener) = &mut self.stage else { return false };
+        let Some(chosen) = sentinels.choice() else { return false };
+        let result = listener.read(&sentinels.login, chosen);
+
+        if listener.is_forbidden {
+            self.forbidden_until_mono_ns = now.mono_after_ms(FORBIDDEN_PAUSE_MS);
+            self.next_dial_mono_ns = self.forbidden_until_mono_ns;
+        }
+        if let Some(failover) = listener.failover.take() {
+            sentinels.note_failover(failover, self.sentinel);
+            self.end();
+            return true;
+        }
+        if result.is_err() {
+            self.abort_for(Stage::Resting);
+        }
+        false
+    }
+
+    /// Connects to the next host in the URL, or to the next address of its only one.
+    fn dial_next(&mut self, now: Now, sentinels: &SentinelDiscovery) {
+        let has_lasted = now.mono_ns.saturating_sub(self.next_dial_mono_ns) > PAUSE_MAX_MS * NS_PER_MS;
+        self.pause_ms = if has_lasted { PAUSE_MIN_MS } else { (2 * self.pause_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS) };
+        self.next_dial_mono_ns = now.mono_after_ms(self.pause_ms);
+
+        let seeds = sentinels.seeds();
+        seeds[self.sentinel].endpoint.was_wrong();
+        self.sentinel = (self.sentinel + 1) % seeds.len();
+        self.abort_for(Stage::Connecting(Stream::dial(&seeds[self.sentinel].endpoint)));
+        self.continue_connecting(now, &sentinels.login);
+    }
+
+    fn continue_connecting(&mut self, now: Now, login: &Login) {
+        let Stage::Connecting(stream) = &mut self.stage else { return };
+        let before = (stream.interest(), stream.heard_bytes());
+        match stream.drive() {
+            Err(_) => return self.abort_for(Stage::Resting),
+            Ok(Progress::Pending) if before == (stream.interest(), stream.heard_bytes()) => return,
+            Ok(Progress::Pending) => {}
+            Ok(Progress::Open) => self.log_in(login),
+        }
+
+        // A client that is seldom awake would find every connection overdue, so progress renews the time limit.
+        self.next_dial_mono_ns = now.mono_after_ms(self.pause_ms);
+    }
+
+    fn log_in(&mut self, login: &Login) {
+        let Stage::Connecting(mut stream) = mem::take(&mut self.stage) else { return };
+        stream.close_retired();
+
+        let mut channel = Channel::new(stream);
+        channel.is_secret = true;
+        if let Some(auth) = Auth::new(login.username.as_deref(), login.password.as_ref()) {
+            auth.encode(&mut channel.outgoing);
+            // The password is sent and wiped before the buffer grows. The next read notices a failure.
+            let _ = channel.flush();
+        }
+        self.stage = Stage::Open(Listener::subscribe(channel, login));
+    }
+}
+
+/// An open connection to a Sentinel, and what it has said so far.
+struct Listener {
+    channel: Channel,
+    is_subscribed: bool,
+    is_forbidden: bool,
+    failover: Option<Failover>,
+}
+
+impl Listener {
+    fn subscribe(mut channel: Channel, login: &Login) -> Listener {
+        sentinel::subscribe(master_name(login), &mut channel.outgoing);
+        // The next read notices a failure.
+        let _ = channel.flush();
+        Listener { channel, is_subscribed: false, is_forbidden: false, failover: None }
+    }
+
+    /// Processes the messages that have arrived, for a client that has believed `chosen`. Fails if no more are to be expected.
+    fn read(&mut self, login: &Login, chosen: &Answer) -> Result<(), Fault> {
+        if !self.channel.is_flowing() {
+            self.channel.drive().1?;
+            self.channel.flush()?;
+        }
+
+        for _ in 0..READS_PER_POLL {
+            let has_more = self.channel.receive()?;
+            while let Some(length) = self.channel.next_frame()? {
+                let message = self.channel.answer(length, |frame, _| Message::parse(frame, master_name(login)));
+                self.note(message, chosen)?;
+            }
+            if !has_more {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, message: Message, chosen: &Answer) -> Result<(), Fault> {
+        // An idle client may find several failovers at once.
+        let master = match &self.failover {
+            Some(Failover::To(promoted)) => promoted,
+            Some(Failover::Missed) | None => &chosen.master,
+        };
+
+        match message {
+            Message::Subscribed => self.is_subscribed = true,
+            Message::Promotion { old, new } if old == *master => self.failover = Some(Failover::To(new)),
+            Message::Description(told) if chosen.is_outdated_by(&told) => self.failover = Some(Failover::Missed),
+            Message::Description(told) if !told.is_of(master) && !told.is_failing_over => {
+                return Err(Fault::new(FaultKind::Refused, "the Sentinel watches another server"));
+            }
+            Message::Forbidden | Message::Failure => {
+                self.is_forbidden = message == Message::Forbidden;
+                return Err(Fault::new(FaultKind::Refused, "the Sentinel refuses the subscription"));
+            }
+            Message::Promotion { .. } | Message::Description(_) | Message::Other => {}
+        }
+        Ok(())
+    }
+}
+
+fn master_name(login: &Login) -> &str {
+    login.master.as_deref().unwrap_or_default()
+}

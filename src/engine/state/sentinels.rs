@@ -1,0 +1,27 @@
+//! Passes the failovers that Sentinels announce to the state machine. A handle without subscriptions never gets here.
+
+use super::State;
+use crate::core::time::Now;
+use crate::engine::connection::Link;
+
+impl State {
+    /// Leaves the masters that their Sentinels have replaced.
+    #[inline(never)]
+    pub(super) fn follow_sentinels(&mut self, now: Now) {
+        for link in 0..self.links.len() {
+            if self.links[link].poll_subscription(now) {
+                let (machine, node) = self.router.at_mut(link);
+                machine.leave_replaced_master(&mut self.entropy.context(now), node);
+                self.settle(now);
+            }
+        }
+    }
+
+    /// The state machine's next deadline, or the time to read a subscription if that is earlier. A machine without a
+    /// deadline has no lease and no call, so an idle client does not wake up for the Sentinels.
+    #[inline(never)]
+    pub(super) fn deadline_with_subscriptions(&self) -> Option<u64> {
+        let of_machine = self.router.next_deadline()?;
+        Some(self.links.iter().filter_map(Link::subscription_mono_ns).fold(of_machine, u64::min))
+    }
+}
