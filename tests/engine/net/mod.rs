@@ -10,9 +10,10 @@ mod endpoint;
 mod faults;
 #[path = "../../../src/net/file.rs"]
 pub mod file;
+#[path = "../../../src/net/resolve.rs"]
+mod library_resolve;
 #[path = "../../../src/net/read.rs"]
 pub mod read;
-#[path = "../../../src/net/resolve.rs"]
 mod resolve;
 #[path = "../../../src/net/stream.rs"]
 pub mod stream;
