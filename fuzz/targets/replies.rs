@@ -2,7 +2,7 @@
 //! result must not depend on how the bytes are divided into reads.
 
 use redlock::core::request::{FAULT_TEXT_MAX, Fault, Granter, RequestKind};
-use redlock::core::router::{SoughtMaster, Topology};
+use redlock::core::router::{ServerAddress, SoughtMaster, Topology};
 use redlock::core::slot::HASH_SLOTS;
 use redlock::redis::dialect::Protocol;
 use redlock::redis::foreign;
@@ -10,6 +10,7 @@ use redlock::redis::frame::{Cutter, cut};
 use redlock::redis::handshake::{Handshake, Identity, Login};
 use redlock::redis::reply::{classify, topology};
 use redlock::redis::secret::Secret;
+use redlock::redis::sentinel::Message;
 
 const KINDS: [RequestKind; 13] = [
     RequestKind::Grant(Granter::Set),
@@ -32,6 +33,7 @@ pub fn run(bytes: &[u8]) {
     let [choice, piece, stream @ ..] = bytes else { return };
     let _ = foreign::recognise(stream, choice & 1 == 0);
     pieces_do_not_matter(stream, usize::from(*piece).max(1));
+    check_sentinel(stream);
     let mut rest = greeted(stream, *choice);
     let mut awaited = usize::from(choice >> 4);
     while let Ok(Some(end)) = cut(rest) {
@@ -81,6 +83,29 @@ fn greeted(stream: &[u8], choice: u8) -> &[u8] {
     rest
 }
 
+/// Reads the bytes as those of a Sentinel, both in a handshake and on a subscription.
+fn check_sentinel(mut stream: &[u8]) {
+    let login = Login { protocol: Protocol::Resp2, master: Some("main".to_owned()), ..Login::default() };
+    let mut handshake = Some(Handshake::new(&login, None, &mut Vec::new()));
+    while let Ok(Some(end)) = cut(stream) {
+        let (frame, behind) = stream.split_at(end);
+        stream = behind;
+
+        match Message::parse(frame, "main") {
+            Message::Description(description) => description.address.iter().for_each(check_address),
+            Message::Promotion { old, new } => [old, new].iter().for_each(check_address),
+            Message::Subscribed | Message::Forbidden | Message::Failure | Message::Other => {}
+        }
+
+        let Some(mut unfinished) = handshake.take() else { continue };
+        match unfinished.on_frame(frame, &mut Vec::new()) {
+            Ok(None) => handshake = Some(unfinished),
+            Ok(Some(greeting)) => check_address(&greeting.elsewhere.expect("a Sentinel is never the node")),
+            Err(fault) => check_fault(&fault),
+        }
+    }
+}
+
 fn pieces_do_not_matter(stream: &[u8], piece: usize) {
     let at_once = cut(stream);
     let mut cutter = Cutter::new();
@@ -103,12 +128,16 @@ fn check_topology(topology: &Topology) {
     let slots = || topology.slots().map(|(slot, _)| slot);
     assert!(slots().is_sorted_by(|one, next| one < next) && slots().all(|slot| slot < HASH_SLOTS), "{topology:?}");
     for address in topology.members().iter().filter_map(|member| member.address.as_ref()) {
-        let is_host = |host: &String| host.len() <= 255 && host.bytes().all(|byte| byte.is_ascii_graphic());
-        assert!(address.port != 0 && is_host(&address.host) && address.name.iter().all(is_host), "{address:?}");
+        check_address(address);
     }
     if let Err(fault) = topology.locate(&SoughtMaster { id: "b".to_owned(), slot: Some(0) }) {
         check_fault(&fault);
     }
+}
+
+fn check_address(address: &ServerAddress) {
+    let is_host = |host: &String| host.len() <= 255 && host.bytes().all(|byte| byte.is_ascii_graphic());
+    assert!(address.port != 0 && is_host(&address.host) && address.name.iter().all(is_host), "{address:?}");
 }
 
 fn check_fault(fault: &Fault) {
