@@ -38,7 +38,7 @@ pub struct Call<T> {
 }
 
 impl<T> Call<T> {
-    fn start(
+    pub(super) fn start(
         shared: &Arc<Owner>,
         operation: router::Call,
         tag: u64,

@@ -364,9 +364,27 @@ static void waits_that_end_at_any_moment_leave_nothing(void **state)
     sigaction(SIGUSR1, &(struct sigaction) { .sa_handler = SIG_DFL }, NULL);
 }
 
+static void the_event_of_a_forced_unlock_has_the_number_of_holders(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("stuck");
+    redlock_lease_t *lease = fixture_take(f->rl, resource, 60000);
+    redlock_event_t *event;
+
+    OK(redlock_submit_force_unlock(f->rl, resource, 1, NULL));
+    event = next_done(f->rl);
+    OK(redlock_event_status(event));
+    assert_int_equal(redlock_event_operation(event), REDLOCK_OPERATION_UNLOCK);
+    assert_int_equal(redlock_event_removed_count(event), 1);
+    assert_null(redlock_event_take_inspection(event));
+    redlock_event_free(event);
+    redlock_lease_free(lease);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_event_of_a_forced_unlock_has_the_number_of_holders),
         cmocka_unit_test(every_operation_can_be_submitted),
         cmocka_unit_test(a_lease_that_nobody_takes_is_released_with_its_event_or_its_handle),
         cmocka_unit_test(a_deletion_is_an_event_and_ends_a_wait_for_loss),

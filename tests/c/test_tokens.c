@@ -48,6 +48,25 @@ static void another_process_can_extend_and_release_by_token(void **state)
     redlock_free(other);
 }
 
+static void a_forced_unlock_counts_the_holders_that_it_removes(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("stuck");
+    redlock_lease_t *lease = fixture_take(f->rl, resource, 60000);
+    size_t removed = 7;
+
+    INVALID(redlock_force_unlock(f->rl, "", &removed, NULL));
+    INVALID(redlock_force_unlock(f->rl, NULL, &removed, NULL));
+    assert_int_equal(removed, 7);
+    OK(redlock_force_unlock(f->rl, resource, &removed, NULL));
+    assert_int_equal(removed, 1);
+    assert_int_equal(redlock_lease_state(lease), REDLOCK_LEASE_LOST);
+    OK(redlock_force_unlock_bytes(f->rl, resource, strlen(resource), &removed, NULL));
+    assert_int_equal(removed, 0);
+    OK(redlock_force_unlock(f->rl, resource, NULL, NULL));
+    redlock_lease_free(lease);
+}
+
 static void resources_and_tokens_may_hold_any_bytes(void **state)
 {
     static const char resource[] = "a\0b\r\n\xff", token[] = "t\0\r\n\xfe";
@@ -358,6 +377,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(another_process_can_extend_and_release_by_token),
+        cmocka_unit_test(a_forced_unlock_counts_the_holders_that_it_removes),
         cmocka_unit_test(resources_and_tokens_may_hold_any_bytes),
         cmocka_unit_test(a_request_is_reusable_and_makes_a_new_token_each_time),
         cmocka_unit_test(base64_tokens_leave_the_keys_of_waiters_as_they_are),

@@ -10,6 +10,7 @@ mod credentials;
 mod descriptors;
 mod epoll;
 mod errors;
+mod forced_unlock;
 mod foreign_data;
 mod forks;
 #[cfg(feature = "tls")]

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::{Context, Machine};
 use crate::core::operation::{LeaseId, OpId};
 use crate::core::quorum::NodeSet;
-use crate::core::request::{Fault, FaultKind, NodeId};
+use crate::core::request::{Fault, FaultKind, NodeId, RequestKind};
 use crate::core::state::lease::Stage;
 use crate::core::state::ops::Op;
 use crate::core::state::pending::ReplyTo;
@@ -48,9 +48,15 @@ impl Machine {
         let (node, mut repeated) = (&mut self.nodes[at], Vec::new());
         for pending in node.connection.in_flight.range_mut(node.connection.judged..) {
             let original = pending.clone();
-            if let ReplyTo::Extension { op, .. } | ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) =
-                &mut pending.reply_to
-                && matches!(self.ops.get(*op), Some(Op::Extend(_) | Op::ByToken(_) | Op::Inspect(_)))
+            if let ReplyTo::Extension { op, .. }
+            | ReplyTo::TokenExtension { op, .. }
+            | ReplyTo::Question(op)
+            | ReplyTo::ForcedUnlock { op, .. } = &mut pending.reply_to
+                && matches!(
+                    self.ops.get(*op),
+                    Some(Op::Extend(_) | Op::ByToken(_) | Op::Inspect(_) | Op::ForcedUnlock(_))
+                )
+                && pending.kind != RequestKind::Release
             {
                 // The lease still learns that an answer was lost, but the operation waits for the repetition.
                 *op = OpId::default();

@@ -56,6 +56,7 @@ impl Machine {
             Some(Op::Extend(extend)) => &extend.round,
             Some(Op::ByToken(call)) => &call.round,
             Some(Op::Inspect(inspect)) => &inspect.round,
+            Some(Op::ForcedUnlock(unlock)) => &unlock.round,
             Some(Op::Lock(_) | Op::Ready { .. } | Op::WaitLost { .. }) | None => return false,
         };
         round.is_open(self.quorum)

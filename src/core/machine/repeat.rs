@@ -92,6 +92,9 @@ impl Machine {
             (_, Some(Op::ByToken(call)), RequestKind::Names) => {
                 Some(Request::Names { claim: call.claim.clone(), token: call.token.clone() })
             }
+            (&ReplyTo::ForcedUnlock { number, .. }, Some(Op::ForcedUnlock(unlock)), _) => {
+                unlock.batch.request(number).cloned()
+            }
             (_, Some(Op::Inspect(inspect)), kind) => Some(match kind {
                 RequestKind::Holder => Request::Holder { key: inspect.key.clone() },
                 RequestKind::Holders => Request::Holders { key: inspect.key.clone() },
@@ -106,7 +109,10 @@ impl Machine {
 /// operation, and also for the vote on a lock attempt.
 pub(super) fn call_of(reply_to: &ReplyTo) -> Option<OpId> {
     match *reply_to {
-        ReplyTo::Extension { op, .. } | ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) => Some(op),
+        ReplyTo::Extension { op, .. }
+        | ReplyTo::TokenExtension { op, .. }
+        | ReplyTo::Question(op)
+        | ReplyTo::ForcedUnlock { op, .. } => Some(op),
         ReplyTo::Release { op, .. } => op,
         _ => None,
     }

@@ -84,6 +84,7 @@ impl Machine {
             Op::Lock(lock) => Some(lock.params.claim.key()),
             Op::ByToken(call) => Some(call.claim.key()),
             Op::Inspect(inspect) => Some(&inspect.key),
+            Op::ForcedUnlock(unlock) => Some(&unlock.key),
             Op::Extend(ExtendOp { lease, .. }) | Op::WaitLost { lease, .. } => self.key_of_lease(*lease),
             Op::Unlock(_) | Op::Ready { .. } => None,
         }
@@ -113,7 +114,10 @@ impl Machine {
             | ReplyTo::Renewal { lease, .. }
             | ReplyTo::Extension { lease, .. }
             | ReplyTo::Check(lease) => self.key_of_lease(lease),
-            ReplyTo::TokenExtension { op, .. } | ReplyTo::Question(op) | ReplyTo::Ticket { op, .. } => self.key_of(op),
+            ReplyTo::TokenExtension { op, .. }
+            | ReplyTo::Question(op)
+            | ReplyTo::ForcedUnlock { op, .. }
+            | ReplyTo::Ticket { op, .. } => self.key_of(op),
             ReplyTo::Release { ref release, .. } => Some(release.claim.key()),
             ReplyTo::LeftPlace(ref id) => {
                 self.others.left_places.iter().find(|place| place.id == *id).map(|place| &place.key)

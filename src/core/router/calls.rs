@@ -3,6 +3,7 @@
 
 use slotmap::{Key, new_key_type};
 
+use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Completion, LeaseId, LeaseView, LockParams, NodeView, OpId, Operation, Output};
 use crate::core::quorum::NodeSet;
 use crate::core::report::Failure;
@@ -27,6 +28,7 @@ pub enum Call {
     UnlockToken { key: Bytes, token: Bytes },
     ExtendToken { key: Bytes, token: Bytes, ttl_ms: u64 },
     Inspect { key: Bytes },
+    ForceUnlock { key: Bytes, retry_ms: u64 },
     WaitLost { lease: HoldId, wait_ms: Option<u64> },
     Ready { wait_ms: Option<u64> },
 }
@@ -105,10 +107,15 @@ fn answer(completion: Completion) -> Answer {
 }
 
 impl Call {
-    /// Converts the call for a machine. `local` returns that machine's id of a lease.
+    /// Submits the call to a machine. `local` returns that machine's id of a lease.
     #[inline(always)]
-    pub(super) fn operation(self, local: impl FnOnce(HoldId) -> LeaseId) -> Operation {
-        match self {
+    pub(super) fn submit_to(
+        self,
+        machine: &mut Machine,
+        cx: &mut Context<'_>,
+        local: impl FnOnce(HoldId) -> LeaseId,
+    ) -> OpId {
+        let operation = match self {
             Call::Lock(params) => Operation::Lock(params),
             Call::Unlock { lease } => Operation::Unlock { lease: local(lease) },
             Call::Extend { lease, ttl_ms } => Operation::Extend { lease: local(lease), ttl_ms },
@@ -117,7 +124,10 @@ impl Call {
             Call::Inspect { key } => Operation::Inspect { key },
             Call::WaitLost { lease, wait_ms } => Operation::WaitLost { lease: local(lease), wait_ms },
             Call::Ready { wait_ms } => Operation::Ready { wait_ms },
-        }
+            // `Operation` is public, so it cannot get a variant.
+            Call::ForceUnlock { key, retry_ms } => return machine.submit_forced_unlock(cx, key, retry_ms),
+        };
+        machine.submit(cx, operation)
     }
 }
 

@@ -140,7 +140,10 @@ impl Cluster {
                     return id;
                 }
             },
-            Call::UnlockToken { key, .. } | Call::ExtendToken { key, .. } | Call::Inspect { key } => by_key(key),
+            Call::UnlockToken { key, .. }
+            | Call::ExtendToken { key, .. }
+            | Call::Inspect { key }
+            | Call::ForceUnlock { key, .. } => by_key(key),
             Call::Unlock { lease } | Call::Extend { lease, .. } | Call::WaitLost { lease, .. } => {
                 self.leases.location(*lease)
             }
@@ -149,7 +152,7 @@ impl Cluster {
         let is_ready_call = matches!(call, Call::Ready { .. });
         let machine = self.machine(master);
         let ttls = machine.longest_ttls();
-        let local = machine.submit(cx, call.operation(|_| lease));
+        let local = call.submit_to(machine, cx, |_| lease);
         let longer = machine.longest_ttls();
         if longer != ttls {
             self.each(&mut |machine| machine.assume_ttls(longer));

@@ -59,7 +59,7 @@ impl Router {
     #[inline(always)]
     pub fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
         match &mut self.0 {
-            Machines::One(machine) => recast(machine.submit(cx, call.operation(recast))),
+            Machines::One(machine) => recast(call.submit_to(machine, cx, recast)),
             Machines::Cluster(cluster) => cluster.submit(cx, call),
         }
     }

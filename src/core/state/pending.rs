@@ -28,6 +28,8 @@ pub enum ReplyTo {
     Release { op: Option<OpId>, release: Arc<PendingRelease> },
     /// A query that this operation has sent about a lock, for example for its holder or its remaining TTL.
     Question(OpId),
+    /// The request with this number of a forced unlock.
+    ForcedUnlock { op: OpId, number: usize },
     /// A query that checks whether the node still has this lease's key with the lease's token.
     Check(LeaseId),
     /// A query whether a lock that another client held before a restart or failover of the server still has its key.

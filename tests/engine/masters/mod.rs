@@ -5,6 +5,7 @@ mod changes;
 mod connections;
 mod endpoints;
 mod failures;
+mod forced_unlock;
 mod former_members;
 mod kinds;
 mod migrations;

@@ -15,6 +15,7 @@ mod defaults;
 pub mod event_loop;
 mod extension;
 pub mod fencing;
+mod forced_unlock;
 pub mod guard;
 mod holders;
 pub mod kinds;

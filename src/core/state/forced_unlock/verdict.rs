@@ -1,0 +1,106 @@
+//! The result of a forced unlock: whom it has removed, or what remains.
+
+use super::listing::nodes_with;
+use super::{ForcedUnlock, Step};
+use crate::core::claim::{RESTING, SHARED};
+use crate::core::label::label_of;
+use crate::core::operation::{Completion, NodeView};
+use crate::core::report::{Failure, HeldBy, NodeReport, Outcome, Status};
+use crate::core::request::{Bytes, HOLDER_BYTES, KeyHolder, LISTED_READERS_MAX, NodeId, Remaining};
+
+impl ForcedUnlock {
+    /// The result after the last step. It is a success if a quorum of nodes has nothing left of what was inspected.
+    pub fn verdict(&self) -> Result<Completion, Failure> {
+        let mut nodes = self.round.reports(self.before.len());
+        let mut reason = None;
+        for node in self.round.done.iter() {
+            if let Some(token) = self.after[node].tokens.iter().find(|token| self.is_leftover(node, token)) {
+                let label = label_of(token).map(Into::into);
+                nodes[node].outcome =
+                    Outcome::Held(HeldBy { label, is_resting: **token == *RESTING, ..HeldBy::default() });
+                reason = Some(self.explain_leftover(node, token));
+            }
+        }
+
+        let freed_count = nodes.iter().filter(|report| report.outcome == Outcome::Done).count();
+        match reason {
+            Some((status, what)) if freed_count < self.quorum() => {
+                Err(Failure { status, detail: Some(what.into()), nodes })
+            }
+            _ => Ok(self.success()),
+        }
+    }
+
+    /// The error for a step in which too many nodes have failed.
+    pub fn failure(&self, status: Status) -> Failure {
+        let detail = match self.step {
+            Step::Inspect => "nothing was removed".to_owned(),
+            Step::EndMinHolds if self.targets.is_empty() => "the minimum hold time may remain".to_owned(),
+            Step::EndMinHolds | Step::FindClaims | Step::Release => {
+                format!("{} may remain", holders(self.targets.len()))
+            }
+            Step::Verify => format!("released {}, but cannot check what remains", holders(self.removed.len())),
+        };
+        Failure { status, detail: Some(detail.into()), nodes: self.round.reports(self.before.len()) }
+    }
+
+    /// `Completion` is public and cannot get a variant, so the removed holders travel as the list of an inspection.
+    fn success(&self) -> Completion {
+        let holder = |token: &Bytes| KeyHolder { token: token.clone(), left: Remaining::Absent, is_own: false };
+        Completion::Inspected(vec![NodeView {
+            report: NodeReport { node: 0, outcome: Outcome::Done, elapsed_ns: 0 },
+            token: None,
+            remaining: None,
+            holders: self.removed.iter().map(holder).collect(),
+        }])
+    }
+
+    /// Whether a token that the node lists at the end may have blocked the lock at the start. If not, it is a successor's.
+    fn is_leftover(&self, node: NodeId, token: &[u8]) -> bool {
+        if token == RESTING {
+            return self.before[node].count(RESTING) > 0 && !self.min_holds_ended.contains(node);
+        }
+        if self.has_unlisted_readers(node) {
+            return true;
+        }
+
+        let count_before = nodes_with(&self.before, token);
+        let may_have_held = count_before + self.uninspected_count >= self.quorum();
+        let holds_now = nodes_with(&self.after, token) >= self.quorum();
+        count_before > 0 && (may_have_held || !holds_now)
+    }
+
+    fn has_unlisted_readers(&self, node: NodeId) -> bool {
+        self.before[node].is_truncated() && self.after[node].has_value(SHARED)
+    }
+
+    fn explain_leftover(&self, node: NodeId, token: &[u8]) -> (Status, String) {
+        if self.has_unlisted_readers(node) {
+            let left = &self.after[node];
+            let text = format!(
+                "removed {} and left {}{}, because one call finds at most {LISTED_READERS_MAX} readers",
+                holders(self.removed.len()),
+                if left.is_truncated() { "at least " } else { "" },
+                left.tokens.len()
+            );
+            return (Status::Unknown, text);
+        }
+        if token.len() >= HOLDER_BYTES && !self.removed.iter().any(|removed| **removed == *token) {
+            return (Status::Config, format!("the key remains, because its value has more than {HOLDER_BYTES} bytes"));
+        }
+
+        let text = match token {
+            RESTING => "a minimum hold time remains, which may be that of the next holder",
+            SHARED => "the key of a read lock remains until it expires, because it lists no readers",
+            _ if nodes_with(&self.before, token) < self.quorum() => {
+                "a key remains that was not found on a quorum of nodes, so it can only be released by its owner token"
+            }
+            _ => "a key with a released owner token remains, or was set again",
+        };
+        (Status::Unknown, text.to_owned())
+    }
+}
+
+fn holders(count: usize) -> String {
+    format!("{count} holder{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,56 @@
+//! Frees a lock by its name, whoever holds it.
+
+use crate::core::request::Bytes;
+use crate::core::router;
+
+use super::call::Call;
+use super::error::Error;
+use super::handle::Redlock;
+use super::state::outcome::Success;
+use super::state::queue::{Submission, Work};
+
+impl Redlock {
+    /// Frees a lock by its name, and returns how many holders it has removed: 0 if the lock was free. The call looks
+    /// once at who holds the lock, releases exactly those owner tokens, and ends their minimum hold times. It does not
+    /// stop the holders.
+    ///
+    /// # Errors
+    /// `NoQuorum` if too few nodes answer; `Config` for a key of another type or a value of more than 256 bytes;
+    /// `Unknown` if something else remains, such as the readers beyond the first 500. The message says what remains.
+    pub fn force_unlock(&self, resource: &[u8]) -> Result<usize, Error> {
+        Ok(self.force_unlock_with_retries(resource, 0)?.len())
+    }
+
+    /// Like [`Redlock::force_unlock`], but outlasts an outage for `retry_ms`, and returns the tokens of the removed
+    /// holders. Not a stable interface.
+    #[doc(hidden)]
+    pub fn force_unlock_with_retries(&self, resource: &[u8], retry_ms: u64) -> Result<Vec<Bytes>, Error> {
+        let key = self.key(resource)?;
+        self.shared.call(resource, router::Call::ForceUnlock { key, retry_ms }).map(removed_tokens)
+    }
+
+    /// Starts [`Redlock::force_unlock`], and returns a future for its result. The operation continues if the future is
+    /// dropped.
+    ///
+    /// # Errors
+    /// `Invalid`, `Closed`, `Forked`, `Internal`.
+    pub fn start_force_unlock(&self, resource: &[u8]) -> Result<Call<usize>, Error> {
+        let key = self.key(resource)?;
+        let call = router::Call::ForceUnlock { key: key.clone(), retry_ms: 0 };
+        Call::start(&self.shared, call, 0, Some(key), |success, _| Some(removed_tokens(success).len()))
+    }
+
+    /// Starts [`Redlock::force_unlock`] for an event loop. Its event has [`Work::Unlock`], and an inspection whose
+    /// `holders` are those that were removed. Not a stable interface.
+    #[doc(hidden)]
+    pub fn submit_force_unlock(&self, resource: &[u8], tag: u64) -> Result<(), Error> {
+        let key = self.key(resource)?;
+        let submission = Submission { tag, work: Work::Unlock, key: key.clone() };
+        self.shared.submit(router::Call::ForceUnlock { key, retry_ms: 0 }, submission, None)
+    }
+}
+
+fn removed_tokens(success: Success) -> Vec<Bytes> {
+    let Success::Inspected(views) = success else { return Vec::new() };
+    views.into_iter().flat_map(|view| view.holders).map(|holder| holder.token).collect()
+}

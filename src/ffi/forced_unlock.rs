@@ -1,0 +1,60 @@
+//! Forced unlock
+//!
+//! A forced unlock frees a stuck lock by its name. It looks once at who holds the lock, releases
+//! exactly those owner tokens, and ends their minimum hold times. It never removes a lock that is
+//! granted afterwards, unless that has the same owner token. It does not stop the holders: see
+//! "Releasing a lock by hand" in docs/operating.md.
+
+use std::ffi::{c_char, c_void};
+
+use super::error::redlock_error_t;
+use super::handle::{on_handle, redlock_t};
+use super::pointer::{bytes, put_number, string};
+use super::status::redlock_status_t;
+
+/// Frees the lock on a resource, whoever holds it. That includes all names of a held multi-lock, all
+/// readers, all permits of a semaphore, and a lock that only waits out its minimum hold time. Do not
+/// call it in a loop, because each call looks anew and would find the next holder.
+///
+/// removed_count: receives the number of holders that were removed, which is 0 if the lock was free.
+/// NULL if it is not needed.
+///
+/// Returns REDLOCK_E_NO_QUORUM if too few nodes answered, REDLOCK_E_CONFIG for a key of another type
+/// or a value of more than 256 bytes, and REDLOCK_E_UNKNOWN if something else remains, such as the
+/// readers beyond the first 500. The message says what remains. Waits: at most one node timeout for
+/// each round trip. A plain lock needs three, and 500 readers about 70. Since 0.16.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_force_unlock(
+    rl: *const redlock_t,
+    resource: *const c_char,
+    removed_count: *mut usize,
+    error: *mut *mut redlock_error_t,
+) -> redlock_status_t {
+    // SAFETY: a live handle, a string and room for one number, or NULL.
+    unsafe {
+        on_handle(rl, error, |engine| {
+            let count = engine.force_unlock(string(resource, "resource")?)?;
+            put_number(removed_count, count);
+            Ok(())
+        })
+    }
+}
+
+/// redlock_force_unlock() for arbitrary bytes. Waits: as long as that function. Since 0.16.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_force_unlock_bytes(
+    rl: *const redlock_t,
+    resource: *const c_void,
+    resource_len: usize,
+    removed_count: *mut usize,
+    error: *mut *mut redlock_error_t,
+) -> redlock_status_t {
+    // SAFETY: a live handle, the stated number of bytes and room for one number, or NULL.
+    unsafe {
+        on_handle(rl, error, |engine| {
+            let count = engine.force_unlock(bytes(resource, resource_len, "resource")?)?;
+            put_number(removed_count, count);
+            Ok(())
+        })
+    }
+}
