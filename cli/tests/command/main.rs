@@ -5,6 +5,7 @@ mod descendants;
 mod doctor;
 mod environment;
 mod failovers;
+mod forced_unlock;
 mod kinds;
 mod list;
 mod losses;

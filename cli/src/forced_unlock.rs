@@ -1,0 +1,50 @@
+//! `redlock unlock --force`: frees a lock by its name, and prints whom it has removed.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use redlock::core::claim::RESTING;
+use redlock::core::label::label_of;
+use serde_json::{Value, json};
+
+use crate::args::Connection;
+use crate::exit::{self, Outcome};
+use crate::release;
+use crate::settings::Settings;
+
+pub fn unlock(connection: &Connection, name: &str) -> Outcome {
+    let redlock = Settings::gather(connection)?.connect()?;
+
+    // The library outlasts the outage itself, because a second call would look again and might find the next holder.
+    let retry_ms = release::retry_time(&redlock).as_millis() as u64;
+    let result = redlock.force_unlock_with_retries(name.as_bytes(), retry_ms);
+    if result.is_err() && retry_ms > 0 {
+        // Closing would wait for the nodes again.
+        redlock.end();
+    }
+    let removed = result?;
+
+    let mut out = io::stdout().lock();
+    if connection.json {
+        let holders: Vec<Value> = removed.iter().map(|token| to_json(token)).collect();
+        writeln!(out, "{}", json!({ "name": name, "removed": holders.len(), "holders": holders }))?;
+    } else if removed.is_empty() {
+        writeln!(out, "{}: removed 0 holders", exit::printable(name))?;
+    } else {
+        for token in &removed {
+            writeln!(out, "{}: {}", exit::printable(name), exit::printable(&describe(token)))?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn describe(token: &[u8]) -> String {
+    if token == RESTING {
+        return "ended a minimum hold time".to_owned();
+    }
+    format!("removed {} (token {})", label_of(token).unwrap_or("a holder"), String::from_utf8_lossy(token))
+}
+
+fn to_json(token: &[u8]) -> Value {
+    json!({ "token": String::from_utf8_lossy(token), "holder": label_of(token) })
+}
