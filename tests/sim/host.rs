@@ -358,6 +358,7 @@ impl World {
         match self.clients[client].links[node].phase {
             Phase::Ready { conn, .. } => {
                 tell!(self, "c{client} -> n{node} {}", describe(&request));
+                self.check_forced_request(&request);
                 self.check_ownership(client, node, &request);
                 self.note_question(client, &request);
                 self.check_renewal(client, node, &request);

@@ -434,6 +434,7 @@ pub fn about(request: &Request) -> Option<(u8, TokenId)> {
     match request {
         // The key that a client sets only to give `WAIT` a write to wait for.
         Request::Grant { claim, .. } if claim.key().ends_with(b":replicas-checked") => None,
+        Request::Release { token, .. } if **token == *RESTING => None,
         Request::Grant { claim, token, .. } | Request::Release { claim, token } => {
             (!claim.key().starts_with(INNER_PREFIX.as_bytes())).then(|| (resource_of(claim.key()), TokenId::of(token)))
         }

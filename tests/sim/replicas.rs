@@ -129,6 +129,7 @@ impl World {
         self.expire(node);
         let (reply, read) = self.nodes[node].execute_on_replica(self.now, request);
         tell!(self, "    the replica of n{node} answers {}: {}", describe(request), short(&reply));
+        self.note_forced_reply(node, request, &reply);
         let on = &mut self.conns[conn];
         if std::mem::replace(&mut on.tracks_next, matches!(request, Request::Track)) {
             on.watched.extend(read);

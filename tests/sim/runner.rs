@@ -167,6 +167,7 @@ impl Summary {
         self.extended += other.extended;
         self.unlocked += other.unlocked;
         self.lost += other.lost;
+        self.removed += other.removed;
         self.faults += other.faults;
         self.moves += other.moves;
         self.guarded += other.guarded;
@@ -202,8 +203,8 @@ impl fmt::Display for Outcome {
         writeln!(f, "{} rounds of a scheduled job, {} skipped by all clients", total.rounds, total.unserved)?;
         write!(
             f,
-            "locked {}, not locked {}, extended {}, unlocked {}, lost {}",
-            total.locked, total.failed, total.extended, total.unlocked, total.lost
+            "locked {}, not locked {}, extended {}, unlocked {}, lost {}, removed by force {}",
+            total.locked, total.failed, total.extended, total.unlocked, total.lost, total.removed
         )?;
         if let Some((seed, violation)) = &self.failure {
             write!(f, "\nschedule {seed}: {violation}\nreplay it with: make sim SEED={seed}")?;

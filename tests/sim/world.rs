@@ -8,6 +8,7 @@ use redlock::core::time::NS_PER_MS;
 
 use crate::busy::Contention;
 use crate::client::Client;
+use crate::forced_unlocks::ForcedUnlock;
 use crate::knobs::{Guarding, Knobs, Mode};
 use crate::net::Conn;
 use crate::node::{self, Node};
@@ -66,6 +67,8 @@ pub struct Summary {
     pub extended: u64,
     pub unlocked: u64,
     pub lost: u64,
+    /// The holders that forced unlocks have removed.
+    pub removed: u64,
     pub faults: u64,
     /// How often a hash slot has changed masters.
     pub moves: u64,
@@ -108,6 +111,7 @@ pub struct World {
     pub are_counters_replaced: bool,
     /// Until when nobody may get each resource, because of the minimum of its last holder.
     pub rests: [(u64, TokenId); node::RESOURCES_MAX],
+    pub forced_unlocks: Vec<ForcedUnlock>,
     pub faults_left: usize,
     /// Until when each server is spared from harmless faults.
     pub quiet_until_ns: Vec<u64>,
@@ -173,6 +177,7 @@ impl World {
             are_counters_lost: false,
             are_counters_replaced: false,
             rests: [(0, TokenId { client: 0, count: 0 }); node::RESOURCES_MAX],
+            forced_unlocks: Vec::new(),
             faults_left: knobs.fault_count,
             quiet_until_ns: vec![0; knobs.node_count],
             free_since: vec![[u64::MAX; node::RESOURCES_MAX]; knobs.node_count],
