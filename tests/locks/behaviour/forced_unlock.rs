@@ -140,7 +140,8 @@ fn the_next_waiter_gets_the_lock_at_once_with_a_larger_fencing_token() {
     }
 }
 
-#[test(with_moves)]
+/// Not while slots move, because a holder restores its key on the new master as after a failover (docs/limits.md).
+#[test]
 fn a_living_holder_is_told_and_does_not_restore_its_key() {
     let cluster = Cluster::start(3);
     let holder = connect(&cluster);
@@ -148,8 +149,7 @@ fn a_living_holder_is_told_and_does_not_restore_its_key() {
     let lease = holder.lock(&LockRequest { auto_extend: true, ttl_ms: 9_000, ..job() }).expect("a free lock");
 
     assert_eq!(operator.force_unlock(b"job"), Ok(1));
-    // While a slot migrates, the holder may learn of its loss only from its next extension.
-    assert!(wait_for(Duration::from_secs(4), || lease.state() == LeaseState::Lost));
+    assert!(wait_for(Duration::from_secs(2), || lease.state() == LeaseState::Lost));
 
     thread::sleep(Duration::from_secs(4));
     assert_eq!(cluster.holding("job"), 0);
