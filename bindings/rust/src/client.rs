@@ -108,6 +108,37 @@ impl Client {
         session.start(|| session.check_for_fake(name, Some(token), None).and_then(|()| fake.unlock_token(name, token)))
     }
 
+    /// Frees a stuck lock by its name, and returns how many holders it has removed: 0 if the lock was free.
+    ///
+    /// It looks once at who holds the lock, releases exactly those owner tokens, and ends their minimum hold times. It
+    /// does not stop the holders. Do not call it in a loop, because it would find the next holder. Without an executor,
+    /// use [`block_on`](crate::block_on):
+    ///
+    /// ```
+    /// # let locks = libredlock::Client::from_env()?;
+    /// assert_eq!(libredlock::block_on(locks.force_unlock("never-locked"))?, 0);
+    /// # Ok::<(), libredlock::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`ErrorKind::NoQuorum`] if too few nodes answer. [`ErrorKind::Config`] for a key of another type, or a value of
+    /// more than 256 bytes. [`ErrorKind::Unknown`] if something else remains, which the message names.
+    ///
+    /// # Cancel safety
+    /// Once the future has been polled, the call goes on without it.
+    pub async fn force_unlock(&self, name: impl AsRef<[u8]>) -> Result<usize, Error> {
+        let session = self.session();
+        let name = name.as_ref();
+        let Some(fake) = &session.fake else {
+            return session.call(|| session.handle.start_force_unlock(name)).await;
+        };
+
+        session.start(|| {
+            session.check_for_fake(name, None, None)?;
+            Ok(fake.force_unlock(name))
+        })
+    }
+
     /// Makes a lock last for `ttl` from now, by its owner token. It never shortens the lock.
     ///
     /// # Errors

@@ -77,6 +77,14 @@ impl FakeServer {
         Ok(())
     }
 
+    pub(crate) fn force_unlock(&self, name: &[u8]) -> usize {
+        let holders = self.holders(name, None);
+        for lease in &holders {
+            lease.end(LeaseState::Lost, "force_unlock was called");
+        }
+        holders.len()
+    }
+
     pub(crate) fn extend_token(&self, name: &[u8], token: &[u8], ttl_ms: u64) -> Result<(), Error> {
         self.refuse_if_failing(Status::Lost, name)?;
         self.holders(name, Some(token)).iter().try_for_each(|lease| lease.extend(ttl_ms))
