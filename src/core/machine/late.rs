@@ -13,20 +13,28 @@ use crate::core::time::{NS_PER_MS, Now};
 use crate::core::validity::lower_bound;
 
 impl Machine {
-    /// Handles a failed attempt that had a quorum of votes. Returns whether to try again at once.
+    /// Handles an attempt that a quorum has granted too late for its TTL or minimum hold time. Returns whether to try
+    /// again at once.
     #[cold]
     pub(super) fn repeats_late_grant(&mut self, now: Now, op: OpId) -> bool {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
         let are_nodes_blamed = self.late_grant_ms(&lock.last_votes).is_some();
         let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return false };
         let has_retries = lock.attempts_left != Some(0);
+
         if lock.params.claim.min_hold_ms() == 0 {
-            // One repetition is enough, because each late attempt takes a whole TTL. A call with a wait tries again
-            // anyway, and one that blames the nodes does not look busy.
+            // Retry only once, because each late attempt takes a whole TTL. A waiting call retries anyway, and a call
+            // that fails with `NoQuorum` is not mistaken for a busy lock.
             let would_skip = lock.params.wait_ms == Some(0) && !are_nodes_blamed;
             let may_succeed = !lock.is_ttl_too_short(self.config.drift_ppm);
-            return would_skip && has_retries && may_succeed && lock.lateness_ms.replace(0).is_none();
+            if !(would_skip && has_retries && may_succeed) {
+                return false;
+            }
+            let is_first_retry = lock.lateness_ms.is_none();
+            lock.lateness_ms = Some(0);
+            return is_first_retry;
         }
+
         let repeats = (has_retries || are_nodes_blamed) && lock.allows_for_lateness(now, self.timeouts.reply_ms);
         if repeats && are_nodes_blamed {
             // The library has chosen to wait beyond the node timeout, which must not cost the caller a retry.
@@ -42,15 +50,17 @@ impl LockOp {
         lower_bound(0, self.params.ttl_ms, drift_ppm) == 0
     }
 
-    /// Prepares the next attempt after one whose keys would not have lasted for the minimum hold time. Returns false if
-    /// there is to be none.
+    /// Prepares a retry after an attempt was granted so late that its keys would not have lasted for the minimum hold
+    /// time. Returns false if no retry is allowed.
     ///
-    /// The first repetition is unchanged, because most delays pass, and longer keys could block the next run of a
-    /// scheduled job. Each further one allows for the last delay. That allowance grows up to a limit, so they end.
+    /// The first retry uses the same TTL, because most delays are transient, and a longer TTL could block the next run
+    /// of a scheduled job. Each further retry lengthens the TTL by the last attempt's delay. Retries stop when this
+    /// allowance has reached `PATIENT_REPLY_MS`.
     fn allows_for_lateness(&mut self, now: Now, node_timeout_ms: u64) -> bool {
         if self.limit_mono_ns().is_some_and(|limit| limit <= now.mono_ns) {
             return false;
         }
+
         let took_ms = now.mono_ns.saturating_sub(self.last_votes.asked.mono_ns) / NS_PER_MS;
         let step_ms = node_timeout_ms.max(NODE_TIMEOUT_MS);
         self.lateness_ms = match self.lateness_ms {

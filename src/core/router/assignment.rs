@@ -21,10 +21,10 @@ use crate::core::slot::{HASH_SLOTS, HashSlot};
 
 /// What the router needs from a link to one master. None of these methods does any I/O.
 pub trait MasterLink {
-    /// Returns a dormant link with the same settings, and without a master.
+    /// Creates another link with the same settings. It has no master yet, and does not connect until a lock needs it.
     #[must_use]
     fn sibling(&self) -> Self;
-    /// Whether the link does not connect until a lock needs it.
+    /// Whether the link stays disconnected until a lock needs it.
     fn is_dormant(&self) -> bool;
     fn sought(&self) -> &SoughtMaster;
     /// Sets the slot by which the link finds its master after a failover.
@@ -33,7 +33,7 @@ pub trait MasterLink {
     fn set_master(&mut self, master: &Member);
     /// The host and port of the link's master, for messages. Empty if they are unknown.
     fn master_address(&self) -> String;
-    /// Whether a redirection to `named` means the link's master.
+    /// Whether `named`, the address in a `MOVED` reply, is the address of this link's master.
     fn is_at(&self, named: &ServerAddress) -> bool;
     /// The latest topology of the client's cluster. The link recognises the members of that cluster by the ids in it.
     fn known_topology(&self) -> &Topology;
@@ -45,11 +45,12 @@ pub trait MasterLink {
 #[must_use]
 pub enum LinkStep {
     Keep,
-    /// Ask its master for the topology, and call [`Router::begin_refresh`]. Unless that is urgent, it may be skipped.
+    /// Ask the link's master for the cluster's topology, and call [`Router::begin_refresh`]. The engine may skip this
+    /// unless `is_urgent` is set.
     Refresh {
         is_urgent: bool,
     },
-    /// Its master has no slots left. Call [`Router::retire`], and make the link dormant.
+    /// The link's master has no hash slots left. Call [`Router::retire`], and close the link's connection.
     Retire,
 }
 
@@ -58,8 +59,17 @@ pub enum LinkStep {
 pub struct SlotNotServed {
     /// The slot and the server that MOVED names. `None` if the server knows of no master for the slot.
     pub moved: Option<(HashSlot, ServerAddress)>,
-    /// What the server has said.
+    /// The text of the server's error reply.
     pub text: Box<str>,
+}
+
+/// How a topology is applied to the link on which it has arrived.
+#[derive(Debug, Clone, Copy)]
+struct ApplyOptions {
+    /// The link's master has lost no keys, so the slots that leave it need no restart guard.
+    has_all_keys: bool,
+    /// A master without a link gets one. If false, its slots stay with their current links.
+    may_add_links: bool,
 }
 
 impl Router {
@@ -76,24 +86,29 @@ impl Router {
     ) -> LinkStep {
         let Some(master) = topology.find(links[link].sought()) else { return LinkStep::Keep };
         let cluster = self.route_by_slot(cx, links);
-        let has_all_keys = cluster.masters[link].machine.has_all_keys(Some(info).filter(|_| master.is_myself));
+        let master_info = master.is_myself.then_some(info);
+        let has_all_keys = cluster.masters[link].machine.has_all_keys(master_info);
+
         let master_link = link_to(links, master).unwrap_or(link);
         cluster.assign(links, master_link, master);
         if master_link != link {
-            // A paused slot would keep this link from retiring, and it would connect to the master of another link.
+            // Another link already leads to this master, so this link must retire. A slot that is waiting to be retried
+            // here would prevent that.
             cluster.backoffs.cut_pauses_short(link);
             cluster.end_pauses(cx);
         }
-        cluster.apply(cx, links, link, topology, has_all_keys, true);
+
+        cluster.apply(cx, links, link, topology, ApplyOptions { has_all_keys, may_add_links: true });
         if master_link != link {
             // The unassigned slots move too, so that this second link to the master can retire.
             let rest: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| cluster.owner(slot) == link).collect();
             cluster.move_by_topology(cx, link, master_link, &rest, has_all_keys);
         }
+
         self.prepare_reconnect(links, link)
     }
 
-    /// Applies a connected master's answer to a refresh.
+    /// Applies the topology that a connected master has returned for a refresh (`CLUSTER NODES` or `CLUSTER SLOTS`).
     pub fn on_refresh<L: MasterLink>(
         &mut self,
         cx: &mut Context<'_>,
@@ -105,14 +120,16 @@ impl Router {
         // A server keeps its connections when it is removed from the cluster, and may have joined another one since.
         let is_member = topology.is_of_cluster(links[link].known_topology(), AddressSource::RememberedMaster);
         if is_member && !cluster.masters[link].is_refresh_stale {
-            // If the master has no slots left, an unknown one may have replaced it. Only a handshake can show that.
+            // If the master has no slots left, an unknown master may have replaced it in a failover. Only a handshake
+            // can show that, so no links are added here.
             let may_add_links = topology.masters().any(|master| master.is_myself);
-            cluster.apply(cx, links, link, topology, true, may_add_links);
+            cluster.apply(cx, links, link, topology, ApplyOptions { has_all_keys: true, may_add_links });
         }
+
         let machine = &cluster.masters[link].machine;
         match cluster.any_slot(link) {
             None if machine.is_idle() => LinkStep::Retire,
-            // Another refresh follows the last replies, so that the link can retire then.
+            // Replies are still outstanding. The next topology arrives after them, and the link can retire then.
             None if machine.awaited(0).is_some() => LinkStep::Refresh { is_urgent: true },
             _ => LinkStep::Keep,
         }
@@ -129,10 +146,12 @@ impl Router {
     ) -> LinkStep {
         let slot = moved.as_ref().map(|&(slot, _)| slot).or(self.at(link).0.awaited_slot());
         let (Some(slot), Reply::Refused(_) | Reply::Unclear(_)) = (slot, &reply) else {
-            // Nothing depends on the answer, or the first command of the request has already decided it.
+            // The redirection is ignored: no call waits for this reply, or an earlier command of the request has
+            // already determined the result.
             self.handle(cx, Input::Reply { node: link, reply });
             return LinkStep::Keep;
         };
+
         let cluster = self.route_by_slot(cx, links);
         let to = moved.and_then(|(_, named)| links.iter().position(|other| other.is_at(&named)));
         cluster.redirected(cx, link, slot, to, text, matches!(reply, Reply::Unclear(_)));
@@ -146,7 +165,8 @@ impl Router {
         LinkStep::Keep
     }
 
-    /// Like [`Router::begin_routing`], and makes the only link the one to the first master.
+    /// Switches to routing by hash slot if that has not happened yet, and returns the cluster's state. The handle's
+    /// only link becomes the link to the first master.
     fn route_by_slot<L: MasterLink>(&mut self, cx: &mut Context<'_>, links: &mut [L]) -> &mut Cluster {
         let is_new = !self.routes_by_slot();
         self.begin_routing(cx);
@@ -160,24 +180,24 @@ impl Router {
 }
 
 impl Cluster {
-    /// Moves the slots of `link` and of the dormant links to the masters that `topology` names. With `may_add_links`, a
-    /// master without a link gets one, and otherwise its slots stay where they are. `has_all_keys` says that the
-    /// master of `link` has lost no key.
+    /// Moves the hash slots of `link`, and those of the dormant links, to the masters that `topology` names.
     fn apply<L: MasterLink>(
         &mut self,
         cx: &mut Context<'_>,
         links: &mut Vec<L>,
         link: LinkId,
         topology: &Arc<Topology>,
-        has_all_keys: bool,
-        may_add_links: bool,
+        ApplyOptions { has_all_keys, may_add_links }: ApplyOptions,
     ) {
-        links.iter_mut().for_each(|link| link.set_known_topology(Arc::clone(topology)));
+        for each in links.iter_mut() {
+            each.set_known_topology(Arc::clone(topology));
+        }
         for master in topology.masters() {
             if let Some(dormant) = link_to(links, master).filter(|&known| links[known].is_dormant()) {
                 self.assign(links, dormant, master);
             }
         }
+
         let mut moves: BTreeMap<(LinkId, usize), Vec<HashSlot>> = BTreeMap::new();
         let links_of_members: Vec<_> = topology.members().iter().map(|member| link_to(links, member)).collect();
         for (slot, master) in topology.slots() {
@@ -187,6 +207,7 @@ impl Cluster {
                 moves.entry((from, master)).or_default().push(slot);
             }
         }
+
         for ((from, master), slots) in moves {
             let master = &topology.members()[master];
             let to = match link_to(links, master) {
@@ -208,7 +229,15 @@ impl Cluster {
         master: &Member,
     ) -> Option<LinkId> {
         let unused = links.iter().position(|link| link.is_dormant() && topology.master(&link.sought().id).is_none());
-        let link = unused.or_else(|| self.add_master().inspect(|_| links.push(links[like].sibling())))?;
+        let link = match unused {
+            Some(link) => link,
+            None => {
+                let link = self.add_master()?;
+                links.push(links[like].sibling());
+                link
+            }
+        };
+
         self.assign(links, link, master);
         Some(link)
     }

@@ -1,5 +1,5 @@
-//! The router's answers for the handle as a whole. To a caller, a cluster is one node: its counters are the sums of those
-//! of its masters, and its state is that of the least healthy master.
+//! The router's methods that combine the results of all machines. To a caller, a cluster is one node: its counters are
+//! the sums of those of its masters, and its state is that of the least healthy master.
 
 use super::calls::{CallId, HoldId, LinkId, recast};
 use super::cluster::{Cluster, Master};
@@ -17,7 +17,7 @@ use crate::core::stats::Stats;
 use crate::core::time::Now;
 
 impl Router {
-    /// Whether something is true of any machine.
+    /// Whether the predicate `is` holds for any of the handle's machines.
     #[inline(always)]
     pub fn any(&self, is: impl Fn(&Machine) -> bool) -> bool {
         match &self.0 {
@@ -26,7 +26,7 @@ impl Router {
         }
     }
 
-    /// The earliest of the times that the machines return.
+    /// Calls `time` with each machine, and returns the earliest result.
     #[inline(always)]
     pub fn min(&self, time: impl Fn(&Machine) -> Option<u64>) -> Option<u64> {
         match &self.0 {
@@ -35,7 +35,8 @@ impl Router {
         }
     }
 
-    /// Calls `visit` with each machine. That must not begin an operation, which would have no id in the router.
+    /// Calls `visit` with each machine. `visit` must not start an operation, because the router would have no id for
+    /// it.
     #[inline(always)]
     pub fn each(&mut self, mut visit: impl FnMut(&mut Machine)) {
         match &mut self.0 {
@@ -174,8 +175,11 @@ impl Router {
             Machines::One(machine) => return machine.stats(),
             Machines::Cluster(cluster) => cluster,
         };
+
         let mut sum = Stats::default();
-        cluster.all().for_each(|(_, master)| sum.add(&master.machine.stats()));
+        for (_, master) in cluster.all() {
+            sum.add(&master.machine.stats());
+        }
         sum.nodes[0].reconnects += cluster.former_reconnects;
         sum.nodes[0].is_up = self.worst_master(now).0.stats().nodes[0].is_up;
         sum
@@ -197,40 +201,46 @@ impl Router {
         self.all().map(|(_, machine, _)| machine.dropped_releases(now)).sum()
     }
 
-    /// The addresses of the masters on which locks would stay taken.
+    /// The addresses of the masters on which locks would stay taken if the process exited now.
     #[must_use]
     pub fn masters_with_leftovers(&self, now: Now) -> Vec<&str> {
         let has_any =
             |machine: &Machine| machine.leftovers(now) != Leftovers::default() || machine.dropped_releases(now) > 0;
         let masters = self.all().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
         let mut addresses: Vec<&str> = masters.map(|(_, _, address)| address).collect();
-        // The machine of the paused slots is the last, and has the address of another entry.
+
+        // The last address may be a duplicate, because the machine of the paused slots borrows the address of a master.
         if addresses.split_last().is_some_and(|(last, others)| others.contains(last)) {
             addresses.pop();
         }
         addresses
     }
 
-    /// A slot that the masters of a cluster redirect in a circle.
+    /// A hash slot that the cluster's masters keep redirecting to each other, if there is one.
     #[must_use]
     pub fn slot_in_circle(&self) -> Option<HashSlot> {
         self.cluster()?.backoffs.in_circle()
     }
 
-    /// Whether a close should keep waiting, for any master.
+    /// Advances the handle's close on every machine. Returns whether the close should keep waiting for any of them.
     pub fn is_worth_waiting(&mut self, now: Now, closing: &mut Closing) -> bool {
         let cluster = match &mut self.0 {
             Machines::One(machine) => return machine.is_worth_waiting(now, closing),
             Machines::Cluster(cluster) => cluster,
         };
-        // The last entry is for the paused slots. A master that is added during the close takes it over.
+
+        // There is one entry per master, and a last one for the paused slots. A master that is added during the close
+        // inherits that last entry.
         closing.of_masters.resize_with(cluster.masters.len() + 1, || Closing::new(now));
-        let (mut of_masters, mut is_worth_it) = (closing.of_masters.iter_mut(), false);
+        let mut of_masters = closing.of_masters.iter_mut();
+        let mut is_worth_it = false;
+
         cluster.each(&mut |machine| {
-            if let Some(its) = of_masters.next() {
-                (its.has_timeout, its.is_last_release_sent) = (closing.has_timeout, closing.is_last_release_sent);
-                machine.excuse_idle_time(its);
-                is_worth_it |= machine.is_worth_waiting(now, its);
+            if let Some(progress) = of_masters.next() {
+                progress.has_timeout = closing.has_timeout;
+                progress.is_last_release_sent = closing.is_last_release_sent;
+                machine.excuse_idle_time(progress);
+                is_worth_it |= machine.is_worth_waiting(now, progress);
             }
         });
         is_worth_it
@@ -264,6 +274,7 @@ impl Router {
             sum.in_flight += in_flight;
             sum.pending_releases += pending_releases;
         }
+
         if let Machines::Cluster(cluster) = &self.0 {
             sum.operations = sum.operations.max(cluster.calls.len());
             sum.leases = sum.leases.max(cluster.leases.len());
