@@ -63,6 +63,8 @@ struct Shared {
     /// How many of the next connections are reset.
     refusals: AtomicU64,
     server_port: AtomicU16,
+    /// The server of every second connection, or 0.
+    second_port: AtomicU16,
     resets: AtomicU64,
     hang_ups: AtomicU64,
     open: AtomicUsize,
@@ -147,6 +149,11 @@ impl Proxy {
     /// Resets a connection that sends one of these commands, like proxies that do not know them.
     pub fn close_over(&self, commands: &[&'static str]) {
         *self.shared.to_server.hates.lock().unwrap_or_else(PoisonError::into_inner) = commands.to_vec();
+    }
+
+    /// Leads every second connection to another server, like a load balancer.
+    pub fn alternate_with(&self, server_port: u16) {
+        self.shared.second_port.store(server_port, SeqCst);
     }
 
     /// Replaces a text in requests that arrive in one piece by another of the same length.
@@ -250,7 +257,11 @@ fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
         }
         let Ok(client) = client else { continue };
         pairs.retain(|pair| !pair.is_finished());
-        let server = TcpStream::connect(("127.0.0.1", shared.server_port.load(SeqCst)));
+        let port = match shared.second_port.load(SeqCst) {
+            second @ 1.. if shared.accepted.load(SeqCst) % 2 == 1 => second,
+            _ => shared.server_port.load(SeqCst),
+        };
+        let server = TcpStream::connect(("127.0.0.1", port));
         let left = shared.refusals.load(SeqCst);
         let is_refused = left > 0;
         // If a test has set another number in the meantime, that number stays.

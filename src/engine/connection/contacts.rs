@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::route::SentinelDiscovery;
 use crate::core::slot::HashSlot;
 use crate::net::stream::Endpoint;
 use crate::redis::cluster::{ServerAddress, nodes, redirect};
@@ -15,6 +16,8 @@ pub struct Contacts {
     pub server: Option<Contact>,
     /// The Sentinel that was asked for it.
     pub sentinel: Option<Contact>,
+    /// All Sentinels in the URL, in its order, whether or not they have answered.
+    pub listed_sentinels: Vec<Contact>,
     /// If the node is a cluster whose locks are spread over its masters: each master that has slots, whether or not the
     /// handle has connected to it. Empty otherwise, and also if the user may not run `CLUSTER NODES`, which the CLI needs.
     pub masters: Vec<MasterContact>,
@@ -76,6 +79,16 @@ pub struct Contact {
 }
 
 impl Contact {
+    pub(super) fn new(endpoint: &Arc<Endpoint>, login: &Login) -> Contact {
+        Contact {
+            endpoint: Arc::clone(endpoint),
+            fallback: None,
+            announced: None,
+            is_only_master: false,
+            login: login.clone(),
+        }
+    }
+
     /// Whether this answer to `CLUSTER NODES` is from another member than the one that the contact is for.
     #[must_use]
     pub fn is_from_other_member(&self, answer: &str) -> bool {
@@ -105,21 +118,15 @@ impl Answered {
         *last = Some(Arc::clone(endpoint));
     }
 
-    pub(super) fn contacts(&self, login: &Login, sentinel_login: Option<&Login>) -> Contacts {
-        let contact = |endpoint: &Option<Arc<Endpoint>>, login: &Login| {
-            endpoint.clone().map(|endpoint| Contact {
-                endpoint,
-                fallback: None,
-                announced: None,
-                is_only_master: false,
-                login: login.clone(),
-            })
-        };
-        Contacts {
-            server: contact(&self.server, login),
-            sentinel: sentinel_login.and_then(|login| contact(&self.sentinel, login)),
-            masters: Vec::new(),
-            is_lone_master: false,
+    pub(super) fn contacts(&self, login: &Login, sentinels: Option<&SentinelDiscovery>) -> Contacts {
+        let server = self.server.as_ref().map(|endpoint| Contact::new(endpoint, login));
+        let mut contacts = Contacts { server, ..Contacts::default() };
+
+        if let Some(sentinels) = sentinels {
+            let contact_at = |endpoint| Contact::new(endpoint, &sentinels.login);
+            contacts.sentinel = self.sentinel.as_ref().map(contact_at);
+            contacts.listed_sentinels = sentinels.seeds().iter().map(|seed| contact_at(&seed.endpoint)).collect();
         }
+        contacts
     }
 }

@@ -1,0 +1,236 @@
+//! Asks each Sentinel in a node's URL, and compares their answers.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::time::{Duration, Instant};
+
+use redis::Value;
+use redlock::core::router::ServerAddress;
+use redlock::core::timeouts::Timeouts;
+use redlock::engine::Contact;
+use redlock::redis::sentinel::{self, CHANNELS, Description};
+use redlock::redis::url;
+
+use super::clients::Clients;
+use super::finding::{Finding, Severity};
+use crate::exit::printable;
+use crate::nodes;
+use crate::probe::{Answer, Probe, is_refusal};
+use crate::settings::Settings;
+
+/// How often, and for how long, one host is asked in order to find further Sentinels behind it.
+const VISITS_MAX: usize = 8;
+const VISITS_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// A host in the URL.
+struct Host {
+    address: String,
+    /// The user of the login, as ACL commands name it.
+    user: String,
+    /// One for each Sentinel that has answered there.
+    views: Answer<Vec<View>>,
+    /// It is a load balancer, or a name with several addresses.
+    stands_for_several: bool,
+}
+
+/// What one Sentinel says.
+struct View {
+    /// The Sentinel's own id, if it tells.
+    id: Option<String>,
+    master: ServerAddress,
+    /// The master's `run_id`, if the Sentinel knows it.
+    run_id: Option<String>,
+    /// How many Sentinels of this master it knows, including itself.
+    set_size: Option<u64>,
+    /// Its error in answer to the commands with which clients listen for failovers.
+    listening_error: Option<String>,
+}
+
+/// Returns the findings about a node's Sentinels. Only a disagreement is more than a note, because the others cost at most
+/// availability, or time in a failover.
+pub fn check_sentinels(node: usize, url: &str, clients: &Clients, settings: &Settings) -> Vec<Finding> {
+    let Ok(url::NodeUrl { sentinels: Some(listed), min_replicas, .. }) = url::parse(url) else { return Vec::new() };
+    let contacts = clients.holder.contacts().unwrap_or_default().pop().unwrap_or_default();
+    if contacts.sentinel.is_none() {
+        // No Sentinel has answered, which the finding about the node says.
+        return Vec::new();
+    }
+
+    let survey = Survey {
+        master: &listed.master,
+        host_count: listed.addresses.len() as u64,
+        clients_listen: min_replicas.unwrap_or(settings.extra.min_replicas) == 0,
+        timeouts: clients.holder.timeouts(),
+    };
+    let visits = listed.addresses.iter().zip(&contacts.listed_sentinels);
+    let hosts = nodes::in_parallel(visits, |(address, contact)| survey.visit_host(address, contact));
+    if hosts.iter().all(|host| host.views.is_err()) {
+        return Vec::new();
+    }
+
+    let mut found = Vec::from_iter(check_agreement(node, &hosts));
+    found.extend(check_completeness(node, &hosts));
+    for host in &hosts {
+        found.extend(check_host(node, host));
+    }
+    found
+}
+
+/// The questions to all Sentinels of one node.
+struct Survey<'a> {
+    master: &'a str,
+    host_count: u64,
+    /// Clients subscribe to failovers, because they have no `min_replicas`.
+    clients_listen: bool,
+    timeouts: Timeouts,
+}
+
+impl Survey<'_> {
+    fn visit_host(&self, (host, port): &(String, u16), contact: &Contact) -> Host {
+        let user = contact.login.username.as_deref().filter(|user| !user.is_empty()).unwrap_or("default");
+        let views = self.ask_sentinels_at(contact);
+        let stands_for_several =
+            views.as_ref().is_ok_and(|views| views.len() > 1 || has_several_addresses(host, *port));
+        Host { address: format!("{host}:{port}"), user: user.to_owned(), views, stands_for_several }
+    }
+
+    /// Asks a host again while Sentinels that the URL does not list may be behind it.
+    fn ask_sentinels_at(&self, contact: &Contact) -> Answer<Vec<View>> {
+        let deadline = Instant::now() + VISITS_TIME_MAX;
+        let first = self.ask_sentinel(contact)?;
+        let may_hide_others = self.host_count == 1 || first.set_size > Some(self.host_count);
+        let visits = if may_hide_others && first.id.is_some() { VISITS_MAX } else { 1 };
+
+        let mut views = vec![first];
+        for _ in 1..visits {
+            if Instant::now() >= deadline {
+                break;
+            }
+
+            // The next connection goes to the name's next address.
+            contact.endpoint.was_wrong();
+            let Ok(view) = self.ask_sentinel(contact) else { continue };
+            if views.iter().all(|other| other.id != view.id) {
+                views.push(view);
+            }
+        }
+        Ok(views)
+    }
+
+    fn ask_sentinel(&self, contact: &Contact) -> Answer<View> {
+        let mut probe = Probe::open(contact, self.timeouts)?;
+        let named =
+            probe.ask::<Value>(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", self.master]).map_err(without_arguments)?;
+        let master = sentinel::parse_master(&named).map_err(|fault| fault.text)?;
+        let id = probe.ask(&["SENTINEL", "MYID"]).ok();
+
+        let details = probe.ask::<Value>(&["SENTINEL", "MASTER", self.master]).map_err(without_arguments);
+        let listening_error = match &details {
+            _ if !self.clients_listen => None,
+            Ok(_) => probe.ask::<Value>(&["SUBSCRIBE", CHANNELS[0], CHANNELS[1]]).err(),
+            Err(error) => Some(error.clone()),
+        };
+
+        let details = details.unwrap_or(Value::Nil);
+        let description = Description::parse(&details);
+        let run_id = if description.is_of(&master) { parse_run_id(details) } else { None };
+        let set_size = description.other_sentinels.map(|others| others.saturating_add(1));
+        Ok(View { id, master, run_id, set_size, listening_error })
+    }
+}
+
+/// A server that is no Sentinel quotes the master's name, which in a malformed URL may be the rest of a password.
+fn without_arguments(mut error: String) -> String {
+    error.truncate(error.find(", with args").unwrap_or(error.len()));
+    error
+}
+
+fn parse_run_id(details: Value) -> Option<String> {
+    let mut fields: HashMap<String, String> = redis::from_redis_value(details).ok()?;
+    fields.remove("runid").filter(|run_id| !run_id.is_empty())
+}
+
+/// One IPv4 and one IPv6 address usually belong to the same machine, so they do not count as several.
+fn has_several_addresses(host: &str, port: u16) -> bool {
+    let addresses = (host, port).to_socket_addrs().into_iter().flatten();
+    let (ipv4, ipv6): (BTreeSet<_>, BTreeSet<_>) = addresses.partition(SocketAddr::is_ipv4);
+    ipv4.len() > 1 || ipv6.len() > 1
+}
+
+impl View {
+    /// Sentinels may know one server under different addresses.
+    fn agrees_with(&self, other: &View) -> bool {
+        self.master == other.master || self.run_id.is_some() && self.run_id == other.run_id
+    }
+}
+
+/// All answers, each with the host that has given it.
+fn all_views(hosts: &[Host]) -> impl Iterator<Item = (&Host, &View)> {
+    hosts.iter().flat_map(|host| host.views.iter().flatten().map(move |view| (host, view)))
+}
+
+fn check_agreement(node: usize, hosts: &[Host]) -> Option<Finding> {
+    let (_, first) = all_views(hosts).next()?;
+    if all_views(hosts).all(|(_, view)| view.agrees_with(first)) {
+        return None;
+    }
+
+    let mut answers = Vec::new();
+    for (host, View { master, .. }) in all_views(hosts) {
+        answers.push(format!("{} names {}:{}", host.address, printable(&master.host), master.port));
+    }
+    let message = format!(
+        "its Sentinels disagree about the master, so clients may lock on different servers: {}",
+        answers.join(", ")
+    );
+    let cure = "wait if a failover is in progress; otherwise give the wrong Sentinel the right master with SENTINEL REMOVE \
+                and SENTINEL MONITOR, or remove it from the URL";
+    Some(Finding::new(Severity::Warning, "sentinel-disagreement", vec![node], message).with_cure(cure))
+}
+
+/// Clients ask only the Sentinels in their URL, and never learn of others.
+fn check_completeness(node: usize, hosts: &[Host]) -> Option<Finding> {
+    let known = all_views(hosts).filter_map(|(_, view)| view.set_size).max()?;
+    let listed = hosts.len() as u64;
+    if listed >= known || hosts.iter().any(|host| host.stands_for_several) {
+        return None;
+    }
+
+    let message = format!(
+        "its URL lists only {listed} of {known} Sentinels: clients ask no others, and cannot find the master without a listed one"
+    );
+    let cure = "list all Sentinels in the URL of every client, unless its host is a load balancer for them; SENTINEL \
+                SENTINELS NAME shows the others, and SENTINEL RESET NAME forgets those that are gone";
+    Some(Finding::new(Severity::Note, "sentinel-list", vec![node], message).with_cure(cure))
+}
+
+fn check_host(node: usize, host: &Host) -> Vec<Finding> {
+    let note = |check, predicate: &str| {
+        Finding::new(Severity::Note, check, vec![node], format!("the Sentinel at {} {predicate}", host.address))
+    };
+    let views = match &host.views {
+        Ok(views) => views,
+        Err(error) => {
+            let cure = "start it with the same master's name and login as the others, or remove it from the URL";
+            return vec![note("sentinel-unusable", &format!("names no master: {error}")).with_cure(cure)];
+        }
+    };
+
+    let mut found = Vec::new();
+    if views.iter().any(|view| view.set_size == Some(1)) {
+        let cure = "run three Sentinels that monitor the same master; they find each other through it";
+        found.push(note("sentinel-alone", "knows no other Sentinel of this master").with_cure(cure));
+    }
+
+    if let Some(error) = views.iter().find_map(|view| view.listening_error.as_ref()) {
+        let predicate =
+            format!("does not let clients listen for failovers, so they stay longer on a replaced master: {error}");
+        let cure = if is_refusal(error) {
+            format!("ACL SETUSER {} +sentinel|master +subscribe &{}; on that Sentinel", host.user, CHANNELS.join(" &"))
+        } else {
+            "permit SENTINEL MASTER and SUBSCRIBE there, or use min_replicas".to_owned()
+        };
+        found.push(note("sentinel-listening", &predicate).with_cure(cure));
+    }
+    found
+}
