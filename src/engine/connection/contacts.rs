@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use super::route::SentinelDiscovery;
+use super::route::{Contact, SentinelDiscovery};
 use crate::core::slot::HashSlot;
 use crate::net::stream::Endpoint;
-use crate::redis::cluster::{ServerAddress, nodes, redirect};
 use crate::redis::handshake::Login;
 
 /// The last servers that have answered for a node.
@@ -59,49 +58,6 @@ pub struct ListedMaster {
     pub contact: Option<MasterContact>,
     /// Its hash slots, in ascending order.
     pub slots: Vec<HashSlot>,
-}
-
-/// How to connect to a server as the library does.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Contact {
-    /// Its address, with the TLS settings and the names that its certificate may have.
-    pub endpoint: Arc<Endpoint>,
-    /// The endpoint to try if that one fails, for a member of a cluster that has both an IP address and a name.
-    pub fallback: Option<Arc<Endpoint>>,
-    /// The address that the cluster lists for that member.
-    pub(super) announced: Option<ServerAddress>,
-    /// The server has all locks of a cluster. Its endpoint may be a load balancer, which can choose another member next
-    /// time.
-    pub is_only_master: bool,
-    /// The current credentials, and the database.
-    pub login: Login,
-}
-
-impl Contact {
-    pub(super) fn new(endpoint: &Arc<Endpoint>, login: &Login) -> Contact {
-        Contact {
-            endpoint: Arc::clone(endpoint),
-            fallback: None,
-            announced: None,
-            is_only_master: false,
-            login: login.clone(),
-        }
-    }
-
-    /// Whether this answer to `CLUSTER NODES` is from another member than the one that the contact is for.
-    #[must_use]
-    pub fn is_from_other_member(&self, answer: &str) -> bool {
-        let own = nodes::parse(answer).myself().and_then(|myself| myself.address.clone());
-        own.zip(self.announced.as_ref()).is_some_and(|(own, announced)| !own.is_named_by(announced))
-    }
-
-    /// If `error` is the answer MOVED of this server, returns the contact of the server that it names.
-    #[must_use]
-    pub fn after_moved(&self, error: &str) -> Option<Contact> {
-        let named = redirect::target(b"MOVED", error.as_bytes())?;
-        Some(Contact { endpoint: Arc::new(self.endpoint.redirected(&named.host, named.port)?), ..self.clone() })
-    }
 }
 
 /// The endpoints of the [`Contacts`]. They are kept without credentials, which may be replaced.

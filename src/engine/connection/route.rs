@@ -15,6 +15,7 @@ use crate::redis::cluster::ServerAddress;
 use crate::redis::handshake::Login;
 use crate::redis::url::SEVERAL;
 use cluster::ClusterDiscovery;
+pub use contact::{Contact, Query};
 use hosts::HostChoice;
 use passes::Passes;
 use path::Path;
@@ -23,6 +24,7 @@ use sentinels::Next;
 pub(super) use sentinels::{Answer, Failover, SentinelDiscovery};
 
 mod cluster;
+mod contact;
 mod hosts;
 mod passes;
 mod path;
@@ -204,6 +206,16 @@ impl Route {
     /// Returns the seed for that host.
     pub(super) fn seed_at(&self, address: &ServerAddress) -> Seed {
         self.hosts.seed_at(address, self.path.dialled())
+    }
+
+    /// Returns the CLI's contact for a member that the cluster lists.
+    pub(super) fn member_contact(&self, announced: &ServerAddress, login: &Login) -> Contact {
+        Contact::of_member(self.seed_at(announced), &self.hosts, Some(announced.clone()), login)
+    }
+
+    /// Returns the CLI's contact for the connected master, which must have all locks of a cluster.
+    pub(super) fn only_master_contact(&self, login: &Login) -> Contact {
+        Contact::of_member(self.path.dialled().clone(), &self.hosts, None, login)
     }
 
     fn seeds_at(&self, addresses: Vec<ServerAddress>) -> Vec<Seed> {

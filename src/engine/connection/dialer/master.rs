@@ -7,7 +7,7 @@ use crate::core::redial::Redial;
 use crate::core::request::Fault;
 use crate::core::router::{AddressSource, ServerAddress, SoughtMaster};
 use crate::core::time::Now;
-use crate::engine::connection::contacts::{Contact, MasterContact};
+use crate::engine::connection::contacts::MasterContact;
 use crate::engine::connection::registration::Registration;
 use crate::redis::handshake::{Greeting, MasterSearch, Membership};
 
@@ -72,17 +72,7 @@ impl Dialer {
     }
 
     pub(in crate::engine) fn contact_for(&self, member: &ServerAddress) -> MasterContact {
-        let seed = self.route.seed_at(member);
-        let (address, fallback) = (seed.address(), self.route.hosts.fallback_of(&seed).map(|other| other.endpoint));
-        MasterContact {
-            address,
-            contact: Contact {
-                endpoint: seed.endpoint,
-                fallback,
-                announced: Some(member.clone()),
-                is_only_master: false,
-                login: self.login.clone(),
-            },
-        }
+        let address = self.route.seed_at(member).address();
+        MasterContact { address, contact: self.route.member_contact(member, &self.login) }
     }
 }

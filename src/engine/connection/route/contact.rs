@@ -1,0 +1,116 @@
+//! Leads the CLI's own connections to a server, with the route's choice of hosts and its limit on redirections.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::hosts::HostChoice;
+use super::path::Path;
+use super::seed::Seed;
+use crate::net::stream::Endpoint;
+use crate::redis::cluster::{ServerAddress, nodes, redirect};
+use crate::redis::handshake::Login;
+
+/// How to connect to a server as the library does.
+#[derive(Clone)]
+pub struct Contact {
+    /// Its address, with the TLS settings and the names that its certificate may have.
+    pub endpoint: Arc<Endpoint>,
+    /// The current credentials, and the database.
+    pub login: Login,
+    /// Set for a member of a cluster, which the endpoint may fail to reach.
+    member: Option<Member>,
+}
+
+#[derive(Clone)]
+struct Member {
+    seed: Seed,
+    hosts: Arc<HostChoice>,
+    /// The address that the cluster lists for the member. `None` stands for whichever master has all of the client's locks.
+    announced: Option<ServerAddress>,
+}
+
+/// A blocking connection that [`Contact::connect`] can ask where it has arrived.
+pub trait Query {
+    /// Sends a command, and returns its error reply or its reply as text. Fails if the connection does.
+    fn query(&mut self, command: [&[u8]; 2]) -> Result<Result<String, String>, String>;
+}
+
+impl Member {
+    fn into_contact(self, login: &Login) -> Contact {
+        Contact { endpoint: Arc::clone(&self.seed.endpoint), login: login.clone(), member: Some(self) }
+    }
+}
+
+impl Contact {
+    pub(in crate::engine) fn new(endpoint: &Arc<Endpoint>, login: &Login) -> Contact {
+        Contact { endpoint: Arc::clone(endpoint), login: login.clone(), member: None }
+    }
+
+    pub(super) fn of_member(
+        seed: Seed,
+        hosts: &HostChoice,
+        announced: Option<ServerAddress>,
+        login: &Login,
+    ) -> Contact {
+        Member { seed, hosts: Arc::new(hosts.sibling()), announced }.into_contact(login)
+    }
+
+    /// Returns a connection to the server. `open` connects to the endpoint of the contact that it gets, and logs in.
+    pub fn connect<C: Query>(&self, open: impl Fn(&Contact) -> Result<C, String>) -> Result<C, String> {
+        let Some(member) = &self.member else { return open(self) };
+        let open_at = |seed: &Seed| open(&Member { seed: seed.clone(), ..member.clone() }.into_contact(&self.login));
+
+        match &member.announced {
+            Some(announced) => connect_at_either_host(member, announced, open_at),
+            None => follow_moved(member, &self.login.key_prefix, open_at),
+        }
+    }
+}
+
+/// If a member has two hosts, either may fail, accept the connection and stay silent, or lead to another member.
+fn connect_at_either_host<C: Query>(
+    member: &Member,
+    announced: &ServerAddress,
+    open_at: impl Fn(&Seed) -> Result<C, String>,
+) -> Result<C, String> {
+    let Some(other_host) = member.hosts.fallback_of(&member.seed) else { return open_at(&member.seed) };
+    let open_and_identify = |seed: &Seed| -> Result<(C, bool), String> {
+        let mut connection = open_at(seed)?;
+        let topology = nodes::parse(&connection.query([b"CLUSTER", b"NODES"])?.unwrap_or_default());
+        let own_address = topology.myself().and_then(|myself| myself.address.as_ref());
+        Ok((connection, own_address.is_none_or(|own| own.is_named_by(announced))))
+    };
+
+    let first = match open_and_identify(&member.seed) {
+        Ok((connection, true)) => return Ok(connection),
+        // A member that has restarted with another IP address can look like another one.
+        doubtful => doubtful,
+    };
+
+    // As for the library's own connections, the first host decides the error, because the second is only a guess.
+    let (connection, _) = open_and_identify(&Seed { fallback: None, ..other_host }).or(first)?;
+    Ok(connection)
+}
+
+/// Connects to the master of `key`. The first endpoint may be a load balancer, which can choose another member each time.
+fn follow_moved<C: Query>(
+    member: &Member,
+    key: &[u8],
+    open_at: impl Fn(&Seed) -> Result<C, String>,
+) -> Result<C, String> {
+    let mut path = Path::starting_at(member.seed.clone());
+    loop {
+        let mut connection = open_at(path.dialled())?;
+        let error = connection.query([b"PTTL", key])?.err().unwrap_or_default();
+        let Some(master) = redirect::target(b"MOVED", error.as_bytes()) else { return Ok(connection) };
+
+        path.check_hops().map_err(|fault| fault.text)?;
+        path.redirect(member.hosts.seed_at(&master, path.dialled()));
+    }
+}
+
+impl fmt::Debug for Contact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Contact").field("endpoint", &self.endpoint).finish_non_exhaustive()
+    }
+}
