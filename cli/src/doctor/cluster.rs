@@ -7,11 +7,11 @@ use std::io::{self, Write as _};
 use redis::Value;
 use redlock::core::slot::HASH_SLOTS;
 use redlock::core::timeouts::Timeouts;
-use redlock::engine::{Error, Options};
+use redlock::engine::{MasterContact, Options};
 use serde_json::json;
 
 use super::clients::Clients;
-use super::exam::{Exam, examine, summary};
+use super::exam::{Exam, examine, has_hash_tag, summary};
 use super::finding::{Finding, Severity, print_all};
 use super::findings::{check_clocks, check_master, check_replica, check_round_trip};
 use super::refusals::describe_unreachable;
@@ -21,7 +21,7 @@ use crate::args::Connection;
 use crate::duration::Milliseconds;
 use crate::masters;
 use crate::nodes;
-use crate::probe::{Answer, is_refusal};
+use crate::probe::{Answer, Probe, is_refusal};
 use crate::settings::Settings;
 
 /// The replies of all members. The `nodes` of its findings are indexes of `members`.
@@ -45,9 +45,9 @@ struct Member {
 }
 
 impl Cluster {
-    /// Examines all members at the same time.
-    pub fn examine(url: &str, clients: &Clients, settings: &Settings) -> Result<Cluster, Error> {
-        let discovered = masters::discover_once(&clients.holder, masters::known(&clients.holder)?);
+    /// Examines all members at the same time. Their discovery begins with the `known` masters.
+    pub fn examine(url: &str, clients: &Clients, known: Vec<MasterContact>, settings: &Settings) -> Cluster {
+        let discovered = masters::discover_once(&clients.holder, known);
         let (masters, probes): (Vec<_>, Vec<_>) = discovered.into_iter().unzip();
 
         let mut members = Vec::new();
@@ -77,7 +77,22 @@ impl Cluster {
         let served: BTreeSet<_> = masters.iter().flat_map(|master| &master.share.slots).collect();
         // If no master has answered, nothing is known about the slots.
         let unserved_slots = if served.is_empty() { 0 } else { usize::from(HASH_SLOTS) - served.len() };
-        Ok(Cluster { members, exams, unserved_slots })
+        Cluster { members, exams, unserved_slots }
+    }
+
+    /// Examines the members behind a proxy, which hides their settings. The trial's locks still go through the proxy.
+    /// Returns `None` if the node is no such proxy, or if the members can be reached only through it.
+    pub fn examine_behind_proxy(url: &str, clients: &Clients, node: &Exam, settings: &Settings) -> Option<Cluster> {
+        if !node.is_cluster_proxy() || node.cluster_size < 2 || has_hash_tag(&settings.options) {
+            return None;
+        }
+
+        let proxy = clients.holder.contacts().ok()?.pop()?.server?;
+        let mut probe = Probe::open(&proxy, clients.holder.timeouts()).ok()?;
+        let known = masters::behind_proxy(&clients.holder, &mut probe);
+
+        let cluster = Cluster::examine(url, clients, known, settings);
+        if cluster.exams.iter().any(Result::is_ok) { Some(cluster) } else { None }
     }
 
     /// Returns all findings, most severe first.
