@@ -45,7 +45,8 @@ impl<T> Call<T> {
         key: Option<Bytes>,
         convert: Convert<T>,
     ) -> Result<Call<T>, Error> {
-        Ok(Call { started: Some(shared.start(operation, tag)?), shared: Arc::clone(shared), key, convert })
+        let started = shared.start(operation, tag)?;
+        Ok(Call { started: Some(started), shared: Arc::clone(shared), key, convert })
     }
 }
 
@@ -57,8 +58,10 @@ impl<T> Future for Call<T> {
         let Some(running) = started else {
             return Poll::Ready(Err(Error::plain(Status::Invalid, "the call has already returned its result")));
         };
+
         let finished = ready!(shared.poll_started(running, context.waker()))?;
         *started = None;
+
         let resource = key.as_deref().map(|key| &key[shared.prefix.len()..]);
         let success = finished.map_err(|failure| Error::from_failure(failure, resource, &shared.urls))?;
         Poll::Ready(convert(success, shared).ok_or_else(|| Error::plain(Status::Internal, "a result of another call")))
@@ -112,7 +115,8 @@ impl Redlock {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_unlock_token(&self, resource: &[u8], token: &[u8]) -> Result<Call<()>, Error> {
-        let (key, token) = (self.key(resource)?, released_token(token)?);
+        let key = self.key(resource)?;
+        let token = released_token(token)?;
         Call::start(&self.shared, router::Call::UnlockToken { key: key.clone(), token }, 0, Some(key), nothing)
     }
 
@@ -122,7 +126,8 @@ impl Redlock {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_extend_token(&self, resource: &[u8], token: &[u8], ttl_ms: u64) -> Result<Call<()>, Error> {
-        let (key, token) = (self.key(resource)?, own_token(token)?);
+        let key = self.key(resource)?;
+        let token = own_token(token)?;
         self.shared.check_ttl(ttl_ms)?;
         Call::start(&self.shared, router::Call::ExtendToken { key: key.clone(), token, ttl_ms }, 0, Some(key), nothing)
     }

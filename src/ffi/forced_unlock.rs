@@ -30,7 +30,7 @@ pub unsafe extern "C" fn redlock_force_unlock(
     removed_count: *mut usize,
     error: *mut *mut redlock_error_t,
 ) -> redlock_status_t {
-    // SAFETY: a live handle, a string and room for one number, or NULL.
+    // SAFETY: unless NULL, `rl` is a live handle, `resource` is a C string, and the outputs are writable.
     unsafe {
         on_handle(rl, error, |engine| {
             let count = engine.force_unlock(string(resource, "resource")?)?;
@@ -49,7 +49,7 @@ pub unsafe extern "C" fn redlock_force_unlock_bytes(
     removed_count: *mut usize,
     error: *mut *mut redlock_error_t,
 ) -> redlock_status_t {
-    // SAFETY: a live handle, the stated number of bytes and room for one number, or NULL.
+    // SAFETY: unless NULL, `rl` is a live handle, `resource` has `resource_len` bytes, and the outputs are writable.
     unsafe {
         on_handle(rl, error, |engine| {
             let count = engine.force_unlock(bytes(resource, resource_len, "resource")?)?;

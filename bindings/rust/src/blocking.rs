@@ -1,4 +1,4 @@
-//! Between threads and futures, without an executor.
+//! Bridges blocking and async code without an executor: waits for a future in a thread, and for a thread in a future.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -36,7 +36,8 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a function that blocks in a new thread, and returns its result as a future. The thread goes on if that is dropped.
+/// Runs a blocking function in a new thread, and returns a future for its result. The thread keeps running if the
+/// future is dropped.
 pub(crate) fn in_thread<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
     name: &str,
     work: F,
@@ -48,9 +49,13 @@ pub(crate) fn in_thread<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
         let (_, waker) = std::mem::replace(&mut *filled.lock().unwrap_or_else(PoisonError::into_inner), done);
         waker.wake();
     })?;
+
     Ok(poll_fn(move |context| {
         let (output, waker) = &mut *slot.lock().unwrap_or_else(PoisonError::into_inner);
         waker.clone_from(context.waker());
-        output.take().map_or(Poll::Pending, Poll::Ready)
+        match output.take() {
+            Some(output) => Poll::Ready(output),
+            None => Poll::Pending,
+        }
     }))
 }

@@ -1,4 +1,5 @@
-//! Reads the state for `engine/examination.rs`.
+//! Queries the handle's connections and cluster topology under the state mutex, for the CLI's diagnostic API in
+//! `engine/examination.rs`.
 
 use super::shared::Shared;
 use crate::core::report::Status;
@@ -15,7 +16,11 @@ impl Shared {
         if state.router.routes_by_slot() {
             let with_slots = state.links.iter().enumerate().filter(|(link, _)| state.router.any_slot(*link).is_some());
             let can_be_listed = !state.links.iter().any(Link::uses_cluster_slots);
-            let masters = with_slots.filter_map(|(_, link)| link.master_contact().filter(|_| can_be_listed)).collect();
+            let masters = if can_be_listed {
+                with_slots.filter_map(|(_, link)| link.master_contact()).collect()
+            } else {
+                Vec::new()
+            };
             let connected = state.links.iter().position(Link::is_ready).unwrap_or(0);
             contacts = vec![Contacts { masters, ..contacts.swap_remove(connected) }];
         } else {
@@ -27,11 +32,15 @@ impl Shared {
 
     pub(crate) fn cluster_view(&self, answer: &str) -> Result<ClusterView, Error> {
         let topology = nodes::parse(answer);
-        if let Some(fault) = topology.check_usable().err().filter(|fault| fault.kind == FaultKind::Permanent) {
+        if let Err(fault) = topology.check_usable()
+            && fault.kind == FaultKind::Permanent
+        {
             return Err(Error::plain(Status::Config, fault.text));
         }
+
         let state = self.enter_quietly()?;
-        // This link never connects. It chooses between a member's host name and IP address as a new link would.
+        // A temporary link that never connects. It only chooses between each member's host name and IP address, by the
+        // same rule as a real link.
         let link = state.links[0].sibling();
         self.leave(state);
         // Behind a proxy, the handle knows no member to compare with.
@@ -39,14 +48,19 @@ impl Shared {
         if !known.members().is_empty() && !topology.is_of_cluster(known, AddressSource::RememberedMember) {
             return Err(Error::plain(Status::NoQuorum, "does not belong to the client's cluster"));
         }
+
         let listed = |master: &Member| {
             let slots = topology.slots().filter(|&(_, owner)| topology.members()[owner].id == master.id);
             let contact = master.address.as_ref().map(|address| link.contact_for(address));
             ListedMaster { id: master.id.clone(), contact, slots: slots.map(|(slot, _)| slot).collect() }
         };
+
         let myself = topology.myself().cloned().unwrap_or_default();
-        let replicas = topology.own_replicas().filter(|_| !myself.slots.is_empty());
-        let replicas = replicas.map(|address| link.contact_for(address)).collect();
+        let replicas = if myself.slots.is_empty() {
+            Vec::new()
+        } else {
+            topology.own_replicas().map(|address| link.contact_for(address)).collect()
+        };
         let masters = topology.masters().map(listed).collect();
         Ok(ClusterView { own_id: myself.id, open_slots: myself.open_slots, masters, replicas })
     }
