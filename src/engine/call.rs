@@ -11,12 +11,12 @@ use crate::core::request::Bytes;
 use crate::core::router;
 
 use super::error::Error;
-use super::handle::{LockRequest, Redlock, own_token, released_token};
+use super::handle::{LockRequest, Redlock, checked_owner_token, checked_release_token};
 use super::inspection::Inspection;
 use super::lease::Lease;
 use super::options::wait_ms;
 use super::state::outcome::Success;
-use super::threads::future::Started;
+use super::threads::future::AsyncCall;
 use super::threads::owner::Owner;
 
 /// Converts the result of an operation to the output of its future. Returns `None` if the result belongs to another
@@ -31,7 +31,7 @@ type Convert<T> = fn(Success, &Arc<Owner>) -> Option<T>;
 pub struct Call<T> {
     shared: Arc<Owner>,
     /// The operation in progress; `None` once its result has been fetched.
-    started: Option<Started>,
+    started: Option<AsyncCall>,
     /// The lock key that the call concerns, if any. It is used to name the lock in an error message.
     key: Option<Bytes>,
     convert: Convert<T>,
@@ -45,7 +45,7 @@ impl<T> Call<T> {
         key: Option<Bytes>,
         convert: Convert<T>,
     ) -> Result<Call<T>, Error> {
-        let started = shared.start(operation, tag)?;
+        let started = shared.start_async_call(operation, tag)?;
         Ok(Call { started: Some(started), shared: Arc::clone(shared), key, convert })
     }
 }
@@ -59,7 +59,7 @@ impl<T> Future for Call<T> {
             return Poll::Ready(Err(Error::plain(Status::Invalid, "the call has already returned its result")));
         };
 
-        let finished = ready!(shared.poll_started(running, context.waker()))?;
+        let finished = ready!(shared.poll_async_call(running, context.waker()))?;
         *started = None;
 
         let resource = key.as_deref().map(|key| &key[shared.prefix.len()..]);
@@ -71,7 +71,7 @@ impl<T> Future for Call<T> {
 impl<T> Drop for Call<T> {
     fn drop(&mut self) {
         if let Some(started) = &self.started {
-            self.shared.abandon(started);
+            self.shared.abandon_async_call(started);
         }
     }
 }
@@ -106,7 +106,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_wait_ready(&self, timeout_ms: i64, tag: u64) -> Result<Call<()>, Error> {
-        Call::start(&self.shared, router::Call::Ready { wait_ms: wait_ms(timeout_ms)? }, tag, None, nothing)
+        Call::start(&self.shared, router::Call::Ready { wait_ms: wait_ms(timeout_ms)? }, tag, None, discard_value)
     }
 
     /// Starts to release a lock by its token, and returns a future for the result. The blocking form is
@@ -116,8 +116,8 @@ impl Redlock {
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_unlock_token(&self, resource: &[u8], token: &[u8]) -> Result<Call<()>, Error> {
         let key = self.key(resource)?;
-        let token = released_token(token)?;
-        Call::start(&self.shared, router::Call::UnlockToken { key: key.clone(), token }, 0, Some(key), nothing)
+        let token = checked_release_token(token)?;
+        Call::start(&self.shared, router::Call::UnlockToken { key: key.clone(), token }, 0, Some(key), discard_value)
     }
 
     /// Starts to extend a lock by its token to last `ttl_ms` milliseconds from now, and returns a future for the
@@ -127,9 +127,15 @@ impl Redlock {
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_extend_token(&self, resource: &[u8], token: &[u8], ttl_ms: u64) -> Result<Call<()>, Error> {
         let key = self.key(resource)?;
-        let token = own_token(token)?;
+        let token = checked_owner_token(token)?;
         self.shared.check_ttl(ttl_ms)?;
-        Call::start(&self.shared, router::Call::ExtendToken { key: key.clone(), token, ttl_ms }, 0, Some(key), nothing)
+        Call::start(
+            &self.shared,
+            router::Call::ExtendToken { key: key.clone(), token, ttl_ms },
+            0,
+            Some(key),
+            discard_value,
+        )
     }
 
     /// Asks the nodes who holds a lock, and returns a future for their answers. The blocking form is
@@ -196,10 +202,10 @@ impl Lease {
     }
 
     fn start(&self, operation: router::Call, tag: u64) -> Result<Call<()>, Error> {
-        Call::start(&self.shared, operation, tag, Some(self.key.clone()), nothing)
+        Call::start(&self.shared, operation, tag, Some(self.key.clone()), discard_value)
     }
 }
 
-fn nothing(_: Success, _: &Arc<Owner>) -> Option<()> {
+fn discard_value(_: Success, _: &Arc<Owner>) -> Option<()> {
     Some(())
 }

@@ -26,7 +26,7 @@ impl Redlock {
     #[doc(hidden)]
     pub fn force_unlock_with_retries(&self, resource: &[u8], retry_ms: u64) -> Result<Vec<Bytes>, Error> {
         let key = self.key(resource)?;
-        self.shared.call(resource, router::Call::ForceUnlock { key, retry_ms }).map(removed_tokens)
+        self.shared.call_blocking(resource, router::Call::ForceUnlock { key, retry_ms }).map(removed_tokens)
     }
 
     /// Starts [`Redlock::force_unlock`], and returns a future for its result. The operation continues if the future is

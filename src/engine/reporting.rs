@@ -24,7 +24,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
     pub fn next_report(&self) -> Result<Option<Report>, Error> {
-        self.shared.with_reports(|state, now, prefix_bytes| state.next_report(now, prefix_bytes))
+        self.shared.with_state(|state, now, prefix_bytes| state.next_report(now, prefix_bytes))
     }
 
     /// Whether [`Redlock::next_report`] may return a report in the future, even if the application starts no further
@@ -32,7 +32,7 @@ impl Redlock {
     /// extension would be reported, and while a summary of suppressed reports is pending.
     #[must_use]
     pub fn expects_reports(&self) -> bool {
-        self.shared.with_reports(|state, now, _| state.expects_reports(now)).unwrap_or(false)
+        self.shared.with_state(|state, now, _| state.expects_reports(now)).unwrap_or(false)
     }
 
     /// Applies the library's rate limit for reports to a warning that the application itself wants to log, and returns
@@ -40,7 +40,7 @@ impl Redlock {
     /// returns a summary of the suppressed warnings, such as "12 more `topic` in the last 10 s".
     #[must_use]
     pub fn admit_report(&self, topic: &str) -> bool {
-        self.shared.with_reports(|state, now, _| state.admit_report(now, topic)).unwrap_or(true)
+        self.shared.with_state(|state, now, _| state.admit_report(now, topic)).unwrap_or(true)
     }
 
     /// Returns the next report about a call that has been waiting for a lock for at least `after_ms` milliseconds.
@@ -58,7 +58,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
     pub fn next_wait_report(&self, after_ms: u64) -> Result<Option<WaitReport>, Error> {
-        self.shared.with_reports(|state, now, prefix_bytes| state.next_wait_report(now, after_ms, prefix_bytes))
+        self.shared.with_state(|state, now, prefix_bytes| state.next_wait_report(now, after_ms, prefix_bytes))
     }
 
     /// Like [`Redlock::next_wait_report`], but describes every call that has waited for `after_ms` milliseconds, even
@@ -68,7 +68,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
     pub fn wait_reports(&self, after_ms: u64) -> Result<Vec<WaitReport>, Error> {
-        self.shared.with_reports(|state, now, prefix_bytes| state.wait_reports(now, after_ms, prefix_bytes))
+        self.shared.with_state(|state, now, prefix_bytes| state.wait_reports(now, after_ms, prefix_bytes))
     }
 }
 
@@ -80,13 +80,13 @@ impl Lease {
     /// # Errors
     /// [`Status::Forked`], [`Status::Internal`].
     pub fn report_loss(&self, report_loss: bool) -> Result<(), Error> {
-        self.shared.with_reports(|state, _, _| state.report_loss(self.id, report_loss))
+        self.shared.with_state(|state, _, _| state.set_loss_reporting(self.id, report_loss))
     }
 
     /// Lets the application log the loss of this lease itself, so that [`Redlock::next_report`] does not report it.
     /// Returns false if the loss has already been reported, by the library or by the application.
     #[must_use]
     pub fn take_loss_report(&self) -> bool {
-        self.shared.with_reports(|state, _, _| state.take_loss_report(self.id)).unwrap_or(true)
+        self.shared.with_state(|state, _, _| state.take_loss_report(self.id)).unwrap_or(true)
     }
 }

@@ -58,7 +58,7 @@ impl State {
     }
 
     fn apply_link_step(&mut self, now: Now, link: LinkId, step: LinkStep) {
-        self.settle(now);
+        self.perform_actions(now);
         match step {
             LinkStep::Refresh { is_urgent } => {
                 if self.links[link].refresh(now, is_urgent) {
@@ -67,9 +67,9 @@ impl State {
             }
             LinkStep::Retire => {
                 self.router.retire(&mut self.entropy.context(now), link);
-                self.settle(now);
+                self.perform_actions(now);
                 self.links[link].retire(now);
-                self.queue.nodes.link_changed(0);
+                self.queue.nodes.record_link_change(0);
             }
             LinkStep::Keep => {}
         }

@@ -15,7 +15,7 @@ pub(crate) struct PollSet {
 impl PollSet {
     /// Whether the last poll found the wake-up descriptor readable. Other threads signal that descriptor to wake the
     /// polling thread. In `fds`, it comes after the sockets of the nodes.
-    pub(crate) fn is_kicked(&self) -> bool {
+    pub(crate) fn was_woken(&self) -> bool {
         self.fds.get(self.nodes.len()).is_some_and(PollFd::is_readable)
     }
 }

@@ -12,7 +12,7 @@ impl State {
             if self.links[link].poll_subscription(now) {
                 let (machine, node) = self.router.at_mut(link);
                 machine.leave_replaced_master(&mut self.entropy.context(now), node);
-                self.settle(now);
+                self.perform_actions(now);
             }
         }
     }

@@ -40,17 +40,17 @@ const GIVE_UP_ONE_IN: usize = 16;
 /// Holds the result of an operation until the future that waits for it takes it. A promise has its own mutex, so the
 /// future can check for the result without taking the state mutex.
 #[derive(Debug, Default)]
-pub(crate) struct Promise(Mutex<Kept>);
+pub(crate) struct Promise(Mutex<PromiseState>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct PromiseState {
     finished: Option<Finished>,
     waker: Option<Waker>,
 }
 
 impl Promise {
     /// Returns the result. If there is none yet, stores `waker`, to be woken when the result arrives.
-    pub(crate) fn take(&self, waker: &Waker) -> Option<Finished> {
+    pub(crate) fn poll_result(&self, waker: &Waker) -> Option<Finished> {
         let waker = Some(waker.clone());
         let mut kept = self.lock();
         let finished = kept.finished.take();
@@ -78,7 +78,7 @@ impl Promise {
         Some(lease)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, PromiseState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -105,8 +105,8 @@ pub(crate) struct Tasks {
     /// the next operation need not wake the driver.
     linger_until_mono_ns: u64,
     /// Until when the driver reads the sockets on behalf of futures, on the wait clock. At that time it calls
-    /// [`Tasks::attend`] again to decide whether to continue. `u64::MAX`: it reads without a time limit. `None`: it is
-    /// not reading for futures, so a future that starts an operation must wake it.
+    /// [`Tasks::renew_driver_polling`] again to decide whether to continue. `u64::MAX`: it reads without a time limit.
+    /// `None`: it is not reading for futures, so a future that starts an operation must wake it.
     attended_until_mono_ns: Option<u64>,
     /// The number of tasks that have just received their results and may start their next operations soon.
     returning: usize,
@@ -125,19 +125,19 @@ pub(crate) struct Tasks {
 
 impl Tasks {
     /// Records that a future has started an operation.
-    pub(super) fn begin(&mut self) {
+    pub(super) fn record_call_start(&mut self) {
         self.count += 1;
         self.returning = self.returning.saturating_sub(1);
     }
 
     /// Records that a future has started to wait for the end of a lease. Such a wait usually sends no request, so it
     /// does not change the number of tasks that are expected to join the next batch of requests.
-    pub(super) fn begin_watch(&mut self) {
+    pub(super) fn record_watch_start(&mut self) {
         self.count += 1;
     }
 
     /// Stores the result of a future's operation in its promise, and schedules the future's task to be woken.
-    pub(super) fn finish(&mut self, now: Now, promise: &Arc<Promise>, finished: Finished) {
+    pub(super) fn deliver_result(&mut self, now: Now, promise: &Arc<Promise>, finished: Finished) {
         self.count -= 1;
         self.linger_until_mono_ns = now.mono_ns.saturating_add(LINGER_NS);
         if let Ok(Success::Locked { lease, .. }) = finished {
@@ -155,7 +155,7 @@ impl Tasks {
     /// Returns the time on the wait clock until which the driver must read the sockets on behalf of futures, or
     /// `u64::MAX` for no limit. Returns `None` if no future is waiting or has just received its result. The driver
     /// calls this in each iteration of its loop, and at the latest at the returned time.
-    pub(crate) fn attend(&mut self, now: Now) -> Option<u64> {
+    pub(crate) fn renew_driver_polling(&mut self, now: Now) -> Option<u64> {
         // If a task is collecting a batch of requests, stop waiting for it, because its executor may be blocked. The
         // driver or the event loop sends the queued requests instead.
         self.joined = None;
@@ -172,7 +172,7 @@ impl Tasks {
 
     /// Whether the driver is already reading the sockets on behalf of futures, so that a new operation need not wake
     /// the driver.
-    pub(crate) fn is_attended(&self) -> bool {
+    pub(crate) fn is_driver_polling(&self) -> bool {
         self.attended_until_mono_ns.is_some()
     }
 
@@ -194,7 +194,7 @@ impl Tasks {
     }
 
     /// Whether a task is collecting a batch of requests, and will soon send all queued requests.
-    pub(crate) fn is_gathering(&self) -> bool {
+    pub(crate) fn is_batching(&self) -> bool {
         self.joined.is_some()
     }
 
@@ -203,7 +203,7 @@ impl Tasks {
     /// If no other task has joined the batch, the estimate of how many tasks are about to make requests is lowered a
     /// little. It is not set to zero, which would turn batching off, because those tasks may just be waiting to run on
     /// another worker thread.
-    pub(crate) fn end_gathering(&mut self) {
+    pub(crate) fn end_batch(&mut self) {
         if self.joined.take() == Some(0) {
             self.returning -= self.returning.div_ceil(GIVE_UP_ONE_IN);
         }
@@ -242,45 +242,45 @@ mod tests {
     use super::*;
 
     /// Returns a state in which `returning` tasks have just received their results, and the driver will wake soon.
-    fn woken(returning: usize) -> Tasks {
+    fn with_woken_tasks(returning: usize) -> Tasks {
         Tasks { returning, attended_until_mono_ns: Some(LINGER_NS), ..Tasks::default() }
     }
 
     fn request(tasks: &mut Tasks) -> Sender {
-        tasks.begin();
+        tasks.record_call_start();
         tasks.choose_sender()
     }
 
     /// Lets every woken task make a request, and returns the sizes of the batches.
-    fn batches(mut tasks: Tasks) -> Vec<usize> {
+    fn batch_sizes(mut tasks: Tasks) -> Vec<usize> {
         let senders: Vec<Sender> = (0..tasks.returning).map(|_| request(&mut tasks)).collect();
-        assert!(!tasks.is_gathering(), "the last task sends");
+        assert!(!tasks.is_batching(), "the last task sends");
         senders.split_inclusive(|sender| *sender == Sender::Now).map(<[Sender]>::len).collect()
     }
 
     #[test]
     fn many_tasks_send_in_several_batches_and_few_in_one() {
-        assert_eq!(batches(woken(1)), [1]);
-        assert_eq!(batches(woken(4)), [4]);
-        assert_eq!(batches(woken(8)), [4, 4]);
-        assert_eq!(batches(woken(40)), [16, 16, 8]);
-        assert_eq!(batches(woken(1_000)), [250; 4]);
+        assert_eq!(batch_sizes(with_woken_tasks(1)), [1]);
+        assert_eq!(batch_sizes(with_woken_tasks(4)), [4]);
+        assert_eq!(batch_sizes(with_woken_tasks(8)), [4, 4]);
+        assert_eq!(batch_sizes(with_woken_tasks(40)), [16, 16, 8]);
+        assert_eq!(batch_sizes(with_woken_tasks(1_000)), [250; 4]);
     }
 
     #[test]
     fn one_yield_in_vain_does_not_end_the_batching() {
-        let mut tasks = woken(33);
+        let mut tasks = with_woken_tasks(33);
         assert_eq!(request(&mut tasks), Sender::AfterYield);
-        tasks.end_gathering();
-        assert_eq!(batches(tasks), [16, 14]);
+        tasks.end_batch();
+        assert_eq!(batch_sizes(tasks), [16, 14]);
     }
 
     #[test]
     fn a_lone_task_soon_stops_yielding_to_tasks_that_have_ended() {
-        let mut tasks = woken(10_000);
+        let mut tasks = with_woken_tasks(10_000);
         let mut yields = 0;
         while request(&mut tasks) == Sender::AfterYield {
-            tasks.end_gathering();
+            tasks.end_batch();
             yields += 1;
             // The task's result arrives.
             tasks.count = 0;

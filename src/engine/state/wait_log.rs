@@ -58,7 +58,7 @@ struct HolderLookup {
 
 impl WaitLog {
     /// Caches the result of looking up the holders of `key` for a report about a long wait.
-    pub(super) fn inspected(&mut self, now: Now, key: Bytes, finished: Finished) {
+    pub(super) fn cache_holders(&mut self, now: Now, key: Bytes, finished: Finished) {
         let found = |success| if let Success::Inspected(views) = success { holders(&views) } else { Vec::new() };
         self.lookups.insert(key, Some(HolderLookup { at_mono_ns: now.mono_ns, holders: finished.map(found) }));
     }
@@ -160,9 +160,9 @@ impl State {
         for &key in keys {
             if !self.wait_log.lookups.contains_key(key) && self.wait_log.lookups.len() < LOOKUPS_MAX {
                 self.wait_log.lookups.insert(key.clone(), None);
-                let op = self.begin(now, Call::Inspect { key: key.clone() }, None);
+                let op = self.begin_operation(now, Call::Inspect { key: key.clone() }, None);
                 self.waiters.insert(op, Waiter::WaitLog(key.clone()));
-                self.settle(now);
+                self.perform_actions(now);
             }
         }
 

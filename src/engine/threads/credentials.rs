@@ -8,7 +8,7 @@ use crate::core::router::MasterLink as _;
 use crate::core::time::Now;
 use crate::net::sys::{self, EventFd, Interest, PollFd, Polled, SignalsOnlyInSleeps};
 
-use super::shared::{Shared, closed, sleep_ns};
+use super::shared::{Shared, closed_error, sleep_ns};
 use crate::engine::canceller::Canceller;
 use crate::engine::connection::Link;
 use crate::engine::error::Error;
@@ -20,7 +20,7 @@ impl Shared {
     ///
     /// The callback `answer` hands the credentials or the failure to one connection. It returns true if that connection
     /// will try to connect again, in which case the node's last login failure is forgotten.
-    pub(crate) fn answer_for(
+    pub(crate) fn answer_credentials_request(
         self: &Arc<Shared>,
         node: Option<usize>,
         answer: impl Fn(&mut Link, Now) -> bool,
@@ -32,13 +32,13 @@ impl Shared {
             return Err(Error::plain(Status::Invalid, format!("node is {node}; it must be 0 to {}", count - 1)));
         }
 
-        let mut state = self.enter()?;
+        let mut state = self.lock_state()?;
         if state.is_closed {
-            self.leave(state);
-            return Err(closed());
+            self.flush_and_unlock(state);
+            return Err(closed_error());
         }
 
-        let now = self.refresh(&mut state);
+        let now = self.poll_if_stale(&mut state);
         // A handle with one node has a link for each master of a cluster, and these links share the credentials.
         let links = match node {
             Some(node) if count > 1 => node..node + 1,
@@ -50,17 +50,17 @@ impl Shared {
                 let (machine, own) = state.router.at_mut(node);
                 machine.forget_login_failure(own);
             }
-            state.advance(now, node);
+            state.advance_link(now, node);
         }
-        self.leave(state);
+        self.flush_and_unlock(state);
         Ok(())
     }
 
     /// Returns the nodes for which the application should supply new credentials, as a bit mask: bit n stands for node
     /// n.
     pub(crate) fn credentials_wanted(&self) -> Result<u32, Error> {
-        let state = self.enter_quietly()?;
-        Ok(if state.is_closed { 0 } else { state.wanting_credentials(self.clock.now()) })
+        let state = self.lock_state_unannounced()?;
+        Ok(if state.is_closed { 0 } else { state.nodes_wanting_credentials(self.clock.now()) })
     }
 
     /// Sleeps until at least one node needs new credentials, and returns these nodes as a bit mask. The calling thread
@@ -70,7 +70,7 @@ impl Shared {
         wait_ms: Option<u64>,
         canceller: Option<&Canceller>,
     ) -> Result<u32, Error> {
-        drop(self.enter_quietly()?);
+        drop(self.lock_state_unannounced()?);
         if let Some(canceller) = canceller {
             canceller.subscribe(&self.notifiers);
         }
@@ -88,19 +88,19 @@ impl Shared {
         let until_ns = wait_ms.map_or(u64::MAX, |wait_ms| self.clock.now().mono_after_ms(wait_ms));
         loop {
             kick.drain();
-            let state = self.enter_quietly()?;
+            let state = self.lock_state_unannounced()?;
             if state.is_closed {
                 // Other threads may be waiting in this method too, and the drain above may have consumed their wake-up.
                 // Signal again, so that they also learn that the handle is closed.
                 kick.signal();
-                return Err(closed());
+                return Err(closed_error());
             }
             if canceller.is_some_and(Canceller::is_cancelled) {
                 return Err(Error::plain(Status::Cancelled, "the canceller was cancelled"));
             }
 
             let now = self.clock.now();
-            let wanted = state.wanting_credentials(now);
+            let wanted = state.nodes_wanting_credentials(now);
             if wanted != 0 || now.mono_ns >= until_ns {
                 return Ok(wanted);
             }
@@ -116,7 +116,7 @@ impl Shared {
 }
 
 impl State {
-    fn wanting_credentials(&self, now: Now) -> u32 {
+    fn nodes_wanting_credentials(&self, now: Now) -> u32 {
         let mut nodes = 0;
         for (id, link) in self.links.iter().enumerate() {
             if link.wants_credentials_mono_ns() <= now.mono_ns {

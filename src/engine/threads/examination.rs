@@ -11,7 +11,7 @@ use crate::redis::cluster::nodes;
 
 impl Shared {
     pub(crate) fn contacts(&self) -> Result<Vec<Contacts>, Error> {
-        let state = self.enter_quietly()?;
+        let state = self.lock_state_unannounced()?;
         let mut contacts: Vec<Contacts> = state.links.iter().map(Link::contacts).collect();
         if state.router.routes_by_slot() {
             let with_slots = state.links.iter().enumerate().filter(|(link, _)| state.router.any_slot(*link).is_some());
@@ -26,7 +26,7 @@ impl Shared {
         } else {
             contacts[0].is_lone_master = !state.links[0].sought().id.is_empty();
         }
-        self.leave(state);
+        self.flush_and_unlock(state);
         Ok(contacts)
     }
 
@@ -38,11 +38,11 @@ impl Shared {
             return Err(Error::plain(Status::Config, fault.text));
         }
 
-        let state = self.enter_quietly()?;
+        let state = self.lock_state_unannounced()?;
         // A temporary link that never connects. It only chooses between each member's host name and IP address, by the
         // same rule as a real link.
         let link = state.links[0].sibling();
-        self.leave(state);
+        self.flush_and_unlock(state);
         // Behind a proxy, the handle knows no member to compare with.
         let known = link.known_topology();
         if !known.members().is_empty() && !topology.is_of_cluster(known, AddressSource::RememberedMember) {
@@ -66,9 +66,9 @@ impl Shared {
     }
 
     pub(crate) fn has_unfinished_work(&self) -> Result<bool, Error> {
-        let state = self.enter_quietly()?;
+        let state = self.lock_state_unannounced()?;
         let has_work = state.router.has_unfinished_work();
-        self.leave(state);
+        self.flush_and_unlock(state);
         Ok(has_work)
     }
 }

@@ -14,16 +14,16 @@ use std::task::{Poll, Waker};
 use crate::core::report::{Failure, Status};
 use crate::core::router::{Call, CallId};
 
-use super::shared::{AFTER_PANIC, Shared, closed, forked, wake_tasks};
+use super::shared::{AFTER_PANIC, Shared, closed_error, forked_error, wake_tasks};
 use crate::engine::error::Error;
 use crate::engine::state::State;
 use crate::engine::state::outcome::Finished;
 use crate::engine::state::tasks::{Promise, Sender};
 
 /// An operation for which a future waits. If the future is dropped before it has fetched the result, this value must be
-/// passed to [`Shared::abandon`].
+/// passed to [`Shared::abandon_async_call`].
 #[derive(Debug)]
-pub(crate) struct Started {
+pub(crate) struct AsyncCall {
     op: CallId,
     promise: Arc<Promise>,
     /// Whether the operation can wait for a long time, as one that waits for a lock does. Such an operation is
@@ -39,29 +39,29 @@ pub(crate) struct Started {
 
 impl Shared {
     /// Starts an operation for a future, without blocking, and makes sure that the driver runs to read the replies.
-    pub(crate) fn start(self: &Arc<Shared>, operation: Call, tag: u64) -> Result<Started, Error> {
+    pub(crate) fn start_async_call(self: &Arc<Shared>, operation: Call, tag: u64) -> Result<AsyncCall, Error> {
         let is_wait = matches!(operation, Call::Lock(_) | Call::WaitLost { .. } | Call::Ready { .. });
-        let mut state = self.enter_quietly()?;
+        let mut state = self.lock_state_unannounced()?;
         if state.is_closed {
-            self.leave(state);
-            return Err(closed());
+            self.flush_and_unlock(state);
+            return Err(closed_error());
         }
 
-        let now = self.refresh(&mut state);
+        let now = self.poll_if_stale(&mut state);
         let is_watch = matches!(operation, Call::WaitLost { .. });
         let ((op, promise), sender) = match operation {
             Call::WaitLost { lease, wait_ms } => (state.submit_watch(now, lease, wait_ms, tag), Sender::Now),
             _ => {
-                let submitted = state.submit_promised(now, operation, tag);
+                let submitted = state.submit_for_future(now, operation, tag);
                 (submitted, state.tasks.choose_sender())
             }
         };
-        let is_attended = state.tasks.is_attended();
-        self.leave_unless_gathering(state);
+        let is_attended = state.tasks.is_driver_polling();
+        self.unlock_and_flush_unless_batching(state);
 
-        let started = Started { op, promise, is_wait, is_watch, sender, has_yielded: false };
-        if !is_attended && let Err(error) = self.want_driver() {
-            self.abandon(&started);
+        let started = AsyncCall { op, promise, is_wait, is_watch, sender, has_yielded: false };
+        if !is_attended && let Err(error) = self.keep_driver_running() {
+            self.abandon_async_call(&started);
             return Err(error);
         }
         Ok(started)
@@ -71,9 +71,9 @@ impl Shared {
     ///
     /// If this future was chosen to send a batch of requests, its first poll only yields to the executor, so that other
     /// tasks can add their requests. Its second poll sends the batch.
-    pub(crate) fn poll_started(&self, started: &mut Started, waker: &Waker) -> Poll<Result<Finished, Error>> {
+    pub(crate) fn poll_async_call(&self, started: &mut AsyncCall, waker: &Waker) -> Poll<Result<Finished, Error>> {
         if self.is_forked() {
-            return Poll::Ready(Err(forked()));
+            return Poll::Ready(Err(forked_error()));
         }
 
         if started.sender == Sender::AfterYield {
@@ -84,12 +84,12 @@ impl Shared {
             }
 
             started.sender = Sender::Now;
-            let mut state = self.enter()?;
-            state.tasks.end_gathering();
-            self.leave(state);
+            let mut state = self.lock_state()?;
+            state.tasks.end_batch();
+            self.flush_and_unlock(state);
         }
 
-        match started.promise.take(waker) {
+        match started.promise.poll_result(waker) {
             Some(finished) => Poll::Ready(Ok(finished)),
             None => Poll::Pending,
         }
@@ -97,7 +97,7 @@ impl Shared {
 
     /// Cleans up after a dropped future. Cancels the future's operation if it is of a kind that can wait for long, such
     /// as waiting for a lock. Also releases a lease that was granted but never fetched, and sends queued requests.
-    pub(crate) fn abandon(self: &Arc<Shared>, started: &Started) {
+    pub(crate) fn abandon_async_call(self: &Arc<Shared>, started: &AsyncCall) {
         if self.is_forked() {
             return;
         }
@@ -106,9 +106,9 @@ impl Shared {
             return;
         }
 
-        let Ok(mut state) = self.enter() else { return };
+        let Ok(mut state) = self.lock_state() else { return };
         if !started.is_watch {
-            state.tasks.end_gathering();
+            state.tasks.end_batch();
         }
         let now = self.clock.now();
         if started.is_wait {
@@ -118,12 +118,12 @@ impl Shared {
         let unseen = started.promise.withdraw_lease();
         if let Some(lease) = unseen {
             state.router.void(lease);
-            state.submit_promised(now, Call::Unlock { lease }, 0);
-            state.forget(lease, || now);
+            state.submit_for_future(now, Call::Unlock { lease }, 0);
+            state.forget_lease(lease, || now);
         }
 
-        let needs_driver = unseen.is_some() && !state.tasks.is_attended();
-        self.leave_unless_gathering(state);
+        let needs_driver = unseen.is_some() && !state.tasks.is_driver_polling();
+        self.unlock_and_flush_unless_batching(state);
         if needs_driver {
             self.wake_driver();
         }
@@ -131,16 +131,16 @@ impl Shared {
 
     /// Releases the state mutex and sends the queued requests. If an async task is collecting a batch of requests, the
     /// sending is left to that task.
-    fn leave_unless_gathering(&self, state: MutexGuard<'_, State>) {
-        if state.tasks.is_gathering() { self.leave_unsent(state) } else { self.leave(state) }
+    fn unlock_and_flush_unless_batching(&self, state: MutexGuard<'_, State>) {
+        if state.tasks.is_batching() { self.unlock_without_flush(state) } else { self.flush_and_unlock(state) }
     }
 
     /// Counts the locks that this handle has released but that may still block other clients, because too few nodes
     /// have confirmed the release.
     pub(crate) fn unconfirmed_releases(&self) -> usize {
-        let Ok(state) = self.enter() else { return 0 };
+        let Ok(state) = self.lock_state() else { return 0 };
         let count = state.router.leftovers(self.clock.now()).unconfirmed;
-        self.leave(state);
+        self.flush_and_unlock(state);
         count
     }
 }
@@ -148,9 +148,9 @@ impl Shared {
 /// A guard on the driver thread. If the driver exits because a panic in any thread has poisoned the state mutex, the
 /// guard's destructor makes all waiting futures fail. Nothing else would wake these futures, so a task that waits to be
 /// told of the loss of its lock would keep working without the lock.
-pub(super) struct LastWake<'s>(pub(super) &'s Shared);
+pub(super) struct FailTasksOnPanic<'s>(pub(super) &'s Shared);
 
-impl Drop for LastWake<'_> {
+impl Drop for FailTasksOnPanic<'_> {
     fn drop(&mut self) {
         let Err(poisoned) = self.0.state.lock() else { return };
         let wakers = poisoned.into_inner().fail_tasks(&Failure::plain(Status::Internal, AFTER_PANIC));
@@ -210,7 +210,7 @@ mod tests {
 
         let shared = Arc::clone(&**handle.shared);
         let bug = std::thread::spawn(move || {
-            let _state = shared.enter();
+            let _state = shared.lock_state();
             panic!("a bug");
         });
         assert!(bug.join().is_err());

@@ -13,7 +13,7 @@ use crate::engine::connection::LastRequests;
 use crate::net::sys::SignalsBlocked;
 
 /// Closes `connections` after `time_ns` on a new thread, or at once if no thread can be started.
-pub(super) fn linger(connections: Vec<LastRequests>, time_ns: u64) {
+pub(super) fn close_after_delay(connections: Vec<LastRequests>, time_ns: u64) {
     if connections.is_empty() || cfg!(target_family = "wasm") {
         return;
     }

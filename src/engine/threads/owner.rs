@@ -26,6 +26,6 @@ impl Deref for Owner {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        self.0.end();
+        self.0.close_without_waiting();
     }
 }

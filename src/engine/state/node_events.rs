@@ -16,7 +16,7 @@ const GUARD_LOOK_NS: u64 = 1_000 * NS_PER_MS;
 /// A change of a node's state that is to be reported as an event. `note` describes the node's problem for an operator,
 /// and is empty if the node has no problem.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum NodeEvent {
     /// The connection to the node was established or lost. If it was lost, `note` gives the reason.
     Link { node: NodeId, is_up: bool, note: Box<str> },
     /// A problem with a connected node began or ended.
@@ -26,7 +26,7 @@ pub(crate) enum News {
 /// Produces the event-loop API's events about nodes: connections, disconnections and problems. It remembers what was
 /// last reported about each node, so that only changes cause an event.
 #[derive(Debug, Default)]
-pub(crate) struct NodeNews {
+pub(crate) struct NodeEvents {
     /// Nodes that connected or disconnected since the last report. One entry per node, so that the list stays bounded.
     changed: VecDeque<NodeId>,
     /// The nodes that are connected according to the events reported so far.
@@ -40,9 +40,9 @@ pub(crate) struct NodeNews {
     due_mono_ns: Option<u64>,
 }
 
-impl NodeNews {
+impl NodeEvents {
     /// Records that the connection to a node was established or lost.
-    pub(crate) fn link_changed(&mut self, node: NodeId) {
+    pub(crate) fn record_link_change(&mut self, node: NodeId) {
         if !self.changed.contains(&node) {
             self.changed.push_back(node);
         }
@@ -72,7 +72,7 @@ impl NodeNews {
 
     /// Returns the next change of a node's state, and records it as reported. Connections and disconnections come
     /// before changes in the problems of connected nodes.
-    pub(crate) fn next(&mut self, router: &Router, now: Now) -> Option<News> {
+    pub(crate) fn next(&mut self, router: &Router, now: Now) -> Option<NodeEvent> {
         let note = |node| router.node_note(now, node).unwrap_or_default();
         while let Some(node) = self.changed.pop_front() {
             let is_up = router.is_connected(now, node);
@@ -82,11 +82,11 @@ impl NodeNews {
 
             if is_up {
                 self.up.insert(node);
-                return Some(News::Link { node, is_up, note: Box::default() });
+                return Some(NodeEvent::Link { node, is_up, note: Box::default() });
             }
             self.up.remove(node);
             self.flaws[node] = None;
-            return Some(News::Link { node, is_up, note: note(node) });
+            return Some(NodeEvent::Link { node, is_up, note: note(node) });
         }
 
         // Problems of connected nodes are reported only while a quorum of nodes is connected. With fewer nodes, the
@@ -98,7 +98,7 @@ impl NodeNews {
                 if flaw != self.flaws[node] {
                     self.flaws[node] = flaw;
                     self.is_stale = true;
-                    return Some(News::Note { node, note: note(node) });
+                    return Some(NodeEvent::Note { node, note: note(node) });
                 }
             }
 
