@@ -11,9 +11,9 @@
 
 use std::ptr;
 
-use super::panic_guard::{CancelLater, free};
-use super::pointer::{Object, give, optional, take};
-use super::read::read;
+use super::failure::catch_panic_or;
+use super::panic_guard::{CancelLater, run_destructor};
+use super::pointer::{Object, borrow_optional, give_to_c, take_from_c};
 use super::status::{REDLOCK_E_INVALID, REDLOCK_OK, redlock_status_t};
 use crate::engine::Canceller;
 
@@ -34,7 +34,7 @@ impl Object for redlock_canceller_t {
 /// Creates a canceller. Never returns NULL, except after a bug in libredlock. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub extern "C" fn redlock_canceller_new() -> *mut redlock_canceller_t {
-    read(ptr::null_mut(), || give(redlock_canceller_t { engine: Canceller::new() }))
+    catch_panic_or(ptr::null_mut(), || give_to_c(redlock_canceller_t { engine: Canceller::new() }))
 }
 
 /// Ends every current and future operation that carries this canceller with REDLOCK_E_CANCELLED. An
@@ -47,7 +47,7 @@ pub extern "C" fn redlock_canceller_new() -> *mut redlock_canceller_t {
 pub unsafe extern "C" fn redlock_canceller_cancel(canceller: *const redlock_canceller_t) -> redlock_status_t {
     // No panic guard is needed, because nothing here allocates, locks or can fail.
     // SAFETY: `canceller` is NULL or a live canceller.
-    let Some(canceller) = (unsafe { optional(canceller) }) else { return REDLOCK_E_INVALID };
+    let Some(canceller) = (unsafe { borrow_optional(canceller) }) else { return REDLOCK_E_INVALID };
     let _cancel_later = CancelLater::new();
     canceller.engine.cancel();
     REDLOCK_OK
@@ -57,8 +57,10 @@ pub unsafe extern "C" fn redlock_canceller_cancel(canceller: *const redlock_canc
 /// Async-signal-safe. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_is_cancelled(canceller: *const redlock_canceller_t) -> i32 {
-    // SAFETY: `canceller` is NULL or a live canceller.
-    read(0, || unsafe { optional(canceller) }.map_or(0, |canceller| i32::from(canceller.engine.is_cancelled())))
+    catch_panic_or(0, || {
+        // SAFETY: `canceller` is NULL or a live canceller.
+        unsafe { borrow_optional(canceller) }.map_or(0, |canceller| i32::from(canceller.engine.is_cancelled()))
+    })
 }
 
 /// Frees a canceller. Operations that carry it continue. Does nothing if canceller is NULL. Since
@@ -66,5 +68,5 @@ pub unsafe extern "C" fn redlock_canceller_is_cancelled(canceller: *const redloc
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_free(canceller: *mut redlock_canceller_t) {
     // SAFETY: `canceller` is NULL, or a canceller that the caller owns and does not use again.
-    free(|| drop(unsafe { take(canceller) }));
+    run_destructor(|| drop(unsafe { take_from_c(canceller) }));
 }

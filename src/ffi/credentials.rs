@@ -34,12 +34,12 @@
 use std::ffi::c_char;
 use std::time::Duration;
 
-use super::arguments::{check_timeout, text, truncated};
+use super::arguments::{check_timeout, copy_optional_text, truncated};
 use super::canceller::redlock_canceller_t;
 use super::error::redlock_error_t;
-use super::handle::{on_handle, redlock_t};
-use super::pointer::{optional, optional_string, put_number, share, string};
-use super::read::{invalid, read};
+use super::failure::{catch_panic_or, invalid_argument};
+use super::handle::{redlock_t, with_handle};
+use super::pointer::{borrow_optional, borrow_optional_string, borrow_string, clone_shared, put_number};
 use super::status::redlock_status_t;
 use crate::engine::{Credentials, Error, Lifetime, PASSWORD_BYTES_MAX, Redlock, Secret};
 
@@ -70,21 +70,22 @@ pub unsafe extern "C" fn redlock_set_credentials(
 ) -> redlock_status_t {
     let set = |engine: &Redlock| {
         let lifetime = match lifetime_ms {
-            ..-1 => return Err(invalid(format!("lifetime_ms is {lifetime_ms}; it must be -1 or more"))),
+            ..-1 => return Err(invalid_argument(format!("lifetime_ms is {lifetime_ms}; it must be -1 or more"))),
             -1 => Lifetime::Unlimited,
             0 => Lifetime::Unknown,
             1.. => Lifetime::Remaining(Duration::from_millis(lifetime_ms.unsigned_abs())),
         };
 
         // SAFETY: `username` is NULL or a C string.
-        let username = text(unsafe { optional_string(username) }, PASSWORD_BYTES_MAX, "username")?;
+        let username = copy_optional_text(unsafe { borrow_optional_string(username) }, PASSWORD_BYTES_MAX, "username")?;
         // SAFETY: `password` is NULL or a C string.
-        let password = text(unsafe { optional_string(password) }, PASSWORD_BYTES_MAX, "password")?.map(Secret::new);
+        let password = copy_optional_text(unsafe { borrow_optional_string(password) }, PASSWORD_BYTES_MAX, "password")?
+            .map(Secret::new);
 
-        engine.set_credentials(one_or_all(node)?, &Credentials { username, password, lifetime })
+        engine.set_credentials(checked_node_index(node)?, &Credentials { username, password, lifetime })
     };
     // SAFETY: `rl` is NULL or a live handle.
-    unsafe { on_handle(rl, error, set) }
+    unsafe { with_handle(rl, error, set) }
 }
 
 /// Answers a request for credentials with a failure; never blocks. The previous credentials stay in
@@ -104,21 +105,21 @@ pub unsafe extern "C" fn redlock_fail_credentials(
 ) -> redlock_status_t {
     let fail = |engine: &Redlock| {
         // SAFETY: `reason` is NULL or a C string.
-        let reason = unsafe { string(reason, "reason") }?;
-        engine.fail_credentials(one_or_all(node)?, &truncated(reason))
+        let reason = unsafe { borrow_string(reason, "reason") }?;
+        engine.fail_credentials(checked_node_index(node)?, &truncated(reason))
     };
     // SAFETY: `rl` is NULL or a live handle.
-    unsafe { on_handle(rl, error, fail) }
+    unsafe { with_handle(rl, error, fail) }
 }
 
 /// Returns the nodes that want fresh credentials: bit n stands for node n. Returns 0 if rl is NULL,
 /// is closed or belongs to the parent process. Since 0.4.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_credentials_wanted(rl: *const redlock_t) -> u32 {
-    read(0, || {
+    catch_panic_or(0, || {
         // SAFETY: `rl` is NULL or a live handle.
-        let Ok(handle) = (unsafe { share(rl, "rl") }) else { return 0 };
-        let Ok(_inside) = handle.enter() else { return 0 };
+        let Ok(handle) = (unsafe { clone_shared(rl, "rl") }) else { return 0 };
+        let Ok(_poison_guard) = handle.poison_on_panic() else { return 0 };
         handle.engine.credentials_wanted()
     })
 }
@@ -144,26 +145,26 @@ pub unsafe extern "C" fn redlock_wait_credentials_wanted(
     let wait = |engine: &Redlock| {
         check_timeout(timeout_ms)?;
         if nodes.is_null() {
-            return Err(invalid("nodes is NULL"));
+            return Err(invalid_argument("nodes is NULL"));
         }
 
         // SAFETY: `canceller` is NULL or a live canceller.
-        let canceller = unsafe { optional(canceller) }.map(|canceller| &canceller.engine);
+        let canceller = unsafe { borrow_optional(canceller) }.map(|canceller| &canceller.engine);
         let wanted = engine.wait_credentials_wanted(timeout_ms, canceller)?;
         // SAFETY: `nodes` is writable.
         unsafe { put_number(nodes, wanted) };
         Ok(())
     };
     // SAFETY: `rl` is NULL or a live handle.
-    unsafe { on_handle(rl, error, wait) }
+    unsafe { with_handle(rl, error, wait) }
 }
 
-fn one_or_all(node: i32) -> Result<Option<usize>, Error> {
+fn checked_node_index(node: i32) -> Result<Option<usize>, Error> {
     if node == REDLOCK_ALL_NODES {
         return Ok(None);
     }
     match usize::try_from(node) {
         Ok(index) => Ok(Some(index)),
-        Err(_) => Err(invalid(format!("node is {node}; it must be an index or REDLOCK_ALL_NODES"))),
+        Err(_) => Err(invalid_argument(format!("node is {node}; it must be an index or REDLOCK_ALL_NODES"))),
     }
 }

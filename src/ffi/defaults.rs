@@ -24,10 +24,12 @@ use std::ffi::c_char;
 use std::ptr;
 
 use super::error::{ErrorOut, redlock_error_t};
+use super::failure::catch_panic_or;
 use super::options::redlock_options_t;
-use super::panic_guard::guard;
-use super::pointer::{Object, Out, Terminated, borrow_mut, give, optional, optional_string, take};
-use super::read::read;
+use super::panic_guard::run_guarded;
+use super::pointer::{
+    NulTerminated, Object, Out, borrow_mut, borrow_optional, borrow_optional_string, give_to_c, take_from_c,
+};
 use super::status::redlock_status_t;
 use crate::engine::Defaults;
 
@@ -39,7 +41,7 @@ use crate::engine::Defaults;
 pub struct redlock_defaults_t {
     min_replicas: u64,
     ttl_ms: u64,
-    warning: Option<Terminated>,
+    warning: Option<NulTerminated>,
 }
 
 impl Object for redlock_defaults_t {
@@ -66,19 +68,19 @@ pub unsafe extern "C" fn redlock_defaults_parse(
 ) -> redlock_status_t {
     // SAFETY: `error` is NULL or writable.
     let error = unsafe { ErrorOut::new(error) };
-    guard(error, || {
+    run_guarded(error, || {
         // SAFETY: `out` is NULL or writable.
         let out = unsafe { Out::new(out, "out") }?;
         // SAFETY: `min_replicas` is NULL or a C string.
-        let min_replicas = unsafe { optional_string(min_replicas) };
+        let min_replicas = unsafe { borrow_optional_string(min_replicas) };
         // SAFETY: `ttl` is NULL or a C string.
-        let ttl = unsafe { optional_string(ttl) };
+        let ttl = unsafe { borrow_optional_string(ttl) };
 
         let defaults = Defaults::parse(min_replicas, ttl)?;
-        out.put(give(redlock_defaults_t {
+        out.put(give_to_c(redlock_defaults_t {
             min_replicas: defaults.min_replicas.unwrap_or(0),
             ttl_ms: defaults.ttl_ms.unwrap_or(0),
-            warning: defaults.warning.map(Terminated::new),
+            warning: defaults.warning.map(NulTerminated::new),
         }));
         Ok(())
     })
@@ -88,7 +90,7 @@ pub unsafe extern "C" fn redlock_defaults_parse(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_free(defaults: *mut redlock_defaults_t) {
     // SAFETY: `defaults` is NULL, or an object that the caller owns and does not use again.
-    read((), || drop(unsafe { take(defaults) }));
+    catch_panic_or((), || drop(unsafe { take_from_c(defaults) }));
 }
 
 /// Returns the value for redlock_options_set_min_replicas(). Returns 0 if the variable is unset or
@@ -96,7 +98,7 @@ pub unsafe extern "C" fn redlock_defaults_free(defaults: *mut redlock_defaults_t
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_min_replicas(defaults: *const redlock_defaults_t) -> u64 {
     // SAFETY: `defaults` is NULL or a live object.
-    read(0, || unsafe { optional(defaults) }.map_or(0, |defaults| defaults.min_replicas))
+    catch_panic_or(0, || unsafe { borrow_optional(defaults) }.map_or(0, |defaults| defaults.min_replicas))
 }
 
 /// Returns the TTL for locks that have none of their own. Returns 0 if the variable is unset or
@@ -104,17 +106,17 @@ pub unsafe extern "C" fn redlock_defaults_min_replicas(defaults: *const redlock_
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_ttl_ms(defaults: *const redlock_defaults_t) -> u64 {
     // SAFETY: `defaults` is NULL or a live object.
-    read(0, || unsafe { optional(defaults) }.map_or(0, |defaults| defaults.ttl_ms))
+    catch_panic_or(0, || unsafe { borrow_optional(defaults) }.map_or(0, |defaults| defaults.ttl_ms))
 }
 
 /// Returns a line for the log that says why a variable is ignored. The string is borrowed from
 /// defaults. Returns NULL if nothing is ignored or defaults is NULL. Since 0.5.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_defaults_warning(defaults: *const redlock_defaults_t) -> *const c_char {
-    read(ptr::null(), || {
+    catch_panic_or(ptr::null(), || {
         // SAFETY: `defaults` is NULL or a live object.
-        let warning = unsafe { optional(defaults) }.and_then(|defaults| defaults.warning.as_ref());
-        warning.map_or(ptr::null(), Terminated::as_ptr)
+        let warning = unsafe { borrow_optional(defaults) }.and_then(|defaults| defaults.warning.as_ref());
+        warning.map_or(ptr::null(), NulTerminated::as_ptr)
     })
 }
 
@@ -133,11 +135,11 @@ pub unsafe extern "C" fn redlock_options_default_restart_guard(
 ) -> redlock_status_t {
     // SAFETY: `error` is NULL or writable.
     let error = unsafe { ErrorOut::new(error) };
-    guard(error, || {
+    run_guarded(error, || {
         // SAFETY: `options` is NULL, or a live object that no other thread uses.
         let options = unsafe { borrow_mut(options, "options") }?;
         // SAFETY: `value` is NULL or a C string.
-        let value = unsafe { optional_string(value) };
+        let value = unsafe { borrow_optional_string(value) };
 
         if !options.has_restart_guard {
             options.engine.restart_guard = Defaults::parse_restart_guard(value)?.unwrap_or_default();

@@ -2,13 +2,13 @@
 
 use zeroize::Zeroizing;
 
-use super::read::invalid;
+use super::failure::invalid_argument;
 use crate::engine::environment::{self, Variables};
 use crate::engine::{Defaults, Error, Options};
 
 /// Returns the URLs of the nodes, which may contain passwords.
 pub(super) fn servers() -> Result<Zeroizing<Vec<String>>, Error> {
-    environment::servers()?.map(Zeroizing::new).ok_or_else(|| invalid(environment::NO_SERVER))
+    environment::servers()?.map(Zeroizing::new).ok_or_else(|| invalid_argument(environment::NO_SERVER))
 }
 
 /// Applies `REDLOCK_PASSWORD`, unless the options already have a password or a password file.

@@ -6,9 +6,9 @@
 use std::ffi::c_char;
 use std::ptr::{self, NonNull};
 
+use super::failure::catch_panic_or;
 use super::outcome::{self, REDLOCK_NODE_NONE};
-use super::pointer::{Object, Terminated, give, optional, take};
-use super::read::read;
+use super::pointer::{NulTerminated, Object, borrow_optional, give_to_c, take_from_c};
 use super::status::{self, REDLOCK_OK, redlock_status_t};
 use crate::core::report::{HeldBy, Outcome};
 use crate::engine::{Error, NodeDetail};
@@ -20,7 +20,7 @@ use crate::engine::{Error, NodeDetail};
 /// Freed by: redlock_error_free().
 pub struct redlock_error_t {
     code: redlock_status_t,
-    message: Terminated,
+    message: NulTerminated,
     nodes: Vec<Node>,
 }
 
@@ -29,26 +29,26 @@ impl Object for redlock_error_t {
 }
 
 struct Node {
-    url: Terminated,
+    url: NulTerminated,
     outcome: i32,
-    text: Terminated,
+    text: NulTerminated,
     elapsed_ms: u64,
     remaining_ms: i64,
-    holder: Option<Terminated>,
+    holder: Option<NulTerminated>,
 }
 
 /// Frees an error object. Does nothing if error is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_free(error: *mut redlock_error_t) {
     // SAFETY: `error` is NULL, or an error object that the caller owns and does not use again.
-    read((), || drop(unsafe { take(error) }));
+    catch_panic_or((), || drop(unsafe { take_from_c(error) }));
 }
 
 /// Returns the status that the call returned, or REDLOCK_OK if error is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_code(error: *const redlock_error_t) -> redlock_status_t {
     // SAFETY: `error` is NULL or a live error object.
-    read(REDLOCK_OK, || unsafe { optional(error) }.map_or(REDLOCK_OK, |error| error.code))
+    catch_panic_or(REDLOCK_OK, || unsafe { borrow_optional(error) }.map_or(REDLOCK_OK, |error| error.code))
 }
 
 /// Returns a one-line message, such as "not acquired: "nightly" is held by web-3:812 on nodes 1,2
@@ -57,8 +57,10 @@ pub unsafe extern "C" fn redlock_error_code(error: *const redlock_error_t) -> re
 /// error is NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_message(error: *const redlock_error_t) -> *const c_char {
-    // SAFETY: `error` is NULL or a live error object.
-    read(c"".as_ptr(), || unsafe { optional(error) }.map_or(c"".as_ptr(), |error| error.message.as_ptr()))
+    catch_panic_or(c"".as_ptr(), || {
+        // SAFETY: `error` is NULL or a live error object.
+        unsafe { borrow_optional(error) }.map_or(c"".as_ptr(), |error| error.message.as_ptr())
+    })
 }
 
 /// Returns the number of nodes that the error describes: all nodes of the handle, or 0 if the call
@@ -66,7 +68,7 @@ pub unsafe extern "C" fn redlock_error_message(error: *const redlock_error_t) ->
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_count(error: *const redlock_error_t) -> usize {
     // SAFETY: `error` is NULL or a live error object.
-    read(0, || unsafe { optional(error) }.map_or(0, |error| error.nodes.len()))
+    catch_panic_or(0, || unsafe { borrow_optional(error) }.map_or(0, |error| error.nodes.len()))
 }
 
 /// Returns the URL of a node without user name and password. The string is borrowed from error.
@@ -74,7 +76,7 @@ pub unsafe extern "C" fn redlock_error_node_count(error: *const redlock_error_t)
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_url(error: *const redlock_error_t, node: usize) -> *const c_char {
     // SAFETY: `error` is NULL or a live error object.
-    read(ptr::null(), || unsafe { node_of(error, node) }.map_or(ptr::null(), |node| node.url.as_ptr()))
+    catch_panic_or(ptr::null(), || unsafe { node_of(error, node) }.map_or(ptr::null(), |node| node.url.as_ptr()))
 }
 
 /// Returns the outcome on a node: one of the REDLOCK_NODE_ values. Returns REDLOCK_NODE_NONE if
@@ -82,7 +84,7 @@ pub unsafe extern "C" fn redlock_error_node_url(error: *const redlock_error_t, n
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_outcome(error: *const redlock_error_t, node: usize) -> i32 {
     // SAFETY: `error` is NULL or a live error object.
-    read(REDLOCK_NODE_NONE, || unsafe { node_of(error, node) }.map_or(REDLOCK_NODE_NONE, |node| node.outcome))
+    catch_panic_or(REDLOCK_NODE_NONE, || unsafe { node_of(error, node) }.map_or(REDLOCK_NODE_NONE, |node| node.outcome))
 }
 
 /// Returns the message of the server or the operating system about a node, escaped and cut at 256
@@ -91,7 +93,7 @@ pub unsafe extern "C" fn redlock_error_node_outcome(error: *const redlock_error_
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_text(error: *const redlock_error_t, node: usize) -> *const c_char {
     // SAFETY: `error` is NULL or a live error object.
-    read(ptr::null(), || unsafe { node_of(error, node) }.map_or(ptr::null(), |node| node.text.as_ptr()))
+    catch_panic_or(ptr::null(), || unsafe { node_of(error, node) }.map_or(ptr::null(), |node| node.text.as_ptr()))
 }
 
 /// Returns the time from the request to the outcome on a node in milliseconds. Returns 0 if nothing
@@ -99,7 +101,7 @@ pub unsafe extern "C" fn redlock_error_node_text(error: *const redlock_error_t, 
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_elapsed_ms(error: *const redlock_error_t, node: usize) -> u64 {
     // SAFETY: `error` is NULL or a live error object.
-    read(0, || unsafe { node_of(error, node) }.map_or(0, |node| node.elapsed_ms))
+    catch_panic_or(0, || unsafe { node_of(error, node) }.map_or(0, |node| node.elapsed_ms))
 }
 
 /// Returns how many more milliseconds the other holder's key lasts on a node whose outcome is
@@ -108,7 +110,7 @@ pub unsafe extern "C" fn redlock_error_node_elapsed_ms(error: *const redlock_err
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_remaining_ms(error: *const redlock_error_t, node: usize) -> i64 {
     // SAFETY: `error` is NULL or a live error object.
-    read(-1, || unsafe { node_of(error, node) }.map_or(-1, |node| node.remaining_ms))
+    catch_panic_or(-1, || unsafe { node_of(error, node) }.map_or(-1, |node| node.remaining_ms))
 }
 
 /// Returns the label of the client that holds the key on a node whose outcome is REDLOCK_NODE_HELD;
@@ -116,10 +118,10 @@ pub unsafe extern "C" fn redlock_error_node_remaining_ms(error: *const redlock_e
 /// unknown, or if error is NULL or has no such node. Since 0.2.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_holder(error: *const redlock_error_t, node: usize) -> *const c_char {
-    read(ptr::null(), || {
+    catch_panic_or(ptr::null(), || {
         // SAFETY: `error` is NULL or a live error object.
         let holder = unsafe { node_of(error, node) }.and_then(|node| node.holder.as_ref());
-        holder.map_or(ptr::null(), Terminated::as_ptr)
+        holder.map_or(ptr::null(), NulTerminated::as_ptr)
     })
 }
 
@@ -127,7 +129,7 @@ pub unsafe extern "C" fn redlock_error_node_holder(error: *const redlock_error_t
 /// `error` is NULL, or an error object that stays live during `'a`.
 unsafe fn node_of<'a>(error: *const redlock_error_t, node: usize) -> Option<&'a Node> {
     // SAFETY: `error` is NULL or a live error object.
-    unsafe { optional(error) }?.nodes.get(node)
+    unsafe { borrow_optional(error) }?.nodes.get(node)
 }
 
 impl redlock_error_t {
@@ -139,8 +141,8 @@ impl redlock_error_t {
 impl From<Error> for redlock_error_t {
     fn from(error: Error) -> redlock_error_t {
         redlock_error_t {
-            code: status::number(error.status),
-            message: Terminated::new(&error.message),
+            code: status::to_c_code(error.status),
+            message: NulTerminated::new(&error.message),
             nodes: error.nodes.iter().map(Node::from).collect(),
         }
     }
@@ -149,12 +151,14 @@ impl From<Error> for redlock_error_t {
 impl From<&NodeDetail> for Node {
     fn from(detail: &NodeDetail) -> Node {
         Node {
-            url: Terminated::new(detail.url.as_bytes()),
-            outcome: outcome::number(&detail.outcome),
-            text: Terminated::new(outcome::text(&detail.outcome)),
+            url: NulTerminated::new(detail.url.as_bytes()),
+            outcome: outcome::to_c_code(&detail.outcome),
+            text: NulTerminated::new(outcome::text(&detail.outcome)),
             elapsed_ms: detail.elapsed_ms,
             holder: match &detail.outcome {
-                Outcome::Held(HeldBy { label, .. }) => label.as_deref().map(|label| Terminated::new(label.as_bytes())),
+                Outcome::Held(HeldBy { label, .. }) => {
+                    label.as_deref().map(|label| NulTerminated::new(label.as_bytes()))
+                }
                 _ => None,
             },
             remaining_ms: match detail.outcome {
@@ -176,7 +180,7 @@ impl ErrorOut {
     }
 
     /// Returns an output that discards the error, for functions without an `error` parameter.
-    pub(super) fn unwanted() -> ErrorOut {
+    pub(super) fn discard() -> ErrorOut {
         ErrorOut(None)
     }
 
@@ -184,7 +188,7 @@ impl ErrorOut {
         if let Some(place) = self.0 {
             // SAFETY: the caller of `new` guarantees that `place` is writable. `write` does not read the old value,
             // which may be uninitialised.
-            unsafe { place.write(give(redlock_error_t::from(error))) }
+            unsafe { place.write(give_to_c(redlock_error_t::from(error))) }
         }
     }
 }

@@ -8,8 +8,8 @@
 use std::ffi::{c_char, c_void};
 
 use super::error::redlock_error_t;
-use super::handle::{on_handle, redlock_t};
-use super::pointer::{bytes, put_number, string};
+use super::handle::{redlock_t, with_handle};
+use super::pointer::{borrow_bytes, borrow_string, put_number};
 use super::status::redlock_status_t;
 
 /// Frees the lock on a resource, whoever holds it. That includes all names of a held multi-lock, all
@@ -32,8 +32,8 @@ pub unsafe extern "C" fn redlock_force_unlock(
 ) -> redlock_status_t {
     // SAFETY: unless NULL, `rl` is a live handle, `resource` is a C string, and the outputs are writable.
     unsafe {
-        on_handle(rl, error, |engine| {
-            let count = engine.force_unlock(string(resource, "resource")?)?;
+        with_handle(rl, error, |engine| {
+            let count = engine.force_unlock(borrow_string(resource, "resource")?)?;
             put_number(removed_count, count);
             Ok(())
         })
@@ -51,8 +51,8 @@ pub unsafe extern "C" fn redlock_force_unlock_bytes(
 ) -> redlock_status_t {
     // SAFETY: unless NULL, `rl` is a live handle, `resource` has `resource_len` bytes, and the outputs are writable.
     unsafe {
-        on_handle(rl, error, |engine| {
-            let count = engine.force_unlock(bytes(resource, resource_len, "resource")?)?;
+        with_handle(rl, error, |engine| {
+            let count = engine.force_unlock(borrow_bytes(resource, resource_len, "resource")?)?;
             put_number(removed_count, count);
             Ok(())
         })

@@ -5,9 +5,9 @@
 use std::ffi::c_char;
 use std::path::PathBuf;
 
-use super::arguments::{TEXT_BYTES_MAX, bounded, text, yes_or_no};
-use super::options::{redlock_options_t, set, set_extra};
-use super::pointer::optional_string;
+use super::arguments::{TEXT_BYTES_MAX, checked_bool, checked_max_length, copy_optional_text};
+use super::options::{redlock_options_t, update_extra_options, update_options};
+use super::pointer::borrow_optional_string;
 use super::status::redlock_status_t;
 use crate::engine::{Error, ExtraOptions, Options, PEM_BYTES_MAX, Secret};
 
@@ -21,11 +21,11 @@ pub unsafe extern "C" fn redlock_options_set_username(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: `username` is NULL or a C string.
-        engine.username = text(unsafe { optional_string(username) }, TEXT_BYTES_MAX, "username")?;
+        engine.username = copy_optional_text(unsafe { borrow_optional_string(username) }, TEXT_BYTES_MAX, "username")?;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set(options, change) }
+    unsafe { update_options(options, change) }
 }
 
 /// Sets the password for nodes whose URL contains none.
@@ -38,12 +38,12 @@ pub unsafe extern "C" fn redlock_options_set_password(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: `password` is NULL or a C string.
-        let given = text(unsafe { optional_string(password) }, TEXT_BYTES_MAX, "password")?;
+        let given = copy_optional_text(unsafe { borrow_optional_string(password) }, TEXT_BYTES_MAX, "password")?;
         engine.password = given.map(Secret::new);
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set(options, change) }
+    unsafe { update_options(options, change) }
 }
 
 /// Sets a file with the password for nodes whose URL contains none, in place of
@@ -60,11 +60,11 @@ pub unsafe extern "C" fn redlock_options_set_password_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: `password_file` is NULL or a C string.
-        engine.password_file = checked_path(unsafe { optional_string(password_file) }, "password_file")?;
+        engine.password_file = checked_path(unsafe { borrow_optional_string(password_file) }, "password_file")?;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set(options, change) }
+    unsafe { update_options(options, change) }
 }
 
 /// Sets whether the application supplies credentials on request, through
@@ -78,11 +78,11 @@ pub unsafe extern "C" fn redlock_options_set_provide_credentials(
     provide_credentials: i32,
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
-        extra.provide_credentials = yes_or_no(provide_credentials, "provide_credentials")?;
+        extra.provide_credentials = checked_bool(provide_credentials, "provide_credentials")?;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set_extra(options, change) }
+    unsafe { update_extra_options(options, change) }
 }
 
 /// Sets the file with the CA certificates, in PEM format, used to verify servers.
@@ -98,11 +98,11 @@ pub unsafe extern "C" fn redlock_options_set_tls_ca_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: `tls_ca_file` is NULL or a C string.
-        engine.tls_ca_file = checked_path(unsafe { optional_string(tls_ca_file) }, "tls_ca_file")?;
+        engine.tls_ca_file = checked_path(unsafe { borrow_optional_string(tls_ca_file) }, "tls_ca_file")?;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set(options, change) }
+    unsafe { update_options(options, change) }
 }
 
 /// Sets the file with the client certificate, in PEM format, for servers that request one.
@@ -115,11 +115,11 @@ pub unsafe extern "C" fn redlock_options_set_tls_cert_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: `tls_cert_file` is NULL or a C string.
-        engine.tls_cert_file = checked_path(unsafe { optional_string(tls_cert_file) }, "tls_cert_file")?;
+        engine.tls_cert_file = checked_path(unsafe { borrow_optional_string(tls_cert_file) }, "tls_cert_file")?;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set(options, change) }
+    unsafe { update_options(options, change) }
 }
 
 /// Sets the file with the private key of the client certificate, in PEM format.
@@ -132,11 +132,11 @@ pub unsafe extern "C" fn redlock_options_set_tls_key_file(
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
         // SAFETY: `tls_key_file` is NULL or a C string.
-        engine.tls_key_file = checked_path(unsafe { optional_string(tls_key_file) }, "tls_key_file")?;
+        engine.tls_key_file = checked_path(unsafe { borrow_optional_string(tls_key_file) }, "tls_key_file")?;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set(options, change) }
+    unsafe { update_options(options, change) }
 }
 
 /// Sets the CA certificates as text, in place of redlock_options_set_tls_ca_file().
@@ -149,12 +149,12 @@ pub unsafe extern "C" fn redlock_options_set_tls_ca_pem(
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
         // SAFETY: `tls_ca_pem` is NULL or a C string.
-        let given = text(unsafe { optional_string(tls_ca_pem) }, PEM_BYTES_MAX, "tls_ca_pem")?;
+        let given = copy_optional_text(unsafe { borrow_optional_string(tls_ca_pem) }, PEM_BYTES_MAX, "tls_ca_pem")?;
         extra.tls_ca_pem = given;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set_extra(options, change) }
+    unsafe { update_extra_options(options, change) }
 }
 
 /// Sets the client certificate as text, in place of redlock_options_set_tls_cert_file().
@@ -167,12 +167,12 @@ pub unsafe extern "C" fn redlock_options_set_tls_cert_pem(
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
         // SAFETY: `tls_cert_pem` is NULL or a C string.
-        let given = text(unsafe { optional_string(tls_cert_pem) }, PEM_BYTES_MAX, "tls_cert_pem")?;
+        let given = copy_optional_text(unsafe { borrow_optional_string(tls_cert_pem) }, PEM_BYTES_MAX, "tls_cert_pem")?;
         extra.tls_cert_pem = given;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set_extra(options, change) }
+    unsafe { update_extra_options(options, change) }
 }
 
 /// Sets the private key of the client certificate as text, in place of
@@ -186,12 +186,12 @@ pub unsafe extern "C" fn redlock_options_set_tls_key_pem(
 ) -> redlock_status_t {
     let change = |extra: &mut ExtraOptions| {
         // SAFETY: `tls_key_pem` is NULL or a C string.
-        let given = text(unsafe { optional_string(tls_key_pem) }, PEM_BYTES_MAX, "tls_key_pem")?;
+        let given = copy_optional_text(unsafe { borrow_optional_string(tls_key_pem) }, PEM_BYTES_MAX, "tls_key_pem")?;
         extra.tls_key_pem = given.map(Secret::new);
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set_extra(options, change) }
+    unsafe { update_extra_options(options, change) }
 }
 
 /// Sets whether to skip the verification of server certificates. With 1, anyone on the network path
@@ -204,25 +204,25 @@ pub unsafe extern "C" fn redlock_options_set_tls_insecure(
     tls_insecure: i32,
 ) -> redlock_status_t {
     let change = |engine: &mut Options| {
-        engine.tls_insecure = yes_or_no(tls_insecure, "tls_insecure")?;
+        engine.tls_insecure = checked_bool(tls_insecure, "tls_insecure")?;
         Ok(())
     };
     // SAFETY: `options` is NULL, or a live object that no other thread uses.
-    unsafe { set(options, change) }
+    unsafe { update_options(options, change) }
 }
 
 fn checked_path(given: Option<&[u8]>, name: &str) -> Result<Option<PathBuf>, Error> {
     let Some(given) = given else { return Ok(None) };
-    Ok(Some(path(bounded(given, TEXT_BYTES_MAX, name)?)))
+    Ok(Some(path_from_bytes(checked_max_length(given, TEXT_BYTES_MAX, name)?)))
 }
 
 #[cfg(unix)]
-fn path(given: &[u8]) -> PathBuf {
+fn path_from_bytes(given: &[u8]) -> PathBuf {
     use std::os::unix::ffi::OsStrExt as _;
     std::ffi::OsStr::from_bytes(given).into()
 }
 
 #[cfg(not(unix))]
-fn path(given: &[u8]) -> PathBuf {
+fn path_from_bytes(given: &[u8]) -> PathBuf {
     String::from_utf8_lossy(given).into_owned().into()
 }

@@ -4,7 +4,7 @@
 
 use std::ffi::{CStr, c_char};
 
-use super::read::read;
+use super::failure::catch_panic_or;
 use crate::core::report::Outcome;
 use crate::core::request::FaultKind;
 
@@ -36,11 +36,11 @@ pub const REDLOCK_NODE_PROTOCOL: i32 = 9;
 /// other numbers. The string is static and never NULL. Since 0.1.0.
 #[unsafe(no_mangle)]
 pub extern "C" fn redlock_node_outcome_text(outcome: i32) -> *const c_char {
-    read(c"".as_ptr(), || phrase(outcome).as_ptr())
+    catch_panic_or(c"".as_ptr(), || outcome_phrase(outcome).as_ptr())
 }
 
 /// The C constant for this outcome.
-pub(super) fn number(outcome: &Outcome) -> i32 {
+pub(super) fn to_c_code(outcome: &Outcome) -> i32 {
     match outcome {
         Outcome::Done => REDLOCK_NODE_DONE,
         Outcome::Held(_) => REDLOCK_NODE_HELD,
@@ -62,11 +62,11 @@ pub(super) fn text(outcome: &Outcome) -> &[u8] {
     match outcome {
         Outcome::Guarded(why) => why.as_bytes(),
         Outcome::Failed(fault) => fault.text.as_bytes(),
-        _ => phrase(number(outcome)).to_bytes(),
+        _ => outcome_phrase(to_c_code(outcome)).to_bytes(),
     }
 }
 
-fn phrase(outcome: i32) -> &'static CStr {
+fn outcome_phrase(outcome: i32) -> &'static CStr {
     match outcome {
         REDLOCK_NODE_NONE => c"no such node",
         REDLOCK_NODE_DONE => c"done",

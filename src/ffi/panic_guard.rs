@@ -1,7 +1,8 @@
 //! Keeps panics and `pthread_cancel` from unwinding out of an exported function.
 //!
-//! Every exported function runs in [`guard`] if it returns a status, and in [`read`](super::read::read) if it returns
-//! another value or nothing. [`Poison`] marks a handle as unusable after a panic.
+//! Every exported function runs in [`run_guarded`] if it returns a status, and in
+//! [`catch_panic_or`](super::failure::catch_panic_or) if it returns another value or nothing. [`Poison`] marks a handle
+//! as unusable after a panic.
 
 use std::any::Any;
 use std::ffi::c_int;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{ptr, thread};
 
 use super::error::ErrorOut;
-use super::read::{failure, read};
+use super::failure::{catch_panic_or, plain_error};
 use super::status::{self, REDLOCK_E_INTERNAL, REDLOCK_OK, redlock_status_t};
 use crate::core::report::Status;
 use crate::engine::Error;
@@ -51,22 +52,22 @@ impl Drop for CancelLater {
 }
 
 /// Runs the body of a function that can fail, and writes the error object if the caller wants one.
-pub(super) fn guard(error: ErrorOut, body: impl FnOnce() -> Result<(), Error>) -> redlock_status_t {
+pub(super) fn run_guarded(error: ErrorOut, body: impl FnOnce() -> Result<(), Error>) -> redlock_status_t {
     // `AssertUnwindSafe`: nothing uses state that a panic left half changed. `Poison` blocks handles and leases, and
     // the setters of options and requests compute the new value before they change the object.
     match catch_unwind(AssertUnwindSafe(body)) {
         Ok(Ok(())) => REDLOCK_OK,
-        Ok(Err(failure)) => failed(error, failure),
-        Err(panic) => failed(error, defect(panic)),
+        Ok(Err(failure)) => report_failure(error, failure),
+        Err(panic) => report_failure(error, error_from_panic(panic)),
     }
 }
 
-/// Writes the error object and returns its status. This is separate from `guard`, which is inlined into every exported
-/// function.
+/// Writes the error object and returns its status. This is separate from `run_guarded`, which is inlined into every
+/// exported function.
 #[cold]
-fn failed(error: ErrorOut, failure: Error) -> redlock_status_t {
+fn report_failure(error: ErrorOut, failure: Error) -> redlock_status_t {
     catch_unwind(AssertUnwindSafe(|| {
-        let number = status::number(failure.status);
+        let number = status::to_c_code(failure.status);
         error.put(failure);
         number
     }))
@@ -75,15 +76,15 @@ fn failed(error: ErrorOut, failure: Error) -> redlock_status_t {
 
 /// Runs the body of a function that frees an object. `pthread_cancel` is deferred, because closing a descriptor is a
 /// cancellation point.
-pub(super) fn free(body: impl FnOnce()) {
+pub(super) fn run_destructor(body: impl FnOnce()) {
     let _cancel_later = CancelLater::new();
-    read((), body);
+    catch_panic_or((), body);
 }
 
-fn defect(panic: Box<dyn Any + Send>) -> Error {
+fn error_from_panic(panic: Box<dyn Any + Send>) -> Error {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    failure(Status::Internal, text.unwrap_or("panic"))
+    plain_error(Status::Internal, text.unwrap_or("panic"))
 }
 
 /// Whether a panic occurred while the handle was in use. Its state must not be relied on afterwards.
@@ -93,22 +94,22 @@ pub(super) struct Poison(AtomicBool);
 impl Poison {
     /// Returns a guard that poisons the handle if a panic unwinds through it. Fails if the handle is already poisoned.
     #[inline(never)] // Inlining would copy this into a hundred exported functions.
-    pub(super) fn enter(&self) -> Result<Inside<'_>, Error> {
+    pub(super) fn poison_on_panic(&self) -> Result<PoisonGuard<'_>, Error> {
         if self.0.load(Ordering::Relaxed) {
-            return Err(failure(Status::Internal, "an earlier bug in libredlock made this handle unusable"));
+            return Err(plain_error(Status::Internal, "an earlier bug in libredlock made this handle unusable"));
         }
-        Ok(Inside { poison: self, was_panicking: thread::panicking(), _cancel_later: CancelLater::new() })
+        Ok(PoisonGuard { poison: self, was_panicking: thread::panicking(), _cancel_later: CancelLater::new() })
     }
 }
 
 /// A guard that poisons its handle when a panic unwinds through it.
-pub(super) struct Inside<'a> {
+pub(super) struct PoisonGuard<'a> {
     poison: &'a Poison,
     was_panicking: bool,
     _cancel_later: CancelLater,
 }
 
-impl Drop for Inside<'_> {
+impl Drop for PoisonGuard<'_> {
     fn drop(&mut self) {
         if !self.was_panicking && thread::panicking() {
             self.poison.0.store(true, Ordering::Relaxed);
@@ -118,20 +119,20 @@ impl Drop for Inside<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::read::invalid;
+    use super::super::failure::invalid_argument;
     use super::*;
 
     fn status_of(body: impl FnOnce() -> Result<(), Error>) -> redlock_status_t {
-        guard(ErrorOut::unwanted(), body)
+        run_guarded(ErrorOut::discard(), body)
     }
 
     #[test]
     fn a_panic_becomes_a_status_and_poisons_its_handle_for_good() {
         let poison = Poison::default();
-        let enter = || poison.enter().map(drop);
+        let enter = || poison.poison_on_panic().map(drop);
         assert_eq!(status_of(enter), REDLOCK_OK);
         let status = status_of(|| {
-            let _inside = poison.enter()?;
+            let _poison_guard = poison.poison_on_panic()?;
             panic!("a bug made for this test");
         });
         assert_eq!(status, REDLOCK_E_INTERNAL);
@@ -142,10 +143,10 @@ mod tests {
     fn an_ordinary_failure_poisons_nothing() {
         let poison = Poison::default();
         let status = status_of(|| {
-            let _inside = poison.enter()?;
-            Err(invalid("ttl_ms is 0"))
+            let _poison_guard = poison.poison_on_panic()?;
+            Err(invalid_argument("ttl_ms is 0"))
         });
         assert_eq!(status, status::REDLOCK_E_INVALID);
-        assert!(poison.enter().is_ok());
+        assert!(poison.poison_on_panic().is_ok());
     }
 }

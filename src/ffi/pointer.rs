@@ -7,7 +7,7 @@ use std::ptr::NonNull;
 use std::slice;
 use std::sync::Arc;
 
-use super::read::invalid;
+use super::failure::invalid_argument;
 use crate::engine::Error;
 
 /// A type that C may hold.
@@ -52,22 +52,22 @@ pub trait Object: Send + Sync + 'static {
     type Owner;
 }
 
-/// Passes ownership of an object to C, which returns it to [`take`].
-pub(super) fn give<T: Object<Owner = Box<T>>>(object: T) -> *mut T {
-    give_boxed(Box::new(object))
+/// Passes ownership of an object to C, which returns it to [`take_from_c`].
+pub(super) fn give_to_c<T: Object<Owner = Box<T>>>(object: T) -> *mut T {
+    give_boxed_to_c(Box::new(object))
 }
 
-/// Like [`give`], for an object that is already boxed. Its address does not change, so pointers that C has borrowed
-/// stay valid.
-pub(super) fn give_boxed<T: Object<Owner = Box<T>>>(object: Box<T>) -> *mut T {
+/// Like [`give_to_c`], for an object that is already boxed. Its address does not change, so pointers that C has
+/// borrowed stay valid.
+pub(super) fn give_boxed_to_c<T: Object<Owner = Box<T>>>(object: Box<T>) -> *mut T {
     Box::into_raw(object)
 }
 
 /// Takes ownership back from C; `None` for NULL.
 ///
 /// # Safety
-/// `pointer` is NULL or comes from [`give`] and is not used again.
-pub(super) unsafe fn take<T: Object<Owner = Box<T>>>(pointer: *mut T) -> Option<Box<T>> {
+/// `pointer` is NULL or comes from [`give_to_c`] and is not used again.
+pub(super) unsafe fn take_from_c<T: Object<Owner = Box<T>>>(pointer: *mut T) -> Option<Box<T>> {
     if pointer.is_null() {
         return None;
     }
@@ -75,16 +75,16 @@ pub(super) unsafe fn take<T: Object<Owner = Box<T>>>(pointer: *mut T) -> Option<
     Some(unsafe { Box::from_raw(pointer) })
 }
 
-/// Passes a reference to a shared object to C, which returns it to [`take_shared`].
-pub(super) fn give_shared<T: Object<Owner = Arc<T>>>(object: Arc<T>) -> *mut T {
+/// Passes a reference to a shared object to C, which returns it to [`take_shared_from_c`].
+pub(super) fn give_shared_to_c<T: Object<Owner = Arc<T>>>(object: Arc<T>) -> *mut T {
     Arc::into_raw(object).cast_mut()
 }
 
 /// Takes back the reference that C holds; `None` for NULL.
 ///
 /// # Safety
-/// `pointer` is NULL or comes from [`give_shared`] and is not used again.
-pub(super) unsafe fn take_shared<T: Object<Owner = Arc<T>>>(pointer: *mut T) -> Option<Arc<T>> {
+/// `pointer` is NULL or comes from [`give_shared_to_c`] and is not used again.
+pub(super) unsafe fn take_shared_from_c<T: Object<Owner = Arc<T>>>(pointer: *mut T) -> Option<Arc<T>> {
     if pointer.is_null() {
         return None;
     }
@@ -95,8 +95,8 @@ pub(super) unsafe fn take_shared<T: Object<Owner = Arc<T>>>(pointer: *mut T) -> 
 /// Creates another reference to a shared object that C holds.
 ///
 /// # Safety
-/// `pointer` is NULL or comes from [`give_shared`] and is not freed before this function returns.
-pub(super) unsafe fn share<T: Object<Owner = Arc<T>>>(pointer: *const T, name: &str) -> Result<Arc<T>, Error> {
+/// `pointer` is NULL or comes from [`give_shared_to_c`] and is not freed before this function returns.
+pub(super) unsafe fn clone_shared<T: Object<Owner = Arc<T>>>(pointer: *const T, name: &str) -> Result<Arc<T>, Error> {
     if pointer.is_null() {
         return Err(null(name));
     }
@@ -111,7 +111,7 @@ pub(super) unsafe fn share<T: Object<Owner = Arc<T>>>(pointer: *const T, name: &
 ///
 /// # Safety
 /// `pointer` is NULL or a live object that no thread changes during `'a`. `'a` must end before the call from C returns.
-pub(super) unsafe fn optional<'a, T: Object>(pointer: *const T) -> Option<&'a T> {
+pub(super) unsafe fn borrow_optional<'a, T: Object>(pointer: *const T) -> Option<&'a T> {
     // SAFETY: the caller guarantees that `pointer` is NULL or a live object.
     unsafe { pointer.as_ref() }
 }
@@ -119,16 +119,16 @@ pub(super) unsafe fn optional<'a, T: Object>(pointer: *const T) -> Option<&'a T>
 /// Borrows an object; NULL is an error.
 ///
 /// # Safety
-/// As for [`optional`].
+/// As for [`borrow_optional`].
 pub(super) unsafe fn borrow<'a, T: Object>(pointer: *const T, name: &str) -> Result<&'a T, Error> {
     // SAFETY: the caller guarantees that `pointer` is NULL or a live object.
-    unsafe { optional(pointer) }.ok_or_else(|| null(name))
+    unsafe { borrow_optional(pointer) }.ok_or_else(|| null(name))
 }
 
 /// Borrows an object mutably; NULL is an error.
 ///
 /// # Safety
-/// As for [`optional`], and no other thread uses the object during `'a`.
+/// As for [`borrow_optional`], and no other thread uses the object during `'a`.
 pub(super) unsafe fn borrow_mut<'a, T: Object>(pointer: *mut T, name: &str) -> Result<&'a mut T, Error> {
     // SAFETY: the caller guarantees that `pointer` is NULL, or a live object that no other thread uses.
     unsafe { pointer.as_mut() }.ok_or_else(|| null(name))
@@ -138,16 +138,16 @@ pub(super) unsafe fn borrow_mut<'a, T: Object>(pointer: *mut T, name: &str) -> R
 ///
 /// # Safety
 /// `pointer` is NULL or a NUL-terminated string that does not change during `'a`.
-pub(super) unsafe fn string<'a>(pointer: *const c_char, name: &str) -> Result<&'a [u8], Error> {
+pub(super) unsafe fn borrow_string<'a>(pointer: *const c_char, name: &str) -> Result<&'a [u8], Error> {
     // SAFETY: the caller guarantees that `pointer` is NULL or a C string.
-    unsafe { optional_string(pointer) }.ok_or_else(|| null(name))
+    unsafe { borrow_optional_string(pointer) }.ok_or_else(|| null(name))
 }
 
 /// Borrows the bytes of a string; `None` for NULL.
 ///
 /// # Safety
-/// As for [`string`].
-pub(super) unsafe fn optional_string<'a>(pointer: *const c_char) -> Option<&'a [u8]> {
+/// As for [`borrow_string`].
+pub(super) unsafe fn borrow_optional_string<'a>(pointer: *const c_char) -> Option<&'a [u8]> {
     if pointer.is_null() {
         return None;
     }
@@ -159,16 +159,16 @@ pub(super) unsafe fn optional_string<'a>(pointer: *const c_char) -> Option<&'a [
 ///
 /// # Safety
 /// `pointer` is NULL or points to `length` bytes that do not change during `'a`.
-pub(super) unsafe fn bytes<'a>(pointer: *const c_void, length: usize, name: &str) -> Result<&'a [u8], Error> {
+pub(super) unsafe fn borrow_bytes<'a>(pointer: *const c_void, length: usize, name: &str) -> Result<&'a [u8], Error> {
     // SAFETY: the caller guarantees that `pointer` is NULL or points to `length` bytes.
-    unsafe { list(pointer.cast::<u8>(), length, name) }
+    unsafe { borrow_slice(pointer.cast::<u8>(), length, name) }
 }
 
 /// Borrows `length` elements. NULL is an error unless `length` is 0.
 ///
 /// # Safety
 /// `pointer` is NULL or points to `length` elements that do not change during `'a`.
-pub(super) unsafe fn list<'a, T>(pointer: *const T, length: usize, name: &str) -> Result<&'a [T], Error> {
+pub(super) unsafe fn borrow_slice<'a, T>(pointer: *const T, length: usize, name: &str) -> Result<&'a [T], Error> {
     if length == 0 {
         return Ok(&[]);
     }
@@ -177,7 +177,7 @@ pub(super) unsafe fn list<'a, T>(pointer: *const T, length: usize, name: &str) -
     }
     // `from_raw_parts` allows at most `isize::MAX` bytes. A larger length is probably a -1 converted to size_t.
     if length > isize::MAX as usize / size_of::<T>().max(1) {
-        return Err(too_many(name, length));
+        return Err(too_many_error(name, length));
     }
     // SAFETY: `pointer` is not NULL, the size fits into `isize`, and the caller guarantees that the elements exist.
     Ok(unsafe { slice::from_raw_parts(pointer, length) })
@@ -193,7 +193,7 @@ impl<T: Object> Out<T> {
         NonNull::new(place).map(Out).ok_or_else(|| null(name))
     }
 
-    /// Writes a pointer from [`give`] or [`give_shared`].
+    /// Writes a pointer from [`give_to_c`] or [`give_shared_to_c`].
     pub(super) fn put(self, object: *mut T) {
         // SAFETY: the caller of `new` guarantees that the output is writable. `write` does not read the previous value,
         // which may be uninitialised.
@@ -219,7 +219,7 @@ pub(super) unsafe fn put_number<N: Copy>(place: *mut N, number: N) {
 pub(super) unsafe fn put_text(place: *mut c_char, capacity: usize, text: &str, name: &str) -> Result<(), Error> {
     let place = NonNull::new(place.cast::<u8>()).ok_or_else(|| null(name))?;
     if text.len() >= capacity {
-        return Err(invalid(format!("{name} needs room for {} bytes", text.len() + 1)));
+        return Err(invalid_argument(format!("{name} needs room for {} bytes", text.len() + 1)));
     }
     // SAFETY: both writes are within the bytes that the caller guarantees.
     unsafe {
@@ -230,27 +230,27 @@ pub(super) unsafe fn put_text(place: *mut c_char, capacity: usize, text: &str, n
 }
 
 /// An output array of the caller, which receives pointers to new objects.
-pub(super) struct Places<T> {
+pub(super) struct OutArray<T> {
     first: *mut *mut T,
     capacity: usize,
     count: usize,
 }
 
-impl<T: Object> Places<T> {
+impl<T: Object> OutArray<T> {
     /// # Safety
     /// `first` is NULL or points to `capacity` elements that are writable until the call from C returns.
-    pub(super) unsafe fn new(first: *mut *mut T, capacity: usize) -> Result<Places<T>, Error> {
+    pub(super) unsafe fn new(first: *mut *mut T, capacity: usize) -> Result<OutArray<T>, Error> {
         if first.is_null() && capacity > 0 {
             return Err(null("events"));
         }
-        Ok(Places { first, capacity, count: 0 })
+        Ok(OutArray { first, capacity, count: 0 })
     }
 
     pub(super) fn is_full(&self) -> bool {
         self.count == self.capacity
     }
 
-    /// Writes a pointer from [`give`] to the next free element. Panics if there is none.
+    /// Writes a pointer from [`give_to_c`] to the next free element. Panics if there is none.
     pub(super) fn put(&mut self, object: *mut T) {
         assert!(!self.is_full(), "the caller has asked");
         // SAFETY: `count` is below `capacity`, so the element is within the array that was passed to `new`.
@@ -265,15 +265,15 @@ impl<T: Object> Places<T> {
 
 /// NUL-terminated bytes, for getters that return them.
 #[derive(Debug)]
-pub(super) struct Terminated(Box<[u8]>);
+pub(super) struct NulTerminated(Box<[u8]>);
 
-impl Terminated {
-    pub(super) fn new(bytes: impl AsRef<[u8]>) -> Terminated {
+impl NulTerminated {
+    pub(super) fn new(bytes: impl AsRef<[u8]>) -> NulTerminated {
         let bytes = bytes.as_ref();
         let mut terminated = Vec::with_capacity(bytes.len() + 1);
         terminated.extend_from_slice(bytes);
         terminated.push(0);
-        Terminated(terminated.into())
+        NulTerminated(terminated.into())
     }
 
     pub(super) fn as_ptr(&self) -> *const c_char {
@@ -284,7 +284,7 @@ impl Terminated {
     ///
     /// # Safety
     /// `length` is NULL or writable.
-    pub(super) unsafe fn with_length(&self, length: *mut usize) -> *const c_char {
+    pub(super) unsafe fn as_ptr_and_length(&self, length: *mut usize) -> *const c_char {
         // SAFETY: `length` is NULL or writable.
         unsafe { put_number(length, self.0.len() - 1) };
         self.as_ptr()
@@ -293,12 +293,12 @@ impl Terminated {
 
 #[cold]
 fn null(name: &str) -> Error {
-    invalid(format!("{name} is NULL"))
+    invalid_argument(format!("{name} is NULL"))
 }
 
 #[cold]
-fn too_many(name: &str, length: usize) -> Error {
-    invalid(format!("{name} cannot have {length} elements"))
+fn too_many_error(name: &str, length: usize) -> Error {
+    invalid_argument(format!("{name} cannot have {length} elements"))
 }
 
 #[cfg(test)]
@@ -320,24 +320,24 @@ mod tests {
 
     #[test]
     fn an_object_comes_back_from_c_as_it_was_given() {
-        let pointer = give(Boxed(7));
-        // SAFETY: `pointer` comes from `give`, and is taken back once, after the borrows.
+        let pointer = give_to_c(Boxed(7));
+        // SAFETY: `pointer` comes from `give_to_c`, and is taken back once, after the borrows.
         unsafe {
             borrow_mut(pointer, "object").expect("not NULL").0 += 1;
             assert_eq!(borrow(pointer, "object").expect("not NULL").0, 8);
-            assert_eq!(take(pointer).expect("not NULL").0, 8);
-            assert!(take::<Boxed>(null_mut()).is_none());
+            assert_eq!(take_from_c(pointer).expect("not NULL").0, 8);
+            assert!(take_from_c::<Boxed>(null_mut()).is_none());
             assert!(borrow(null::<Boxed>(), "object").is_err());
         }
     }
 
     #[test]
     fn a_shared_object_outlives_the_reference_of_c_while_a_call_uses_it() {
-        let pointer = give_shared(Arc::new(Shared(7)));
-        // SAFETY: `pointer` comes from `give_shared`, and has not been taken back yet.
-        let in_call = unsafe { share(pointer, "rl") }.expect("not NULL");
-        // SAFETY: `pointer` comes from `give_shared`, and is taken back only once.
-        drop(unsafe { take_shared(pointer) });
+        let pointer = give_shared_to_c(Arc::new(Shared(7)));
+        // SAFETY: `pointer` comes from `give_shared_to_c`, and has not been taken back yet.
+        let in_call = unsafe { clone_shared(pointer, "rl") }.expect("not NULL");
+        // SAFETY: `pointer` comes from `give_shared_to_c`, and is taken back only once.
+        drop(unsafe { take_shared_from_c(pointer) });
         assert_eq!((in_call.0, Arc::strong_count(&in_call)), (7, 1));
     }
 
@@ -347,32 +347,35 @@ mod tests {
         let mut array = [std::mem::MaybeUninit::<*mut Boxed>::uninit(); 2];
         // SAFETY: the places are writable, and what is written is taken back once.
         unsafe {
-            Out::new(place.as_mut_ptr(), "out").expect("not NULL").put(give(Boxed(1)));
-            assert_eq!(take(place.assume_init()).expect("written").0, 1);
+            Out::new(place.as_mut_ptr(), "out").expect("not NULL").put(give_to_c(Boxed(1)));
+            assert_eq!(take_from_c(place.assume_init()).expect("written").0, 1);
             assert!(Out::<Boxed>::new(null_mut(), "out").is_err());
-            let mut places = Places::new(array.as_mut_ptr().cast::<*mut Boxed>(), 2).expect("not NULL");
+            let mut places = OutArray::new(array.as_mut_ptr().cast::<*mut Boxed>(), 2).expect("not NULL");
             for number in 0..2 {
-                places.put(give(Boxed(number)));
+                places.put(give_to_c(Boxed(number)));
             }
             assert!(places.is_full());
-            assert_eq!(array.map(|place| take(place.assume_init()).expect("written").0), [0, 1]);
+            assert_eq!(array.map(|place| take_from_c(place.assume_init()).expect("written").0), [0, 1]);
         }
     }
 
     #[test]
     fn strings_and_lists_are_borrowed_as_long_as_c_says_they_are() {
-        let terminated = Terminated::new("lock");
+        let terminated = NulTerminated::new("lock");
         let mut length = 0;
         let numbers = [1_u64, 2, 3];
         // SAFETY: each length is within its string or list, or is refused before any access.
         unsafe {
-            assert_eq!(string(terminated.with_length(&raw mut length), "name").expect("not NULL"), b"lock");
+            assert_eq!(
+                borrow_string(terminated.as_ptr_and_length(&raw mut length), "name").expect("not NULL"),
+                b"lock"
+            );
             assert_eq!(length, 4);
-            assert_eq!(bytes(terminated.as_ptr().cast(), 2, "name").expect("not NULL"), b"lo");
-            assert_eq!(list(numbers.as_ptr(), 2, "numbers").expect("not NULL"), [1, 2]);
-            assert!(list(null::<u64>(), 0, "numbers").expect("none").is_empty());
-            assert!(list(null::<u64>(), 1, "numbers").is_err());
-            assert!(list(numbers.as_ptr(), usize::MAX, "numbers").is_err(), "a converted -1");
+            assert_eq!(borrow_bytes(terminated.as_ptr().cast(), 2, "name").expect("not NULL"), b"lo");
+            assert_eq!(borrow_slice(numbers.as_ptr(), 2, "numbers").expect("not NULL"), [1, 2]);
+            assert!(borrow_slice(null::<u64>(), 0, "numbers").expect("none").is_empty());
+            assert!(borrow_slice(null::<u64>(), 1, "numbers").is_err());
+            assert!(borrow_slice(numbers.as_ptr(), usize::MAX, "numbers").is_err(), "a converted -1");
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::ffi::c_char;
 
-use super::read::read;
+use super::failure::catch_panic_or;
 use crate::core::report::Status;
 
 /// The result of a call: REDLOCK_OK or one of the REDLOCK_E_ values.
@@ -46,11 +46,11 @@ pub const REDLOCK_E_INTERNAL: redlock_status_t = -11;
 /// Since 0.1.0.
 #[unsafe(no_mangle)]
 pub extern "C" fn redlock_status_text(status: redlock_status_t) -> *const c_char {
-    read(c"".as_ptr(), || text(status).as_ptr())
+    catch_panic_or(c"".as_ptr(), || text(status).as_ptr())
 }
 
 /// The C constant for this status.
-pub(super) fn number(status: Status) -> redlock_status_t {
+pub(super) fn to_c_code(status: Status) -> redlock_status_t {
     match status {
         Status::NotAcquired => REDLOCK_E_NOT_ACQUIRED,
         Status::NoQuorum => REDLOCK_E_NO_QUORUM,
@@ -104,8 +104,8 @@ mod tests {
             Status::Internal,
         ];
         for (index, status) in all.into_iter().enumerate() {
-            assert_eq!(number(status), -1 - i32::try_from(index).expect("few"), "{status:?}");
-            assert_eq!(text(number(status)).to_str(), Ok(status.text()));
+            assert_eq!(to_c_code(status), -1 - i32::try_from(index).expect("few"), "{status:?}");
+            assert_eq!(text(to_c_code(status)).to_str(), Ok(status.text()));
         }
     }
 

@@ -7,10 +7,10 @@
 
 use std::ffi::c_char;
 
-use super::arguments::{TEXT_BYTES_MAX, utf8};
+use super::arguments::{TEXT_BYTES_MAX, checked_utf8};
 use super::error::{ErrorOut, redlock_error_t};
-use super::panic_guard::{CancelLater, guard};
-use super::pointer::optional_string;
+use super::panic_guard::{CancelLater, run_guarded};
+use super::pointer::borrow_optional_string;
 use super::status::redlock_status_t;
 use crate::engine::reset_memory;
 
@@ -30,9 +30,10 @@ pub unsafe extern "C" fn redlock_reset_memory(
 ) -> redlock_status_t {
     // SAFETY: `error` is NULL or writable.
     let error = unsafe { ErrorOut::new(error) };
-    guard(error, || {
+    run_guarded(error, || {
         // SAFETY: `url` is NULL or a C string.
-        let url = unsafe { optional_string(url) }.map(|url| utf8(url, TEXT_BYTES_MAX, "url")).transpose()?;
+        let url =
+            unsafe { borrow_optional_string(url) }.map(|url| checked_utf8(url, TEXT_BYTES_MAX, "url")).transpose()?;
         let _cancel_later = CancelLater::new();
         reset_memory(url)
     })

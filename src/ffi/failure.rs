@@ -6,18 +6,18 @@ use crate::core::report::Status;
 use crate::engine::{Error, ErrorDetails};
 
 /// Runs the body of a function that cannot fail. Returns `neutral` if it panics.
-pub(super) fn read<T>(neutral: T, body: impl FnOnce() -> T) -> T {
+pub(super) fn catch_panic_or<T>(neutral: T, body: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(body)).unwrap_or(neutral)
 }
 
 /// The error for an invalid argument, such as "ttl_ms is 0".
-pub(super) fn invalid(detail: impl AsRef<str>) -> Error {
-    failure(Status::Invalid, detail.as_ref())
+pub(super) fn invalid_argument(detail: impl AsRef<str>) -> Error {
+    plain_error(Status::Invalid, detail.as_ref())
 }
 
 /// Creates an error without details about nodes.
 #[cold]
-pub(super) fn failure(status: Status, detail: &str) -> Error {
+pub(super) fn plain_error(status: Status, detail: &str) -> Error {
     ErrorDetails { status, message: format!("{}: {detail}", status.text()), nodes: Vec::new() }.into()
 }
 
@@ -27,6 +27,6 @@ mod tests {
 
     #[test]
     fn a_panic_in_a_getter_is_its_neutral_value() {
-        assert_eq!(read(7, || panic!("a bug made for this test")), 7);
+        assert_eq!(catch_panic_or(7, || panic!("a bug made for this test")), 7);
     }
 }
