@@ -1,13 +1,12 @@
-//! What proxies and host names do between a client and its servers.
+//! What proxies do between a client and its servers.
 
 use redlock::core::request::{How, Request};
-use redlock::core::time::NS_PER_MS;
 use redlock::redis::dialect::Dialect;
 
 use crate::kinds::Kinds;
 use crate::knobs::{Fault, Knobs};
 use crate::rng::Rng;
-use crate::world::{World, tell};
+use crate::world::World;
 
 /// What is between the clients and the servers of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,8 +16,6 @@ pub enum Proxy {
     Renaming,
     /// The script for a fencing token sometimes overtakes the command that sets the key.
     Reordering,
-    /// Until the end of the faults, the address of a node may lead to any of the servers.
-    Swapping,
 }
 
 /// How one request reaches its server.
@@ -38,16 +35,7 @@ impl Knobs {
         // No server loses keys, which would excuse the violations.
         let harmless = [Fault::Partition, Fault::ServerPause, Fault::ConnectionReset, Fault::Mood];
 
-        if self.has_twins && rng.one_in(3) {
-            self.proxy = Proxy::Swapping;
-            self.faults = vec![Fault::AddressChange, Fault::AddressChange, rng.pick(&harmless)];
-            self.fault_count = rng.pick(&[16, 64]);
-            self.stormy_ns = rng.pick(&[1_000, 8_000]) * NS_PER_MS;
-            self.planted_until_ns = None;
-            for client in &mut self.clients {
-                client.rounds = 12;
-            }
-        } else if self.kinds == Kinds::Shared && rng.one_in(4) {
+        if self.kinds == Kinds::Shared && rng.one_in(4) {
             self.proxy = Proxy::Renaming;
             self.faults = vec![rng.pick(&harmless)];
         } else if self.fence_one_in == 1 && self.own_token_one_in == 0 && rng.one_in(8) {
@@ -64,25 +52,6 @@ impl World {
         Delivery {
             dialect: if is_renamed { Dialect::LuaInCluster } else { Dialect::Lua },
             is_reversed: may_be_reversed && self.rng.one_in(4),
-        }
-    }
-
-    /// Two nodes swap their servers, or one node's address leads to any server. Some connections stay where they are.
-    pub fn change_address(&mut self, node: usize) {
-        let other = self.rng.index(self.nodes.len());
-        match self.rng.below(4) {
-            0 => self.servers[node] = other,
-            1 => self.servers = (0..self.nodes.len()).collect(),
-            _ => self.servers.swap(node, other),
-        }
-        tell!(self, "the addresses now lead to the servers {:?}", self.servers);
-
-        for client in 0..self.clients.len() {
-            for changed in [node, other] {
-                if !self.rng.one_in(4) {
-                    self.reset(client, changed);
-                }
-            }
         }
     }
 }
