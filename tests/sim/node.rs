@@ -343,10 +343,12 @@ impl Node {
         // Commands use a cached time that may be slightly old, but expiry uses the current time.
         let stale_us = if rng.one_in(4) { US_PER_MS } else { 0 };
         let about = about(request);
-        let had_key = about.is_some_and(|(resource, token)| self.holds_until(now_ns, resource, token) > 0);
+        let has_key =
+            |node: &Node| about.is_some_and(|(resource, token)| node.holds_until(now_ns, resource, token) > 0);
+        let had_key = has_key(self);
         let time_us = self.time_us(now_ns) - stale_us;
         let reply = server::deliver(delivery, &mut self.data, time_us, request);
-        let is_set_late = delivery.is_reversed && matches!(reply, Reply::Unclear(_));
+        let is_set_late = delivery.is_reversed && !had_key && has_key(self);
         let is_done = is_set_late || matches!(reply, Reply::Done | Reply::Fenced { .. });
         let change = match request.kind() {
             kind if !is_done || kind.is_harmless() => None,
