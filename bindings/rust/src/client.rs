@@ -22,7 +22,7 @@ use crate::time::{ms, wait_ms};
 #[derive(Clone)]
 pub struct Client(Arc<Clones>);
 
-/// Dropped with the last clone of a client.
+/// The value that all clones of a client share. Its destructor therefore runs when the last clone is dropped.
 struct Clones(Arc<Session>);
 
 impl Client {
@@ -30,7 +30,7 @@ impl Client {
     /// may be down now and come up later.
     ///
     /// # Errors
-    /// Those of [`ClientBuilder::build`].
+    /// The same errors as [`ClientBuilder::build`].
     pub fn new(urls: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Client, Error> {
         Client::builder().servers(urls).build()
     }
@@ -38,7 +38,7 @@ impl Client {
     /// Creates a client with the servers and the defaults in the environment: see [`ClientBuilder::servers_from_env`].
     ///
     /// # Errors
-    /// Those of [`ClientBuilder::build`].
+    /// The same errors as [`ClientBuilder::build`].
     pub fn from_env() -> Result<Client, Error> {
         Client::builder().servers_from_env().build()
     }
@@ -82,12 +82,16 @@ impl Client {
     /// [`ErrorKind::NoQuorum`] if too few nodes answer.
     ///
     /// # Cancel safety
-    /// It changes nothing.
+    /// Dropping the future is harmless, because an inspection only reads.
     pub async fn inspect(&self, name: impl AsRef<[u8]>) -> Result<Inspection, Error> {
-        let (session, name) = (self.session(), name.as_ref());
+        let session = self.session();
+        let name = name.as_ref();
         let found = match &session.fake {
             None => session.call(|| session.handle.start_inspect(name)).await,
-            Some(fake) => session.start(|| session.check_for_fake(name, None, None).map(|()| fake.inspect(name))),
+            Some(fake) => session.start(|| {
+                session.check_for_fake(name, None, None)?;
+                Ok(fake.inspect(name))
+            }),
         };
         found.map(Inspection::new)
     }
@@ -99,13 +103,19 @@ impl Client {
     /// few nodes answer.
     ///
     /// # Cancel safety
-    /// Once the future has been polled, the release goes on without it.
+    /// Once the future has been polled, the release continues even if the future is dropped.
     pub async fn unlock_token(&self, name: impl AsRef<[u8]>, token: impl AsRef<[u8]>) -> Result<(), Error> {
-        let (session, name, token) = (self.session(), name.as_ref(), token.as_ref());
+        let session = self.session();
+        let name = name.as_ref();
+        let token = token.as_ref();
+
         let Some(fake) = &session.fake else {
             return session.call(|| session.handle.start_unlock_token(name, token)).await;
         };
-        session.start(|| session.check_for_fake(name, Some(token), None).and_then(|()| fake.unlock_token(name, token)))
+        session.start(|| {
+            session.check_for_fake(name, Some(token), None)?;
+            fake.unlock_token(name, token)
+        })
     }
 
     /// Frees a stuck lock by its name, and returns how many holders it has removed: 0 if the lock was free.
@@ -125,7 +135,7 @@ impl Client {
     /// more than 256 bytes. [`ErrorKind::Unknown`] if something else remains, which the message names.
     ///
     /// # Cancel safety
-    /// Once the future has been polled, the call goes on without it.
+    /// Once the future has been polled, the call continues even if the future is dropped.
     pub async fn force_unlock(&self, name: impl AsRef<[u8]>) -> Result<usize, Error> {
         let session = self.session();
         let name = name.as_ref();
@@ -142,17 +152,21 @@ impl Client {
     /// Makes a lock last for `ttl` from now, by its owner token. It never shortens the lock.
     ///
     /// # Errors
-    /// Those of [`Client::unlock_token`].
+    /// The same errors as [`Client::unlock_token`].
     ///
     /// # Cancel safety
-    /// Once the future has been polled, the extension goes on without it.
+    /// Once the future has been polled, the extension continues even if the future is dropped.
     pub async fn extend_token(
         &self,
         name: impl AsRef<[u8]>,
         token: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<(), Error> {
-        let (session, name, token, ttl_ms) = (self.session(), name.as_ref(), token.as_ref(), ms(ttl));
+        let session = self.session();
+        let name = name.as_ref();
+        let token = token.as_ref();
+        let ttl_ms = ms(ttl);
+
         let Some(fake) = &session.fake else {
             return session.call(|| session.handle.start_extend_token(name, token, ttl_ms)).await;
         };
@@ -184,7 +198,7 @@ impl Client {
     /// # Errors
     /// [`ErrorKind::Invalid`] if a value is longer than 64 KiB, and [`ErrorKind::Closed`].
     pub fn set_credentials(&self, credentials: &Credentials) -> Result<(), Error> {
-        // In the test mode, the handle stays unconnected only while it has no credentials.
+        // In the test mode, ignore the credentials, because the handle would start connecting once it had them.
         if self.session().fake.is_some() {
             return self.session().check_open();
         }
@@ -211,7 +225,7 @@ impl Client {
     /// [`ErrorKind::Unknown`] if releases are still unconfirmed after the [close timeout](ClientBuilder::close_timeout).
     ///
     /// # Cancel safety
-    /// Once the future has been polled, the client closes without it.
+    /// Once the future has been polled, the client closes even if the future is dropped.
     pub async fn close(&self) -> Result<(), Error> {
         self.session().close().await
     }
@@ -228,7 +242,7 @@ impl Client {
 impl Drop for Clones {
     fn drop(&mut self) {
         if Arc::strong_count(&self.0) == 1 {
-            // It logs its own failure.
+            // The error can be ignored, because `close` has logged it.
             drop(self.0.closer.close());
         }
     }

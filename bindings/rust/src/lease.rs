@@ -196,7 +196,8 @@ impl Held {
     /// Logs the release and notifies the observers, unless a loss was reported.
     pub(crate) fn report_release(&self) {
         if !self.is_reported.swap(true, Ordering::SeqCst) {
-            let (name, held) = (self.lease.resource(), self.since.elapsed());
+            let name = self.lease.resource();
+            let held = self.since.elapsed();
             log!(debug, lock = name, "released the lock {} after {held:?}", Quoted(name));
             self.session.observers.tell(name, |observer, name| observer.released(name, held));
         }

@@ -1,4 +1,5 @@
-//! Aids for the tests of an application: the test mode, whose locks no server knows, and the reset of the locks in memory.
+//! Support for an application's tests: the test mode, which fakes locks without a server, and the reset of `memory://`
+//! locks.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use crate::core::report::{Quoted, Status};
 use crate::engine::{Error, Holder, Inspection, LeaseState, LockRequest};
 
-/// The number of the latest lease of this process. It makes the owner token and the fencing token.
+/// The sequence number of this process's latest fake lease, from which its owner token and fencing token are derived.
 static LATEST: AtomicU64 = AtomicU64::new(0);
 
 /// How a client without servers behaves in the tests of an application: see
@@ -40,12 +41,12 @@ pub fn reset_memory(url: Option<&str>) -> Result<(), crate::Error> {
     crate::engine::reset_memory(url).map_err(crate::Error::of_engine)
 }
 
-/// Stands in for the servers of one client. Its callers have checked the arguments.
+/// Replaces the servers of a client in the test mode. Its callers have checked the arguments.
 #[derive(Debug)]
 pub(crate) struct FakeServer {
     mode: TestMode,
     label: Option<String>,
-    /// The newest one is last.
+    /// The leases that were granted, oldest first.
     leases: Mutex<Vec<Weak<FakeLease>>>,
 }
 
@@ -56,6 +57,7 @@ impl FakeServer {
 
     pub(crate) fn lock(&self, request: &LockRequest) -> Result<Arc<FakeLease>, Error> {
         self.refuse_if_failing(Status::NotAcquired, &request.resource)?;
+
         let number = LATEST.fetch_add(1, Ordering::Relaxed) + 1;
         let label = self.label.as_ref().map(|label| format!("@{label}")).unwrap_or_default();
         let lease = Arc::new(FakeLease {
@@ -64,16 +66,20 @@ impl FakeServer {
             request: request.clone(),
             progress: Mutex::new(Progress { ttl_ms: request.ttl_ms, end: None, is_closed: false, wakers: Vec::new() }),
         });
+
         let mut leases = locked(&self.leases);
         leases.retain(|lease| lease.strong_count() > 0);
         leases.push(Arc::downgrade(&lease));
         Ok(lease)
     }
 
-    /// Accepts every token, because another process may have detached the lock.
+    /// Releases a fake lock by its token. An unknown token is accepted too, because another process may have detached
+    /// the lock.
     pub(crate) fn unlock_token(&self, name: &[u8], token: &[u8]) -> Result<(), Error> {
         self.refuse_if_failing(Status::Lost, name)?;
-        self.holders(name, Some(token)).iter().for_each(|lease| lease.end(LeaseState::Lost, "released by its token"));
+        for lease in &self.holders(name, Some(token)) {
+            lease.end(LeaseState::Lost, "released by its token");
+        }
         Ok(())
     }
 
@@ -87,7 +93,10 @@ impl FakeServer {
 
     pub(crate) fn extend_token(&self, name: &[u8], token: &[u8], ttl_ms: u64) -> Result<(), Error> {
         self.refuse_if_failing(Status::Lost, name)?;
-        self.holders(name, Some(token)).iter().try_for_each(|lease| lease.extend(ttl_ms))
+        for lease in &self.holders(name, Some(token)) {
+            lease.extend(ttl_ms)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn inspect(&self, name: &[u8]) -> Inspection {
@@ -98,6 +107,7 @@ impl FakeServer {
             remaining_ms,
             is_own,
         };
+
         let holders = match self.mode {
             TestMode::Fail => vec![holder(b"another client", None, false)],
             TestMode::Bypass => {
@@ -112,13 +122,17 @@ impl FakeServer {
         if holders.is_empty() {
             return Err(Error::plain(Status::Invalid, format!("this client does not hold the lock {}", Quoted(name))));
         }
-        holders.iter().for_each(|lease| lease.end(LeaseState::Lost, "lose_lock was called"));
+        for lease in &holders {
+            lease.end(LeaseState::Lost, "lose_lock was called");
+        }
         Ok(())
     }
 
-    /// Ends the watches of all leases.
+    /// Marks all leases as closed, which completes the futures that wait for their loss.
     pub(crate) fn close(&self) {
-        self.all().iter().for_each(|lease| lease.change(|progress| progress.is_closed = true));
+        for lease in &self.all() {
+            lease.change(|progress| progress.is_closed = true);
+        }
     }
 
     fn refuse_if_failing(&self, status: Status, name: &[u8]) -> Result<(), Error> {
@@ -140,7 +154,7 @@ impl FakeServer {
     }
 }
 
-/// A lease whose time does not pass.
+/// A lease of the test mode. It never expires, and its remaining time does not decrease.
 #[derive(Debug)]
 pub(crate) struct FakeLease {
     pub(crate) request: LockRequest,
@@ -182,7 +196,9 @@ impl FakeLease {
     }
 
     pub(crate) fn unlock(&self) -> Result<(), Error> {
-        self.check().map(|()| self.end(LeaseState::Released, "already released"))
+        self.check()?;
+        self.end(LeaseState::Released, "already released");
+        Ok(())
     }
 
     fn holds(&self, name: &[u8]) -> bool {
@@ -194,17 +210,19 @@ impl FakeLease {
         self.change(|progress| _ = progress.end.get_or_insert((state, why)));
     }
 
-    /// Wakes the watching tasks after the change, when the mutex is free.
+    /// Applies `change` to the lease's state, releases the mutex, and wakes the tasks that watch the lease.
     fn change(&self, change: impl FnOnce(&mut Progress)) {
         let mut progress = locked(&self.progress);
         change(&mut progress);
         let wakers = std::mem::take(&mut progress.wakers);
         drop(progress);
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
     }
 }
 
-/// Fails when its lease ends or the client is closed.
+/// A future that fails when its fake lease ends or the client is closed.
 #[derive(Debug)]
 pub(crate) struct FakeWatch(pub(crate) Arc<FakeLease>);
 
