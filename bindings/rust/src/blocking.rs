@@ -38,7 +38,7 @@ impl Wake for Unpark {
 
 /// Runs a blocking function in a new thread, and returns a future for its result. The thread keeps running if the
 /// future is dropped.
-pub(crate) fn in_thread<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
+pub(crate) fn spawn_blocking<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
     name: &str,
     work: F,
 ) -> std::io::Result<impl Future<Output = T> + use<T, F>> {

@@ -106,7 +106,7 @@ impl ClientBuilder {
         if self.default_ttl.is_some() {
             variables.ttl = None;
         }
-        let defaults = variables.parse().map_err(Error::of_engine)?;
+        let defaults = variables.parse().map_err(Error::from_engine)?;
         if let Some(warning) = &defaults.warning {
             warn(warning);
         }
@@ -117,7 +117,7 @@ impl ClientBuilder {
 
         let mut options = Options { interruptible: false, ..self.options };
         options.restart_guard =
-            variables.choose_restart_guard(self.restart_guard).map_err(Error::of_engine)?.unwrap_or_default();
+            variables.choose_restart_guard(self.restart_guard).map_err(Error::from_engine)?.unwrap_or_default();
         options.set_node_timeout_ms(options.node_timeout_ms);
         if let Some(stall_timeout) = self.stall_timeout {
             options.stall_timeout_ms = ms(stall_timeout);
@@ -127,15 +127,15 @@ impl ClientBuilder {
         }
 
         let urls: Vec<&str> = self.urls.iter().map(Secret::expose).collect();
-        let handle = Redlock::with_extra(&urls, &options, &extra).map_err(Error::of_engine)?;
+        let handle = Redlock::with_extra(&urls, &options, &extra).map_err(Error::from_engine)?;
         let default_ttl_ms = default_ttl_ms(&handle, self.default_ttl, defaults.ttl_ms)?;
         let close_timeout_ms = wait_ms(self.close_timeout.unwrap_or(DEFAULT_CLOSE_TIMEOUT));
         let session = Session::new(handle, close_timeout_ms, default_ttl_ms, self.observers, None);
 
         if let Some(provider) = self.provider {
-            provider.serve(session.handle.clone(), session.provider_error.clone())?;
+            provider.spawn_thread(session.handle.clone(), session.provider_error.clone())?;
         }
-        Ok(Client::of(session))
+        Ok(Client::from_session(session))
     }
 
     /// Builds a client in the test mode. It uses only the options that affect the validation of requests, the keys and
@@ -147,10 +147,10 @@ impl ClientBuilder {
 
         // The handle waits for credentials that never arrive, which keeps it from connecting.
         let extra = ExtraOptions { provide_credentials: true, ..ExtraOptions::default() };
-        let handle = Redlock::with_extra(&[NOWHERE], &options, &extra).map_err(Error::of_engine)?;
+        let handle = Redlock::with_extra(&[NOWHERE], &options, &extra).map_err(Error::from_engine)?;
 
         let default_ttl_ms = default_ttl_ms(&handle, self.default_ttl, None)?;
-        Ok(Client::of(Session::new(handle, 0, default_ttl_ms, self.observers, Some(fake))))
+        Ok(Client::from_session(Session::new(handle, 0, default_ttl_ms, self.observers, Some(fake))))
     }
 
     /// Turns on the test mode, in which an application's tests need no server. The client ignores servers, logins and
@@ -195,8 +195,8 @@ impl ClientBuilder {
                 self.password_from_env = password.filter(|password| !password.expose().is_empty());
                 return self.servers(urls);
             }
-            Ok((_, None)) => self.refuse(environment::NO_SERVER),
-            Err(error) => self.error = self.error.or(Some(Error::of_engine(error))),
+            Ok((_, None)) => self.record_config_error(environment::NO_SERVER),
+            Err(error) => self.error = self.error.or(Some(Error::from_engine(error))),
         }
         self
     }
@@ -459,7 +459,7 @@ impl ClientBuilder {
     }
 
     /// Makes [`ClientBuilder::build`] fail with a configuration error.
-    pub(crate) fn refuse(&mut self, why: &str) {
+    pub(crate) fn record_config_error(&mut self, why: &str) {
         self.error.get_or_insert_with(|| Error::new(ErrorKind::Config, why));
     }
 }
@@ -474,6 +474,6 @@ fn default_ttl_ms(handle: &Redlock, option: Option<Duration>, variable_ms: Optio
     };
     match handle.check(&LockRequest { resource: source.into(), ttl_ms, ..LockRequest::default() }) {
         Ok(()) => Ok(Some(ttl_ms)),
-        Err(why) => Err(Error::new(kind, &format!("no lock can have {source}: {}", Error::of_engine(why)))),
+        Err(why) => Err(Error::new(kind, &format!("no lock can have {source}: {}", Error::from_engine(why)))),
     }
 }

@@ -48,7 +48,7 @@ impl Client {
         ClientBuilder::default()
     }
 
-    pub(crate) fn of(session: Session) -> Client {
+    pub(crate) fn from_session(session: Session) -> Client {
         Client(Arc::new(Clones(Arc::new(session))))
     }
 
@@ -88,8 +88,8 @@ impl Client {
         let name = name.as_ref();
         let found = match &session.fake {
             None => session.call(|| session.handle.start_inspect(name)).await,
-            Some(fake) => session.start(|| {
-                session.check_for_fake(name, None, None)?;
+            Some(fake) => session.start_call(|| {
+                session.validate_in_test_mode(name, None, None)?;
                 Ok(fake.inspect(name))
             }),
         };
@@ -112,8 +112,8 @@ impl Client {
         let Some(fake) = &session.fake else {
             return session.call(|| session.handle.start_unlock_token(name, token)).await;
         };
-        session.start(|| {
-            session.check_for_fake(name, Some(token), None)?;
+        session.start_call(|| {
+            session.validate_in_test_mode(name, Some(token), None)?;
             fake.unlock_token(name, token)
         })
     }
@@ -143,8 +143,8 @@ impl Client {
             return session.call(|| session.handle.start_force_unlock(name)).await;
         };
 
-        session.start(|| {
-            session.check_for_fake(name, None, None)?;
+        session.start_call(|| {
+            session.validate_in_test_mode(name, None, None)?;
             Ok(fake.force_unlock(name))
         })
     }
@@ -170,8 +170,8 @@ impl Client {
         let Some(fake) = &session.fake else {
             return session.call(|| session.handle.start_extend_token(name, token, ttl_ms)).await;
         };
-        session.start(|| {
-            session.check_for_fake(name, Some(token), Some(ttl_ms))?;
+        session.start_call(|| {
+            session.validate_in_test_mode(name, Some(token), Some(ttl_ms))?;
             fake.extend_token(name, token, ttl_ms)
         })
     }
@@ -183,7 +183,7 @@ impl Client {
     /// [`ErrorKind::Invalid`] if the client is not in the test mode, or does not hold the lock.
     pub fn lose_lock(&self, name: impl AsRef<[u8]>) -> Result<(), Error> {
         match &self.session().fake {
-            Some(fake) => fake.lose(name.as_ref()).map_err(Error::of_engine),
+            Some(fake) => fake.lose(name.as_ref()).map_err(Error::from_engine),
             None => Err(Error::new(
                 ErrorKind::Invalid,
                 "lose_lock needs a client that was built with test_mode; to lose a lock in memory, use reset_memory or \
@@ -202,7 +202,7 @@ impl Client {
         if self.session().fake.is_some() {
             return self.session().check_open();
         }
-        self.session().handle.set_credentials(None, &credentials.0).map_err(Error::of_engine)
+        self.session().handle.set_credentials(None, &credentials.0).map_err(Error::from_engine)
     }
 
     /// Returns the counters, and the health of each node. It contacts no server, but it may block for up to 40 ms while
@@ -212,7 +212,7 @@ impl Client {
     /// [`ErrorKind::Forked`] and [`ErrorKind::Internal`].
     pub fn stats(&self) -> Result<Stats, Error> {
         let session = self.session();
-        Stats::of(&session.handle, self.node_count()).map_err(Error::of_engine)
+        Stats::from_handle(&session.handle, self.node_count()).map_err(Error::from_engine)
     }
 
     /// Closes the client and all its clones. Waiting and later calls fail with [`ErrorKind::Closed`].

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::blocking::in_thread;
+use crate::blocking::spawn_blocking;
 use crate::core::report::Status;
 use crate::engine::{self, Redlock};
 use crate::exit;
@@ -28,7 +28,7 @@ impl Closer {
     }
 
     /// Whether a process that has been exiting for the time `waited` should keep waiting for this client's releases.
-    pub(crate) fn delays_exit(&self, waited: Duration) -> bool {
+    pub(crate) fn should_delay_exit(&self, waited: Duration) -> bool {
         let has_time = u64::try_from(self.timeout_ms).map_or(true, |limit_ms| waited < Duration::from_millis(limit_ms));
         let is_any_left = || self.handle.pursue_releases().is_ok_and(|left| left.unconfirmed > 0 || left.needs_nodes);
         has_time && !self.has_closed.load(Ordering::SeqCst) && is_any_left()
@@ -54,12 +54,12 @@ impl Closer {
     }
 
     /// Starts closing the handle in a new thread. The close continues if the returned future is dropped.
-    pub(crate) fn start(self: &Arc<Closer>) -> impl Future<Output = Result<(), engine::Error>> + use<> {
+    pub(crate) fn close_in_background(self: &Arc<Closer>) -> impl Future<Output = Result<(), engine::Error>> + use<> {
         let closer = Arc::clone(self);
         let closing = if self.has_closed.load(Ordering::SeqCst) {
             None
         } else {
-            match in_thread("redlock-close", move || closer.close()) {
+            match spawn_blocking("redlock-close", move || closer.close()) {
                 Ok(thread) => Some(Ok(thread)),
                 // If no thread can be started, close without waiting, which still writes the releases to the sockets.
                 Err(_) => Some(Err(self.handle.close(true, 0))),

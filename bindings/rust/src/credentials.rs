@@ -48,10 +48,10 @@ pub(crate) struct Provider(pub(crate) Arc<dyn Fn() -> Result<Credentials, Source
 
 impl Provider {
     /// Starts the thread that answers the handle's requests for credentials until the handle is closed.
-    pub(crate) fn serve(self, handle: Redlock, last_error: ProviderError) -> Result<(), Error> {
+    pub(crate) fn spawn_thread(self, handle: Redlock, last_error: ProviderError) -> Result<(), Error> {
         let serve = move || {
             while handle.wait_credentials_wanted(NO_LIMIT, None).is_ok() {
-                let failed = self.answer(&handle).err();
+                let failed = self.fetch_and_set_credentials(&handle).err();
                 last_error.set(failed.clone());
                 if let Some(error) = failed {
                     log!(warn, "the credential provider failed: {error}");
@@ -67,10 +67,10 @@ impl Provider {
         }
     }
 
-    fn answer(&self, handle: &Redlock) -> Result<(), Source> {
+    fn fetch_and_set_credentials(&self, handle: &Redlock) -> Result<(), Source> {
         let panicked = |_| Err(Box::<dyn std::error::Error + Send + Sync>::from("it has panicked").into());
         let credentials = catch_unwind(AssertUnwindSafe(&*self.0)).unwrap_or_else(panicked)?;
-        match handle.set_credentials(None, &credentials.0).map_err(Error::of_engine) {
+        match handle.set_credentials(None, &credentials.0).map_err(Error::from_engine) {
             Err(error) if error.kind() == ErrorKind::Invalid => Err(Arc::new(error)),
             _ => Ok(()),
         }

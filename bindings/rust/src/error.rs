@@ -80,7 +80,7 @@ impl Error {
             ErrorKind::Config => Status::Config,
             _ => Status::Internal,
         };
-        Error::of_engine(engine::Error::plain(status, detail))
+        Error::from_engine(engine::Error::plain(status, detail))
     }
 
     pub(crate) fn closed() -> Error {
@@ -90,7 +90,7 @@ impl Error {
 
     /// Converts an error of the engine. A `From` implementation would make the engine's error type part of the public
     /// API.
-    pub(crate) fn of_engine(mut error: engine::Error) -> Error {
+    pub(crate) fn from_engine(mut error: engine::Error) -> Error {
         let kind = match error.status {
             Status::NotAcquired => ErrorKind::NotAcquired,
             Status::NoQuorum => ErrorKind::NoQuorum,

@@ -20,7 +20,7 @@ static CLIENTS: Mutex<Vec<Weak<Closer>>> = Mutex::new(Vec::new());
 
 /// Makes the process wait for the releases of this client when it exits.
 pub(crate) fn register(closer: &Arc<Closer>) {
-    let Some(mut clients) = clients() else { return };
+    let Some(mut clients) = try_lock_clients() else { return };
     if clients.is_empty() {
         #[allow(unsafe_code, reason = "the standard library has no exit handlers")]
         // SAFETY: the handler does not unwind. If its shared library is unloaded, the C library runs the handler first.
@@ -42,14 +42,14 @@ extern "C" fn await_releases() {
         return;
     }
     let begun = Instant::now();
-    for client in clients().map(|clients| clients.clone()).unwrap_or_default() {
-        while client.upgrade().is_some_and(|closer| closer.delays_exit(begun.elapsed())) {
+    for client in try_lock_clients().map(|clients| clients.clone()).unwrap_or_default() {
+        while client.upgrade().is_some_and(|closer| closer.should_delay_exit(begun.elapsed())) {
             sleep(PERIOD);
         }
     }
 }
 
-fn clients() -> Option<MutexGuard<'static, Vec<Weak<Closer>>>> {
+fn try_lock_clients() -> Option<MutexGuard<'static, Vec<Weak<Closer>>>> {
     for _ in 0..TRIES_MAX {
         match CLIENTS.try_lock() {
             Ok(clients) => return Some(clients),

@@ -23,13 +23,13 @@ pub struct Guard {
     pub(crate) held: Arc<Held>,
     lease: Lease,
     /// Whether the lock was already released or detached, so that dropping the guard sends no release.
-    has_let_go: bool,
+    is_released_or_detached: bool,
 }
 
 impl Guard {
     /// Takes over a lease. If the client was closed in the meantime, the lease is released unused.
     pub(crate) fn new(lease: Grant, session: &Arc<Session>, reserve_ms: u64, waited: Duration) -> Result<Guard, Error> {
-        let counted = match session.count_guard() {
+        let counted = match session.register_guard() {
             Ok(counted) => counted,
             Err(closed) => {
                 if lease.drop_min_hold().is_ok() {
@@ -40,10 +40,10 @@ impl Guard {
         };
 
         let held = Arc::new(Held::new(lease, counted, reserve_ms));
-        let guard = Guard { lease: Lease::new(&held), held, has_let_go: false };
+        let guard = Guard { lease: Lease::new(&held), held, is_released_or_detached: false };
 
         log!(debug, lock = guard.name(), "acquired the lock {} after {waited:?}", Quoted(guard.name()));
-        session.observers.tell(guard.name(), |observer, name| observer.acquired(name, waited));
+        session.observers.notify_each(guard.name(), |observer, name| observer.acquired(name, waited));
         Ok(guard)
     }
 
@@ -100,15 +100,15 @@ impl Guard {
     /// # Cancel safety
     /// The lock is released even if the future is dropped.
     pub async fn unlock(mut self) -> Result<(), Error> {
-        self.held.notice_loss();
-        self.has_let_go = true;
+        self.held.take_new_loss();
+        self.is_released_or_detached = true;
 
         let released = match self.held.lease.start_unlock() {
             Ok(call) => call.await,
             Err(error) => Err(error),
         };
-        released.map_err(|error| match self.held.session.error(error) {
-            error if error.kind() == ErrorKind::Lost => self.held.lose(error),
+        released.map_err(|error| match self.held.session.convert_error(error) {
+            error if error.kind() == ErrorKind::Lost => self.held.record_loss(error),
             error => error,
         })
     }
@@ -133,7 +133,7 @@ impl Guard {
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
         let Held { lease, session, .. } = &*self.held;
         let start = || {
-            session.check_for_fake(self.name(), None, Some(ms(ttl)))?;
+            session.validate_in_test_mode(self.name(), None, Some(ms(ttl)))?;
             lease.start_extend(ms(ttl))
         };
         let extended = session.call(start).await;
@@ -145,8 +145,8 @@ impl Guard {
     /// [`Client::unlock_token`](crate::Client::unlock_token).
     #[must_use = "without the token, the lock stays taken until it expires"]
     pub fn detach(mut self) -> Vec<u8> {
-        self.held.notice_loss();
-        self.has_let_go = true;
+        self.held.take_new_loss();
+        self.is_released_or_detached = true;
         self.held.lease.detach();
         self.token().to_vec()
     }
@@ -162,8 +162,8 @@ impl Deref for Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        if !self.has_let_go {
-            let loss = self.held.notice_loss();
+        if !self.is_released_or_detached {
+            let loss = self.held.take_new_loss();
             drop(self.held.lease.start_unlock());
             if let Some(why) = loss {
                 let topic = "guards of lost locks were dropped";

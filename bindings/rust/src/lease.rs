@@ -49,12 +49,12 @@ impl Lease {
     /// Dropping the future has no effect on the lock.
     pub async fn lost(&self) -> Error {
         loop {
-            let watch = match self.held().and_then(|held| held.watch()) {
+            let watch = match self.upgrade().and_then(|held| held.watch()) {
                 Ok(watch) => watch,
                 Err(why) => return why,
             };
             if let Err(why) = watch.await {
-                return self.check().err().unwrap_or_else(|| Error::of_engine(why));
+                return self.check().err().unwrap_or_else(|| Error::from_engine(why));
             }
         }
     }
@@ -65,7 +65,7 @@ impl Lease {
     /// [`ErrorKind::Lost`] with the reason if the lock is lost or released, or if a leader has to step down.
     /// [`ErrorKind::Closed`] if the client was closed, so that the lock is no longer extended.
     pub fn check(&self) -> Result<(), Error> {
-        self.held()?.check()
+        self.upgrade()?.check()
     }
 
     /// How long the lock is certain to be held, even if it is never extended again. It is zero once the lock is lost.
@@ -87,7 +87,7 @@ impl Lease {
     #[must_use]
     pub fn extension_error(&self) -> Option<Error> {
         let held = self.held.upgrade()?;
-        held.lease.extension_error().map(|error| held.session.error(error))
+        held.lease.extension_error().map(|error| held.session.convert_error(error))
     }
 
     /// Gives up the [minimum hold time](crate::Lock::min_hold), so that the release frees the lock at once. Call it when the
@@ -99,7 +99,7 @@ impl Lease {
         }
     }
 
-    fn held(&self) -> Result<Arc<Held>, Error> {
+    fn upgrade(&self) -> Result<Arc<Held>, Error> {
         self.held.upgrade().ok_or_else(|| Error::new(ErrorKind::Lost, "its guard is gone"))
     }
 }
@@ -142,14 +142,14 @@ impl Held {
         if let Some(why) = self.loss.get() {
             return Err(why.clone());
         }
-        if let Err(why) = self.lease.check().map_err(Error::of_engine) {
-            return Err(if self.lease.state() == LeaseState::Released { why } else { self.lose(why) });
+        if let Err(why) = self.lease.check().map_err(Error::from_engine) {
+            return Err(if self.lease.state() == LeaseState::Released { why } else { self.record_loss(why) });
         }
 
-        if self.reserve_ms > 0 && self.spare_ms() == 0 && self.lease.state() != LeaseState::Released {
+        if self.reserve_ms > 0 && self.ms_until_reserve() == 0 && self.lease.state() != LeaseState::Released {
             let why = self.lease.extension_error().map(|why| format!(": {why}")).unwrap_or_default();
             let detail = format!("{} was not extended in time{why}", Quoted(self.lease.resource()));
-            return Err(self.lose(Error::new(ErrorKind::Lost, &detail)));
+            return Err(self.record_loss(Error::new(ErrorKind::Lost, &detail)));
         }
         Ok(())
     }
@@ -157,19 +157,19 @@ impl Held {
     /// Returns a future that completes when the lease ends, or when a leader's lease is down to its reserve.
     fn watch(&self) -> Result<Started, Error> {
         self.check()?;
-        let wait_ms = if self.reserve_ms > 0 { self.spare_ms().cast_signed() } else { NO_LIMIT };
-        self.session.start(|| self.lease.start_watch(wait_ms, WAIT_TAG))
+        let wait_ms = if self.reserve_ms > 0 { self.ms_until_reserve().cast_signed() } else { NO_LIMIT };
+        self.session.start_call(|| self.lease.start_watch(wait_ms, WAIT_TAG))
     }
 
-    fn spare_ms(&self) -> u64 {
+    fn ms_until_reserve(&self) -> u64 {
         self.lease.left_ms().unwrap_or(0).saturating_sub(self.reserve_ms)
     }
 
     /// Records a loss, and returns the first reason that was recorded.
-    pub(crate) fn lose(&self, why: Error) -> Error {
+    pub(crate) fn record_loss(&self, why: Error) -> Error {
         let why = self.loss.get_or_init(|| why);
         if !self.is_reported.swap(true, Ordering::SeqCst) {
-            self.session.observers.tell(self.lease.resource(), |observer, name| observer.lost(name, why));
+            self.session.observers.notify_each(self.lease.resource(), |observer, name| observer.lost(name, why));
         }
         why.clone()
     }
@@ -177,12 +177,12 @@ impl Held {
     /// Records the loss of a lock that the engine has marked as ended, and returns the reason if the loss is new.
     /// Unlike `check`, this does not end a lease whose deadline has only just passed, because the nodes may still
     /// confirm it.
-    pub(crate) fn notice_loss(&self) -> Option<Error> {
+    pub(crate) fn take_new_loss(&self) -> Option<Error> {
         if self.loss.get().is_some() || self.lease.left_ms().is_some() {
             return None;
         }
         let why = self.lease.check().err()?;
-        Some(self.lose(Error::of_engine(why)))
+        Some(self.record_loss(Error::from_engine(why)))
     }
 
     /// Logs the loss of the lock once, subject to the library's rate limit. `topic` is the text for the summary of
@@ -199,7 +199,7 @@ impl Held {
             let name = self.lease.resource();
             let held = self.since.elapsed();
             log!(debug, lock = name, "released the lock {} after {held:?}", Quoted(name));
-            self.session.observers.tell(name, |observer, name| observer.released(name, held));
+            self.session.observers.notify_each(name, |observer, name| observer.released(name, held));
         }
     }
 }

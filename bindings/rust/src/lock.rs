@@ -184,7 +184,7 @@ impl Lock {
     /// left.
     pub(crate) async fn acquire(&self, reserve_ms: u64) -> Result<Guard, Error> {
         let mut call = LockCall { lock: self, begun: Instant::now(), has_ended: false };
-        let granted = self.grant().await;
+        let granted = self.request_lease().await;
         call.has_ended = true;
         if let Err(why) = &granted {
             call.report_failure(why);
@@ -192,12 +192,12 @@ impl Lock {
         Guard::new(granted?, &self.session, reserve_ms, call.begun.elapsed())
     }
 
-    async fn grant(&self) -> Result<Grant, Error> {
+    async fn request_lease(&self) -> Result<Grant, Error> {
         let Lock { session, request, .. } = self;
         #[cfg(feature = "tracing")]
-        let locking = session.reporter.begin(&session.handle, &request.resource);
+        let locking = session.reporter.track_lock_call(&session.handle, &request.resource);
         if let Some(fake) = &session.fake {
-            let lease = session.start(|| {
+            let lease = session.start_call(|| {
                 session.handle.check(request)?;
                 fake.lock(request)
             })?;
@@ -207,7 +207,7 @@ impl Lock {
         let lease = session.call(|| session.handle.start_lock(request)).await?;
         #[cfg(feature = "tracing")]
         if let Some(locking) = locking {
-            locking.acquired(&session.handle);
+            locking.on_acquired(&session.handle);
         }
         if cfg!(feature = "tracing") && !request.auto_extend {
             // Ask for a warning if the lease expires while its guard exists, because the work is then unprotected. The
@@ -229,9 +229,9 @@ impl LockCall<'_> {
     fn report_failure(&self, why: &Error) {
         let Lock { session, request, .. } = self.lock;
         if !matches!(why.kind(), ErrorKind::Invalid | ErrorKind::Closed) {
-            session
-                .observers
-                .tell(&request.resource, |observer, name| observer.not_acquired(name, self.begun.elapsed(), why));
+            session.observers.notify_each(&request.resource, |observer, name| {
+                observer.not_acquired(name, self.begun.elapsed(), why)
+            });
         }
     }
 }

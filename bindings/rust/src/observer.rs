@@ -41,7 +41,7 @@ impl Observers {
         self.0.push(Arc::new(observer));
     }
 
-    pub(crate) fn tell(&self, name: &[u8], call: impl Fn(&dyn Observer, &str)) {
+    pub(crate) fn notify_each(&self, name: &[u8], call: impl Fn(&dyn Observer, &str)) {
         for observer in &self.0 {
             if catch_unwind(AssertUnwindSafe(|| call(&**observer, &String::from_utf8_lossy(name)))).is_err() {
                 log!(warn, "an observer has panicked");

@@ -27,7 +27,7 @@ impl Reactor {
         }
         let Ok(runtime) = Handle::try_current() else { return };
         if !self.is_attached.swap(true, Ordering::Relaxed) {
-            let task = runtime.spawn(read(handle.clone(), Attached(Some(Arc::clone(&self.is_attached)))));
+            let task = runtime.spawn(read_replies(handle.clone(), Attached(Some(Arc::clone(&self.is_attached)))));
             *self.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task.abort_handle());
         }
     }
@@ -53,7 +53,7 @@ impl Drop for Attached {
     }
 }
 
-async fn read(handle: Redlock, mut attached: Attached) -> Option<()> {
+async fn read_replies(handle: Redlock, mut attached: Attached) -> Option<()> {
     // Disarm the guard during registration. If registering fails, or Tokio panics because I/O is not enabled, the flag
     // then stays set, and no further task is spawned.
     let is_attached = attached.0.take();

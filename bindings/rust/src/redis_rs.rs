@@ -17,14 +17,18 @@ impl ClientBuilder {
     pub fn server_of(mut self, client: &::redis::Client) -> ClientBuilder {
         let info = client.get_connection_info();
         let settings = info.redis_settings();
-        let user = escaped(settings.username().unwrap_or_default(), b"");
-        let password = escaped(settings.password().unwrap_or_default(), b"");
+        let user = percent_encode(settings.username().unwrap_or_default(), b"");
+        let password = percent_encode(settings.password().unwrap_or_default(), b"");
         let db = settings.db();
 
         let tcp = |scheme: &str, host: &str, port: u16, query: &str| {
             let login =
                 if user.is_empty() && password.is_empty() { String::new() } else { format!("{user}:{password}@") };
-            let host = if host.contains(':') { format!("[{}]", escaped(host, b":")) } else { escaped(host, b"") };
+            let host = if host.contains(':') {
+                format!("[{}]", percent_encode(host, b":"))
+            } else {
+                percent_encode(host, b"")
+            };
             format!("{scheme}://{login}{host}:{port}/{db}{query}")
         };
 
@@ -34,11 +38,11 @@ impl ClientBuilder {
                 tcp("rediss", host, *port, if *insecure { "?ssl_cert_reqs=none" } else { "" })
             }
             ConnectionAddr::Unix(path) => {
-                let path = escaped(path.as_os_str().as_encoded_bytes(), b"/");
+                let path = percent_encode(path.as_os_str().as_encoded_bytes(), b"/");
                 format!("unix://{path}?db={db}&user={user}&pass={password}")
             }
             _ => {
-                self.refuse(
+                self.record_config_error(
                     "the redis client has tls_params or an address that cannot be read: pass its URL to server(), and its \
                      certificates to tls_ca_pem(), tls_cert_pem() and tls_key_pem()",
                 );
@@ -50,7 +54,7 @@ impl ClientBuilder {
 }
 
 /// Percent-encodes everything except for the unreserved characters of RFC 3986 and those in `kept`.
-fn escaped(text: impl AsRef<[u8]>, kept: &[u8]) -> String {
+fn percent_encode(text: impl AsRef<[u8]>, kept: &[u8]) -> String {
     let is_kept = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept.contains(&byte);
     let escape = |&byte: &u8| if is_kept(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
     text.as_ref().iter().map(escape).collect()

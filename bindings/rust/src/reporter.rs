@@ -42,7 +42,7 @@ pub(crate) struct Locking<'a> {
 }
 
 impl Reporter {
-    pub(crate) fn begin(&self, handle: &Redlock, name: &[u8]) -> Option<Locking<'_>> {
+    pub(crate) fn track_lock_call(&self, handle: &Redlock, name: &[u8]) -> Option<Locking<'_>> {
         if !tracing::enabled!(target: "libredlock", tracing::Level::WARN) {
             return None;
         }
@@ -51,7 +51,7 @@ impl Reporter {
             let shared = Arc::clone(&self.shared);
             let handle = handle.clone();
             let subscriber = tracing::dispatcher::get_default(Clone::clone);
-            let run = move || tracing::dispatcher::with_default(&subscriber, || shared.report(&handle));
+            let run = move || tracing::dispatcher::with_default(&subscriber, || shared.run_report_loop(&handle));
             let spawned = thread::Builder::new().name("redlock-reports".to_owned()).spawn(run).ok()?;
             Some(spawned.thread().clone())
         });
@@ -62,7 +62,8 @@ impl Reporter {
         }
 
         let current = Span::current();
-        let span = if current.is_none() { None } else { Some(self.shared.spans().insert((name.to_vec(), current))) };
+        let span =
+            if current.is_none() { None } else { Some(self.shared.lock_spans().insert((name.to_vec(), current))) };
         Some(Locking { shared: &self.shared, span })
     }
 }
@@ -79,9 +80,9 @@ impl Drop for Reporter {
 impl Locking<'_> {
     /// Records that the call has acquired its lock. After a client's first lock, pending reports are logged at once.
     /// Otherwise a short process could exit before the reporter thread logs the warning about `memory://` locks.
-    pub(crate) fn acquired(self, handle: &Redlock) {
+    pub(crate) fn on_acquired(self, handle: &Redlock) {
         if !self.shared.has_acquired.swap(true, Ordering::Relaxed) {
-            self.shared.log(handle);
+            self.shared.log_pending_reports(handle);
         }
     }
 }
@@ -91,29 +92,31 @@ impl Drop for Locking<'_> {
         self.shared.calls.fetch_sub(1, Ordering::SeqCst);
         if let Some(key) = self.span {
             // Dropping a span calls the subscriber, so the mutex is released first.
-            let span = self.shared.spans().remove(key);
+            let span = self.shared.lock_spans().remove(key);
             drop(span);
         }
     }
 }
 
 impl Shared {
-    fn report(&self, handle: &Redlock) {
+    fn run_report_loop(&self, handle: &Redlock) {
         while !self.has_ended.load(Ordering::SeqCst) {
             // Use `sleep` instead of `park_timeout`, which every new lock call would interrupt.
             thread::sleep(PERIOD);
-            self.log(handle);
+            self.log_pending_reports(handle);
             if self.calls.load(Ordering::SeqCst) == 0 && !handle.expects_reports() {
                 thread::park();
             }
         }
     }
 
-    fn log(&self, handle: &Redlock) {
-        log_reports(handle, |name| self.spans().values().find(|(own, _)| own == name).map(|(_, span)| span.clone()));
+    fn log_pending_reports(&self, handle: &Redlock) {
+        log_reports(handle, |name| {
+            self.lock_spans().values().find(|(own, _)| own == name).map(|(_, span)| span.clone())
+        });
     }
 
-    fn spans(&self) -> MutexGuard<'_, SlotMap<DefaultKey, (Vec<u8>, Span)>> {
+    fn lock_spans(&self) -> MutexGuard<'_, SlotMap<DefaultKey, (Vec<u8>, Span)>> {
         self.spans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

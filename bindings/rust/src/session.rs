@@ -63,14 +63,14 @@ impl Session {
     }
 
     /// Starts a call, unless the client is closed.
-    pub(crate) fn start<C>(&self, start: impl FnOnce() -> Result<C, engine::Error>) -> Result<C, Error> {
+    pub(crate) fn start_call<C>(&self, start: impl FnOnce() -> Result<C, engine::Error>) -> Result<C, Error> {
         self.check_open()?;
         #[cfg(all(feature = "tokio", target_os = "linux"))]
         if self.fake.is_none() {
             self.reactor.attach(&self.handle);
         }
 
-        let call = start().map_err(|error| self.error(error))?;
+        let call = start().map_err(|error| self.convert_error(error))?;
         // Check again, because a concurrent close may have cancelled the waiting calls just before this one started.
         self.check_open()?;
         Ok(call)
@@ -81,11 +81,11 @@ impl Session {
         &self,
         start: impl FnOnce() -> Result<C, engine::Error>,
     ) -> Result<T, Error> {
-        self.start(start)?.await.map_err(|error| self.error(error))
+        self.start_call(start)?.await.map_err(|error| self.convert_error(error))
     }
 
     /// In the test mode, checks the arguments of a call as the library would if it made that call.
-    pub(crate) fn check_for_fake(
+    pub(crate) fn validate_in_test_mode(
         &self,
         name: &[u8],
         token: Option<&[u8]>,
@@ -102,12 +102,12 @@ impl Session {
 
     /// Converts an error of the engine. If the nodes have failed, the credential provider's last error becomes the
     /// source.
-    pub(crate) fn error(&self, error: engine::Error) -> Error {
+    pub(crate) fn convert_error(&self, error: engine::Error) -> Error {
         let source = match error.status {
             Status::NoQuorum | Status::Config => self.provider_error.get(),
             _ => None,
         };
-        Error::of_engine(error).with_source(source)
+        Error::from_engine(error).with_source(source)
     }
 
     pub(crate) fn check_open(&self) -> Result<(), Error> {
@@ -118,7 +118,7 @@ impl Session {
     }
 
     /// Counts a new guard, unless the client is closed.
-    pub(crate) fn count_guard(self: &Arc<Session>) -> Result<Counted, Error> {
+    pub(crate) fn register_guard(self: &Arc<Session>) -> Result<Counted, Error> {
         let mut guards = self.guards.load(Ordering::SeqCst);
         while guards & CLOSED == 0 {
             match self.guards.compare_exchange(guards, guards + 1, Ordering::SeqCst, Ordering::SeqCst) {
@@ -133,14 +133,14 @@ impl Session {
     /// releases.
     pub(crate) async fn close(&self) -> Result<(), Error> {
         let guards = self.guards.fetch_or(CLOSED, Ordering::SeqCst) & !CLOSED;
-        self.handle.cancel(WAIT_TAG).map_err(Error::of_engine)?;
-        self.handle.stop_extending().map_err(Error::of_engine)?;
+        self.handle.cancel(WAIT_TAG).map_err(Error::from_engine)?;
+        self.handle.stop_extending().map_err(Error::from_engine)?;
         if let Some(fake) = &self.fake {
             fake.close();
         }
 
         match guards {
-            0 => self.closer.start().await.map_err(Error::of_engine),
+            0 => self.closer.close_in_background().await.map_err(Error::from_engine),
             _ => Ok(()),
         }
     }
@@ -148,7 +148,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        drop(self.closer.start());
+        drop(self.closer.close_in_background());
     }
 }
 
@@ -167,7 +167,7 @@ impl Deref for Counted {
 impl Drop for Counted {
     fn drop(&mut self) {
         if self.guards.fetch_sub(1, Ordering::SeqCst) == CLOSED + 1 {
-            drop(self.closer.start());
+            drop(self.closer.close_in_background());
         }
     }
 }

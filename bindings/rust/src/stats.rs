@@ -37,7 +37,7 @@ pub struct NodeStats {
 }
 
 impl Stats {
-    pub(crate) fn of(handle: &Redlock, node_count: usize) -> Result<Stats, engine::Error> {
+    pub(crate) fn from_handle(handle: &Redlock, node_count: usize) -> Result<Stats, engine::Error> {
         let counters = Box::new(handle.stats()?);
         let node = |(at, note)| {
             let url = handle.node_url(at).unwrap_or_default().to_owned();

@@ -38,7 +38,7 @@ pub enum TestMode {
 /// # Errors
 /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the URL is not a `memory://per-process` URL.
 pub fn reset_memory(url: Option<&str>) -> Result<(), crate::Error> {
-    crate::engine::reset_memory(url).map_err(crate::Error::of_engine)
+    crate::engine::reset_memory(url).map_err(crate::Error::from_engine)
 }
 
 /// Replaces the servers of a client in the test mode. Its callers have checked the arguments.
@@ -67,7 +67,7 @@ impl FakeServer {
             progress: Mutex::new(Progress { ttl_ms: request.ttl_ms, end: None, is_closed: false, wakers: Vec::new() }),
         });
 
-        let mut leases = locked(&self.leases);
+        let mut leases = lock_ignoring_poison(&self.leases);
         leases.retain(|lease| lease.strong_count() > 0);
         leases.push(Arc::downgrade(&lease));
         Ok(lease)
@@ -130,8 +130,8 @@ impl FakeServer {
 
     /// Marks all leases as closed, which completes the futures that wait for their loss.
     pub(crate) fn close(&self) {
-        for lease in &self.all() {
-            lease.change(|progress| progress.is_closed = true);
+        for lease in &self.live_leases() {
+            lease.update_and_wake(|progress| progress.is_closed = true);
         }
     }
 
@@ -144,13 +144,13 @@ impl FakeServer {
 
     /// The leases that hold this name, with this token if one is given.
     fn holders(&self, name: &[u8], token: Option<&[u8]>) -> Vec<Arc<FakeLease>> {
-        let mut leases = self.all();
+        let mut leases = self.live_leases();
         leases.retain(|lease| lease.holds(name) && token.is_none_or(|token| token == lease.token));
         leases
     }
 
-    fn all(&self) -> Vec<Arc<FakeLease>> {
-        locked(&self.leases).iter().filter_map(Weak::upgrade).collect()
+    fn live_leases(&self) -> Vec<Arc<FakeLease>> {
+        lock_ignoring_poison(&self.leases).iter().filter_map(Weak::upgrade).collect()
     }
 }
 
@@ -175,21 +175,21 @@ struct Progress {
 
 impl FakeLease {
     pub(crate) fn state(&self) -> LeaseState {
-        locked(&self.progress).end.map_or(LeaseState::Held, |(state, _)| state)
+        lock_ignoring_poison(&self.progress).end.map_or(LeaseState::Held, |(state, _)| state)
     }
 
     pub(crate) fn check(&self) -> Result<(), Error> {
-        let Some((_, why)) = locked(&self.progress).end else { return Ok(()) };
+        let Some((_, why)) = lock_ignoring_poison(&self.progress).end else { return Ok(()) };
         Err(Error::plain(Status::Lost, format!("{}: {why}", Quoted(&self.request.resource))))
     }
 
     pub(crate) fn left_ms(&self) -> Option<u64> {
-        let progress = locked(&self.progress);
+        let progress = lock_ignoring_poison(&self.progress);
         progress.end.is_none().then_some(progress.ttl_ms)
     }
 
     pub(crate) fn extend(&self, ttl_ms: u64) -> Result<(), Error> {
-        let mut progress = locked(&self.progress);
+        let mut progress = lock_ignoring_poison(&self.progress);
         progress.ttl_ms = progress.ttl_ms.max(ttl_ms);
         drop(progress);
         self.check()
@@ -207,12 +207,12 @@ impl FakeLease {
     }
 
     fn end(&self, state: LeaseState, why: &'static str) {
-        self.change(|progress| _ = progress.end.get_or_insert((state, why)));
+        self.update_and_wake(|progress| _ = progress.end.get_or_insert((state, why)));
     }
 
     /// Applies `change` to the lease's state, releases the mutex, and wakes the tasks that watch the lease.
-    fn change(&self, change: impl FnOnce(&mut Progress)) {
-        let mut progress = locked(&self.progress);
+    fn update_and_wake(&self, change: impl FnOnce(&mut Progress)) {
+        let mut progress = lock_ignoring_poison(&self.progress);
         change(&mut progress);
         let wakers = std::mem::take(&mut progress.wakers);
         drop(progress);
@@ -230,7 +230,7 @@ impl Future for FakeWatch {
     type Output = Result<(), Error>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut progress = locked(&self.0.progress);
+        let mut progress = lock_ignoring_poison(&self.0.progress);
         if progress.end.is_some() || progress.is_closed {
             drop(progress);
             return Poll::Ready(self.0.check().and(Err(Error::plain(Status::Closed, "in the test mode"))));
@@ -242,6 +242,6 @@ impl Future for FakeWatch {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
