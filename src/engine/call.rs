@@ -115,7 +115,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_unlock_token(&self, resource: &[u8], token: &[u8]) -> Result<Call<()>, Error> {
-        let key = self.key(resource)?;
+        let key = self.checked_key(resource)?;
         let token = checked_release_token(token)?;
         Call::start(&self.shared, router::Call::UnlockToken { key: key.clone(), token }, 0, Some(key), discard_value)
     }
@@ -126,7 +126,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_extend_token(&self, resource: &[u8], token: &[u8], ttl_ms: u64) -> Result<Call<()>, Error> {
-        let key = self.key(resource)?;
+        let key = self.checked_key(resource)?;
         let token = checked_owner_token(token)?;
         self.shared.check_ttl(ttl_ms)?;
         Call::start(
@@ -144,7 +144,7 @@ impl Redlock {
     /// # Errors
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_inspect(&self, resource: &[u8]) -> Result<Call<Inspection>, Error> {
-        let key = self.key(resource)?;
+        let key = self.checked_key(resource)?;
         Call::start(&self.shared, router::Call::Inspect { key: key.clone() }, 0, Some(key), |success, shared| {
             let Success::Inspected(views) = success else { return None };
             Some(Inspection::new(views, &shared.urls))

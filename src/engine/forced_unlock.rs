@@ -25,7 +25,7 @@ impl Redlock {
     /// holders. Not a stable interface.
     #[doc(hidden)]
     pub fn force_unlock_with_retries(&self, resource: &[u8], retry_ms: u64) -> Result<Vec<Bytes>, Error> {
-        let key = self.key(resource)?;
+        let key = self.checked_key(resource)?;
         self.shared.call_blocking(resource, router::Call::ForceUnlock { key, retry_ms }).map(removed_tokens)
     }
 
@@ -35,7 +35,7 @@ impl Redlock {
     /// # Errors
     /// `Invalid`, `Closed`, `Forked`, `Internal`.
     pub fn start_force_unlock(&self, resource: &[u8]) -> Result<Call<usize>, Error> {
-        let key = self.key(resource)?;
+        let key = self.checked_key(resource)?;
         let call = router::Call::ForceUnlock { key: key.clone(), retry_ms: 0 };
         Call::start(&self.shared, call, 0, Some(key), |success, _| Some(removed_tokens(success).len()))
     }
@@ -44,7 +44,7 @@ impl Redlock {
     /// `holders` are those that were removed. Not a stable interface.
     #[doc(hidden)]
     pub fn submit_force_unlock(&self, resource: &[u8], tag: u64) -> Result<(), Error> {
-        let key = self.key(resource)?;
+        let key = self.checked_key(resource)?;
         let submission = Submission { tag, work: Work::Unlock, key: key.clone() };
         self.shared.submit(router::Call::ForceUnlock { key, retry_ms: 0 }, submission, None)
     }

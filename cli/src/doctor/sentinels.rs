@@ -108,7 +108,7 @@ impl Survey<'_> {
             }
 
             // The next connection goes to the name's next address.
-            contact.endpoint.was_wrong();
+            contact.endpoint.rotate_to_next_address();
             let Ok(view) = self.ask_sentinel(contact) else { continue };
             if views.iter().all(|other| other.id != view.id) {
                 views.push(view);

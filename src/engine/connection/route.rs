@@ -310,7 +310,7 @@ impl Route {
             matches!(fault.kind, FaultKind::Refused | FaultKind::Permanent)
         };
         if has_start_answered {
-            self.path.start.endpoint.was_wrong();
+            self.path.start.endpoint.rotate_to_next_address();
         }
 
         if self.sentinels.is_some() {

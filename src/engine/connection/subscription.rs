@@ -158,7 +158,7 @@ impl Subscription {
         self.next_dial_mono_ns = now.mono_after_ms(self.pause_ms);
 
         let seeds = sentinels.seeds();
-        seeds[self.sentinel].endpoint.was_wrong();
+        seeds[self.sentinel].endpoint.rotate_to_next_address();
         self.sentinel = (self.sentinel + 1) % seeds.len();
         self.abort_for(Stage::Connecting(Stream::dial(&seeds[self.sentinel].endpoint)));
         self.continue_connecting(now, &sentinels.login);
@@ -166,10 +166,10 @@ impl Subscription {
 
     fn continue_connecting(&mut self, now: Now, login: &Login) {
         let Stage::Connecting(stream) = &mut self.stage else { return };
-        let before = (stream.interest(), stream.heard_bytes());
+        let before = (stream.interest(), stream.tls_bytes_received());
         match stream.drive() {
             Err(_) => return self.abort_for(Stage::Resting),
-            Ok(Progress::Pending) if before == (stream.interest(), stream.heard_bytes()) => return,
+            Ok(Progress::Pending) if before == (stream.interest(), stream.tls_bytes_received()) => return,
             Ok(Progress::Pending) => {}
             Ok(Progress::Open) => self.log_in(login),
         }

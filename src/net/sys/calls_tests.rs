@@ -20,7 +20,7 @@ fn a_timer_fires_at_its_moment_at_once_for_the_past_and_never_when_disarmed() {
     let set = Epoll::new().unwrap();
     let arm = |at_ns| {
         set.arm(at_ns);
-        set.settle();
+        set.update_readiness();
     };
 
     let at_ns = boottime_ns() + 30 * MS;
@@ -41,19 +41,19 @@ fn a_set_is_readable_while_a_member_is() {
     let event = EventFd::new().unwrap();
     set.add(event.fd(), Interest::READ).unwrap();
     assert!(set.add(event.fd(), Interest::READ).is_err());
-    set.settle();
+    set.update_readiness();
     assert!(!is_ready(set.fd(), 0));
 
     event.signal();
     assert!(is_ready(set.fd(), LONG_NS) && is_ready(set.fd(), 0));
     for (interest, expected) in [(Interest::default(), false), (Interest::BOTH, true)] {
         set.modify(event.fd(), interest).unwrap();
-        set.settle();
+        set.update_readiness();
         assert_eq!(is_ready(set.fd(), 0), expected);
     }
 
     set.delete(event.fd()).unwrap();
-    set.settle();
+    set.update_readiness();
     assert!(!is_ready(set.fd(), 20 * MS));
     assert!(set.delete(event.fd()).is_err());
 }
@@ -67,7 +67,7 @@ fn who_watches_a_set_for_changes_is_told_of_what_was_ready_before_the_interest_c
     // SAFETY: no pointers, and `watched` is valid and only read.
     let outer = unsafe {
         let outer = Descriptor::new(libc::epoll_create1(libc::EPOLL_CLOEXEC)).unwrap();
-        checked(libc::epoll_ctl(outer.as_raw_fd(), libc::EPOLL_CTL_ADD, set.fd(), &mut watched)).unwrap();
+        check_errno(libc::epoll_ctl(outer.as_raw_fd(), libc::EPOLL_CTL_ADD, set.fd(), &mut watched)).unwrap();
         outer
     };
     let changes = |wait_ms| {
@@ -77,13 +77,13 @@ fn who_watches_a_set_for_changes_is_told_of_what_was_ready_before_the_interest_c
     };
 
     set.add(event.fd(), Interest::WRITE).unwrap();
-    set.settle();
+    set.update_readiness();
     assert_eq!(changes(10_000), 1);
     event.signal();
     assert_eq!(changes(20), 0);
 
     set.modify(event.fd(), Interest::READ).unwrap();
-    set.settle();
+    set.update_readiness();
     assert_eq!(changes(10_000), 1);
 }
 

@@ -5,11 +5,11 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs as _};
 use std::ptr;
 
-use super::os::{EAI_NODATA, is_fragile_child};
+use super::os::{EAI_NODATA, is_forked_child_on_macos};
 
 /// Returns the addresses of a host, with port 0. It blocks for as long as the name service takes.
 pub fn addresses_of(host: &str) -> io::Result<Vec<SocketAddr>> {
-    if is_fragile_child() { resolve_ipv4_then_ipv6(host) } else { Ok((host, 0).to_socket_addrs()?.collect()) }
+    if is_forked_child_on_macos() { resolve_ipv4_then_ipv6(host) } else { Ok((host, 0).to_socket_addrs()?.collect()) }
 }
 
 /// Looks up the host's IPv4 addresses, or its IPv6 addresses if there are none.

@@ -52,7 +52,7 @@ pub(super) fn errno() -> *mut libc::c_int {
 
 /// Always false: on Linux, every call that this library makes works in a forked child.
 #[must_use]
-pub fn is_fragile_child() -> bool {
+pub fn is_forked_child_on_macos() -> bool {
     false
 }
 

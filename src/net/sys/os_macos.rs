@@ -7,7 +7,7 @@ use std::ptr;
 use socket2::SockAddr;
 
 use super::socket::{KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES, USER_TIMEOUT_S};
-use super::{Descriptor, checked, size_of_socklen};
+use super::{Descriptor, check_errno, size_of_socklen};
 
 /// The clock that includes the time during which the machine sleeps: `mach_continuous_time`. `CLOCK_MONOTONIC` includes it too, but
 /// is derived from the wall clock, in microseconds.
@@ -44,10 +44,10 @@ pub(super) fn open_socket(peer: &SockAddr) -> io::Result<Descriptor> {
     let value: *const libc::c_int = &on;
     // SAFETY: the option's value is an int, valid and only read. The other calls have no pointers.
     unsafe {
-        checked(libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC))?;
-        checked(libc::fcntl(fd, libc::F_SETFL, libc::O_NONBLOCK))?;
+        check_errno(libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC))?;
+        check_errno(libc::fcntl(fd, libc::F_SETFL, libc::O_NONBLOCK))?;
         let length = size_of_socklen::<libc::c_int>();
-        checked(libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_NOSIGPIPE, value.cast(), length))?;
+        check_errno(libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_NOSIGPIPE, value.cast(), length))?;
     }
     Ok(socket)
 }
@@ -72,7 +72,7 @@ pub(super) fn errno() -> *mut libc::c_int {
 /// Whether this process was forked and has not called `exec` since. Apple's frameworks crash in such a process. The kernel is
 /// asked, because the fork may have happened before this library was loaded.
 #[must_use]
-pub fn is_fragile_child() -> bool {
+pub fn is_forked_child_on_macos() -> bool {
     /// `sys/proc_info.h`: the process has called `exec`. A child does not inherit this flag.
     const PROC_FLAG_EXEC: u32 = 0x4000;
     const SIZE: libc::c_int = size_of::<libc::proc_bsdinfo>() as libc::c_int;

@@ -21,7 +21,7 @@ pub(super) fn load_roots() -> Result<RootCertStore, String> {
 
     let is_named = named_file.is_some() || env::var_os("SSL_CERT_DIR").is_some_and(|list| !list.is_empty());
     // Reading the keychain calls Security.framework, which crashes in a forked child (<https://github.com/sorah/mairu/issues/14>).
-    let found = if sys::is_fragile_child() && !is_named {
+    let found = if sys::is_forked_child_on_macos() && !is_named {
         rustls_native_certs::load_certs_from_paths(Some(Path::new(MACOS_BUNDLE)), None)
     } else {
         rustls_native_certs::load_native_certs()

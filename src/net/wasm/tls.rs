@@ -89,7 +89,7 @@ impl TlsSession {
     }
 
     /// Returns 1 if the peer has sent any bytes, and otherwise 0. The host does not report their number.
-    pub(super) fn heard_bytes(&self) -> u64 {
+    pub(super) fn tls_bytes_received(&self) -> u64 {
         self.has_heard.into()
     }
 

@@ -94,7 +94,7 @@ impl Epoll {
 
     pub fn arm(&self, _at_ns: Option<u64>) {}
 
-    pub fn settle(&self) {}
+    pub fn update_readiness(&self) {}
 
     pub fn fd(&self) -> Fd {
         NONE

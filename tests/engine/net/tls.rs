@@ -48,7 +48,7 @@ impl TlsSession {
         false
     }
 
-    pub(super) fn heard_bytes(&self) -> u64 {
+    pub(super) fn tls_bytes_received(&self) -> u64 {
         self.is_answered.into()
     }
 

@@ -43,7 +43,7 @@ impl Seed {
 
     /// A server whose certificate may also be for one of these names.
     pub(super) fn known_as(host: &str, port: u16, tls: Option<Arc<TlsContext>>, names: &Arc<[String]>) -> Seed {
-        let endpoint = Arc::new(Endpoint::known_as(host, port, tls, names));
+        let endpoint = Arc::new(Endpoint::with_certificate_names(host, port, tls, names));
         Seed { host: host.to_owned(), port, endpoint, fallback: None }
     }
 

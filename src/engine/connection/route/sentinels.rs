@@ -135,7 +135,7 @@ impl SentinelDiscovery {
     fn end_turn(&mut self) {
         if !self.has_several_hosts() {
             // The addresses of a single name take turns like the hosts of a list.
-            self.seeds[0].endpoint.was_wrong();
+            self.seeds[0].endpoint.rotate_to_next_address();
         }
         self.current = (self.current + 1) % self.seeds.len();
         self.pass.asked += 1;

@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::ptr;
 
-use super::super::{Descriptor, Interest, checked, timespec};
+use super::super::{Descriptor, Interest, check_errno, timespec};
 
 /// An epoll set with a timer. The set's descriptor is readable (level-triggered) while a member is ready or the timer
 /// has expired.
@@ -66,7 +66,7 @@ impl Epoll {
 
     /// Does nothing, because the kernel keeps the readiness of an epoll set up to date. Only the POSIX emulation needs
     /// this call.
-    pub fn settle(&self) {}
+    pub fn update_readiness(&self) {}
 
     /// The descriptor of the epoll set.
     #[must_use]
@@ -85,7 +85,7 @@ impl Epoll {
 
         let mut event = libc::epoll_event { events: events as u32, u64: 0 };
         // SAFETY: `event` is valid and only read; an invalid descriptor returns an error.
-        checked(unsafe { libc::epoll_ctl(self.fd(), operation, fd, &mut event) })?;
+        check_errno(unsafe { libc::epoll_ctl(self.fd(), operation, fd, &mut event) })?;
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use std::{io, mem, ptr};
 
 use once_cell::sync::OnceCell;
 
-use super::super::{EventFd, checked};
+use super::super::{EventFd, check_errno};
 
 /// The pending signals as a bit mask: bit n is set if signal n has arrived and has not been taken yet.
 static ARRIVED: AtomicU32 = AtomicU32::new(0);
@@ -56,6 +56,6 @@ fn set_action(signal: libc::c_int, handler: libc::sighandler_t) -> io::Result<()
     unsafe {
         let mut action: libc::sigaction = mem::zeroed();
         action.sa_sigaction = handler;
-        checked(libc::sigaction(signal, &action, ptr::null_mut())).map(drop)
+        check_errno(libc::sigaction(signal, &action, ptr::null_mut())).map(drop)
     }
 }

@@ -118,6 +118,6 @@ pub fn fork_generation() -> u32 {
 
 /// Always false, because Windows has no `fork`.
 #[must_use]
-pub fn is_fragile_child() -> bool {
+pub fn is_forked_child_on_macos() -> bool {
     false
 }

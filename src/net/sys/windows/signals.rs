@@ -19,6 +19,6 @@ pub(super) fn sleeping_mask() -> Option<Infallible> {
     None
 }
 
-pub(super) fn let_in(mask: &Infallible) -> bool {
+pub(super) fn handle_pending_signals(mask: &Infallible) -> bool {
     match *mask {}
 }

@@ -96,7 +96,7 @@ impl Epoll {
         }
     }
 
-    pub fn settle(&self) {}
+    pub fn update_readiness(&self) {}
 
     pub fn add(&self, fd: RawFd, interest: Interest) -> io::Result<()> {
         self.delete(fd).expect_err("a descriptor is added once");

@@ -87,6 +87,6 @@ pub(super) fn sleeping_mask() -> Option<Mask> {
     SIGNALS.with_borrow(|signals| signals.masked.contains(&me()).then_some(Mask))
 }
 
-pub(super) fn let_in(_mask: &Mask) -> bool {
+pub(super) fn handle_pending_signals(_mask: &Mask) -> bool {
     take()
 }
