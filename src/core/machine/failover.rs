@@ -43,7 +43,9 @@ impl Machine {
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
         let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
-        let (reply_ns, connect_timeout_ns) = (self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+
+        let reply_ns = self.timeouts.needed_reply_ns();
+        let connect_timeout_ns = self.timeouts.connection_ns();
         let node = &mut self.nodes[from];
         // Reconnections in search of the master are rate-limited unless they are urgent. A READONLY error is urgent if
         // a call waits for the request, or if the request sets or extends a key. A background release is not urgent,
@@ -52,6 +54,7 @@ impl Machine {
         if node.link() == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
             node.leave(cx.now, reply_ns);
         }
+
         if !is_replica || node.link() != LinkState::Leaving {
             return false;
         }
@@ -62,6 +65,7 @@ impl Machine {
         if !is_awaited && !matches!(pending.reply_to, ReplyTo::Release { op: None, .. }) {
             return false;
         }
+
         node.counters.errors += 1;
         if let (Reply::Unclear(_), ReplyTo::Extension { lease, .. }) = (reply, &pending.reply_to)
             && let Some(lease) = self.leases.get_mut(*lease).filter(|lease| lease.may_hold().contains(from))

@@ -1,11 +1,12 @@
-//! Replaces a connection that the network may have forgotten.
+//! Replaces an idle connection that a NAT gateway or firewall may have dropped.
 //!
 //! Gateways drop connections without traffic, often silently, and a frozen or sleeping machine sends no keep-alive
-//! probes. So if the first request after a long time gets no answer, a new connection is more promising than an error.
-//! This prolongs the call, so it is done only in place of a patient timeout (`patience.rs`), never of an exact one.
+//! probes. So if the first request after a long time gets no answer, the client reconnects instead of failing the call.
+//! That takes time, so it is done only with the default node timeout, and only if a quorum depends on the node
+//! (`patience.rs`).
 //!
-//! The server may also just have stalled, and then executes the old connection's requests when it goes on. So the last
-//! requests on that connection release the keys of the attempts in it.
+//! The server may also just have stalled, and then executes the old connection's requests when it resumes. So before
+//! the connection is dropped, a release is sent on it for each unanswered lock attempt.
 
 use std::sync::Arc;
 
@@ -19,24 +20,23 @@ use crate::core::state::pending::ReplyTo;
 use crate::core::state::releases::PendingRelease;
 use crate::core::time::{NS_PER_MS, Now};
 
-/// After this time without traffic, a gateway may have forgotten a connection.
+/// After this time without traffic, a NAT gateway or firewall may have silently dropped a connection.
 const IDLE_NS: u64 = 60_000 * NS_PER_MS;
 
 impl Machine {
     /// Whether the node's oldest unanswered request was the first after a long time without traffic, and the connection
-    /// can be dropped without leaving a key. It cannot if it carries an attempt with a token that the caller chose,
-    /// because only the answer shows whether a key with that token may be deleted (`reused_tokens.rs`).
+    /// can be dropped without leaving a key. Dropping is unsafe if the connection carries an attempt with a token that
+    /// the caller chose, because only the answer shows whether a key with that token may be deleted
+    /// (`reused_tokens.rs`).
     pub(super) fn is_worth_replacing(&self, at: NodeId) -> bool {
         let node = &self.nodes[at];
         let needs_answer = |to: &ReplyTo| match to {
             ReplyTo::Vote { .. } => self.takes_turns(to),
             _ => matches!(to, ReplyTo::Abandoned(_)),
         };
-        node.connection
-            .in_flight
-            .front()
-            .is_some_and(|first| first.queued.mono_ns.saturating_sub(node.alive_mono_ns) >= IDLE_NS)
-            && !node.connection.in_flight.iter().any(|sent| needs_answer(&sent.reply_to))
+        let oldest = node.connection.in_flight.front();
+        let was_idle = oldest.is_some_and(|first| first.queued.mono_ns.saturating_sub(node.alive_mono_ns) >= IDLE_NS);
+        was_idle && !node.connection.in_flight.iter().any(|sent| needs_answer(&sent.reply_to))
     }
 
     /// Drops the node's connection. A lock call makes another attempt, as after any lost connection. Extensions and
@@ -45,7 +45,9 @@ impl Machine {
     #[cold]
     pub(super) fn replace_idle_connection(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let withdrawn = self.withdraw_attempts(cx.now, at);
-        let (node, mut repeated) = (&mut self.nodes[at], Vec::new());
+
+        let node = &mut self.nodes[at];
+        let mut repeated = Vec::new();
         for pending in node.connection.in_flight.range_mut(node.connection.judged..) {
             let original = pending.clone();
             if let ReplyTo::Extension { op, .. }
@@ -58,22 +60,28 @@ impl Machine {
                 )
                 && pending.kind != RequestKind::Release
             {
-                // The lease still learns that an answer was lost, but the operation waits for the repetition.
+                // Detach the operation, so that it waits for the repeated request instead of failing with the
+                // connection. The lease still records that a reply was lost.
                 *op = OpId::default();
                 repeated.push(original);
             }
         }
+
         let fault = Fault::new(FaultKind::Unreachable, "no answer on a connection that had been idle");
         self.drop_connection(cx, at, fault.clone());
-        repeated.into_iter().for_each(|pending| self.repeat(cx, at, pending, fault.clone()));
-        // An attempt may still win on the other nodes. It must not restore its key here while that release may follow.
+        for pending in repeated {
+            self.repeat(cx, at, pending, fault.clone());
+        }
+
+        // An attempt may still reach its quorum on the other nodes. Its key must not be restored on this node while the
+        // server may still execute the release from the old connection.
         let node = &mut self.nodes[at];
         for (_, release) in withdrawn.into_iter().filter(|(attempt, _)| self.leases.contains_key(*attempt)) {
             node.releases.lose_sight(cx.now, node.connections, release);
         }
     }
 
-    /// Sends a release behind each attempt that the node has not answered. Returns the attempts and their releases.
+    /// Sends a release after each lock attempt that the node has not answered. Returns the attempts and their releases.
     fn withdraw_attempts(&mut self, now: Now, at: NodeId) -> Vec<(LeaseId, Arc<PendingRelease>)> {
         let release_of = |reply_to: &ReplyTo| {
             let ReplyTo::Vote { lease: id, .. } = *reply_to else { return None };
@@ -81,6 +89,7 @@ impl Machine {
             let is_open = matches!(lease.stage, Stage::Attempt(_)) && !lease.granted.contains(at);
             is_open.then(|| (id, lease.release(now, &self.config, false)))
         };
+
         let withdrawn: Vec<_> =
             self.nodes[at].connection.in_flight.iter().filter_map(|sent| release_of(&sent.reply_to)).collect();
         for (_, release) in &withdrawn {

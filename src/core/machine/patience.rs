@@ -1,11 +1,11 @@
 //! With the default timeouts, calls wait longer for a slow node if there is no quorum without it.
 //!
-//! A timeout serves two purposes: to go on without a node, and to give up. The first should happen soon, because other
-//! clients may wait for the keys of an undecided attempt. The second should not happen because of a lost packet. So a
-//! node that misses the node timeout is first only marked as *slow*. Its requests time out as soon as they are not
+//! A timeout serves two purposes: to go on without a node, and to give up. Going on should happen soon, because other
+//! clients may wait for the keys of an undecided attempt. Giving up should not happen just because of a lost packet. So
+//! a node that misses the node timeout is first only marked as *slow*. Its requests time out as soon as they are not
 //! needed, and otherwise when the longer, *patient* timeout has passed. Validity is always counted from the request, so
-//! waiting longer never makes a lease longer. `timeouts.rs` has the values, and `cutoff.rs` keeps a lock call within its
-//! caller's own limit.
+//! waiting longer never makes a lease longer. `timeouts.rs` has the values, and `cutoff.rs` keeps a lock call within
+//! its caller's own limit.
 
 use super::Machine;
 use super::repeat::call_of;
@@ -21,12 +21,13 @@ use crate::core::time::Now;
 use crate::core::timeouts::Timeouts;
 
 impl Machine {
-    /// Sets which timeouts may be exceeded when a quorum depends on it. In a new machine, all are exact.
+    /// Sets which timeouts are prolonged for a node that is needed for a quorum. A new machine prolongs none.
     pub fn set_patience(&mut self, patience: Patience) {
         self.timeouts = Timeouts::new(&self.config, patience);
     }
 
-    /// How long a request could take now without the patient timeouts. `None` if the timeouts are exact anyway.
+    /// How long a request could take now if no timeout were prolonged for the sake of a quorum. `None` if the program
+    /// has set the node timeout, which is never prolonged.
     pub(crate) fn impatient_wait_ns(&self) -> Option<u64> {
         let has_quorum = self.all_nodes().filter(|node| self.is_connected(node)).len() >= self.quorum;
         let connect_ns = if has_quorum { 0 } else { self.timeouts.connection_ns() };
@@ -51,6 +52,7 @@ impl Machine {
             let attempt = self.leases.get(lease).filter(|lease| matches!(lease.stage, Stage::Attempt(_)));
             return attempt.is_some_and(|attempt| attempt.votes.done.len() + attempt.votes.not.len() < self.quorum);
         }
+
         let round = match call_of(reply_to).and_then(|op| self.ops.get(op)) {
             Some(Op::Unlock(unlock)) => &unlock.round,
             Some(Op::Extend(extend)) => &extend.round,
@@ -62,12 +64,14 @@ impl Machine {
         round.is_open(self.quorum)
     }
 
-    /// Returns the suspects among `nodes` that were given up as a minority, and whose patient timeout is not over. An
-    /// extension or release still counts on them, because too few of the other nodes may have the key.
+    /// Returns those of `nodes` on which a request has missed the normal node timeout, but not yet the longer timeout
+    /// for nodes that a quorum needs. An extension or release still waits for these nodes, because too few others may
+    /// have the key.
     pub(super) fn recent_suspects(&self, now: Now, nodes: NodeSet) -> NodeSet {
         if self.timeouts.is_exact() {
             return NodeSet::EMPTY;
         }
+
         let is_recent = |since: u64| now.mono_ns < since.saturating_add(self.timeouts.needed_reply_ns());
         nodes.filter(|at| {
             let node = &self.nodes[at];
@@ -76,15 +80,17 @@ impl Machine {
         })
     }
 
-    /// Marks the nodes that have missed the node timeout. This precedes all timeouts of a tick, so that no node is
-    /// given up in favour of one that is just as late.
+    /// Marks the nodes that have missed the node timeout as slow. A tick does this before it fails any request, so that
+    /// it does not give up on one node while relying on another that is just as late.
     pub(super) fn mark_slow_nodes(&mut self, now: Now) {
         let is_overdue = |since: u64| now.mono_ns >= since.saturating_add(self.timeouts.reply_ns());
         let is_newly_slow =
             |at: NodeId| !self.nodes[at].is_slow() && self.nodes[at].silent_since().is_some_and(is_overdue);
         let slow = self.all_nodes().filter(is_newly_slow);
         if !self.timeouts.is_exact() && !slow.is_empty() {
-            slow.iter().for_each(|at| self.nodes[at].became_slow());
+            for at in slow.iter() {
+                self.nodes[at].became_slow();
+            }
             self.plan_cutoffs();
         }
     }
@@ -95,7 +101,8 @@ impl Machine {
         !self.timeouts.is_exact() && !node.connection.in_flight.is_empty() && !node.is_suspect() && self.depends_on(at)
     }
 
-    /// The timeout, as things stand, of the node's oldest request that has not timed out yet.
+    /// The timeout of the node's oldest request that has not timed out yet. It is longer while a quorum depends on the
+    /// reply.
     pub(super) fn reply_timeout_ns(&self, at: NodeId) -> u64 {
         if self.nodes[at].is_slow() && self.needs_reply(at) {
             self.timeouts.needed_reply_ns()
@@ -128,7 +135,7 @@ impl Machine {
         if is_patient { self.timeouts.replicas_ms } else { self.timeouts.brief_replicas_ms }
     }
 
-    /// If a quorum has granted an attempt, but only after the default node timeout: how long that took.
+    /// How long it took a quorum to grant an attempt, if that exceeded the default node timeout. Otherwise `None`.
     pub(super) fn late_grant_ms(&self, votes: &Round) -> Option<u64> {
         let took_ms = votes.done_after_ms(self.quorum)?;
         (!self.timeouts.is_exact() && took_ms >= self.timeouts.reply_ms).then_some(took_ms)

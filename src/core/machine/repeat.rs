@@ -18,8 +18,9 @@ impl Machine {
     /// that an attempt with a fencing token sends several commands, and the first may have been executed.
     #[cold]
     pub(super) fn take_redirected(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
-        let (judged, answered) =
-            (self.nodes[node].connection.judged, self.nodes[node].connection.confirmations.answers());
+        let judged = self.nodes[node].connection.judged;
+        let answered = self.nodes[node].connection.confirmations.answers();
+
         let mut redirected = Vec::new();
         for (at, pending) in (judged..).zip(self.nodes[node].connection.in_flight.split_off(judged)) {
             let is_awaited = self.is_awaited(now, &pending.reply_to);
@@ -64,8 +65,10 @@ impl Machine {
             ReplyTo::LeftPlace(id) => self.waiting(cx).leave_again(|place| place.id == id),
             ReplyTo::Abandoned(release) => self.resume_turns(cx, to, &release.token),
             ref reply_to => {
-                let request = self.request_of(cx.now, &pending).filter(|_| self.is_still_wanted(reply_to));
-                let refusal = request.map_or(Some(fault), |request| self.ask(cx.now, to, request, reply_to.clone()));
+                let refusal = match self.request_of(cx.now, &pending) {
+                    Some(request) if self.is_still_wanted(reply_to) => self.ask(cx.now, to, request, reply_to.clone()),
+                    _ => Some(fault),
+                };
                 if let Some(fault) = refusal {
                     self.deliver(cx, to, reply_to, pending.queued, &Reply::Refused(fault));
                 }
@@ -86,7 +89,10 @@ impl Machine {
                 Some(lease.extend_request(ttl_ms, limit, None))
             }
             (&ReplyTo::TokenExtension { is_plain, .. }, Some(Op::ByToken(call)), _) => {
-                let ttl_ms = call.ttl_ms.filter(|_| call.claim.plain().is_some() == is_plain)?;
+                if call.claim.plain().is_some() != is_plain {
+                    return None;
+                }
+                let ttl_ms = call.ttl_ms?;
                 Some(Request::grant(How::Extend, call.claim.clone(), call.token.clone(), ttl_ms))
             }
             (_, Some(Op::ByToken(call)), RequestKind::Names) => {

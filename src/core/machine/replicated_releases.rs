@@ -36,13 +36,16 @@ impl Machine {
     /// confirms the releases in the record.
     pub(super) fn track_releases(&mut self, now: Now, from: NodeId, reply: &Reply) {
         let Node { connection, answered_releases: answered, limits, timers, .. } = &mut self.nodes[from];
-        let (Connection { in_flight, confirmations, .. }, wait) = (connection, &mut timers[NodeTimer::ReleaseWait]);
+        let Connection { in_flight, confirmations, .. } = connection;
+        let wait = &mut timers[NodeTimer::ReleaseWait];
         let Some(Pending { reply_to, kind, queued, .. }) = in_flight.front() else { return };
+
         if let (ReplyTo::Release { release, .. }, Reply::Done | Reply::Not) = (reply_to, reply)
             && !release.is_callers_token
         {
             answered.add(now, release, *queued, limits.releases, wait);
         }
+
         match reply {
             Reply::Done if *kind == RequestKind::Confirm => answered.confirmed(wait),
             Reply::Done | Reply::Fenced { .. } if !kind.is_harmless() => {
@@ -73,19 +76,21 @@ impl Machine {
         if node.answered_releases.unfinished() > 0 {
             node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
         }
+
         if !node.answered_releases.has_uncovered() || !node.is_up() || node.is_full() {
             return;
         }
         match node.answered_releases.needs_write() {
             Some(release) => {
-                let (key, token) = (release.claim.key().clone(), release.token.clone());
+                let key = release.claim.key().clone();
+                let token = release.token.clone();
                 self.probe_replicas(now, at, &key, token);
             }
             None => self.ask_replicas(now, NodeSet::of(at)),
         }
     }
 
-    /// Sets a dummy key beside the lock `key`. A `WAIT` follows, as after any lock request.
+    /// Tests replication by setting a dummy key beside the lock `key`. A `WAIT` follows, as after any lock request.
     pub(super) fn probe_replicas(&mut self, now: Now, at: NodeId, key: &[u8], token: Bytes) {
         self.send(now, NodeSet::of(at), dummy_write(&self.nodes[at], key, token), ReplyTo::Nobody);
     }
@@ -95,7 +100,9 @@ impl Machine {
     /// a replaced master that has not noticed yet that its replicas are gone.
     pub(super) fn write_once(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
-            if !std::mem::replace(&mut self.nodes[node].connection.confirmations.has_written, true) {
+            let confirmations = &mut self.nodes[node].connection.confirmations;
+            if !confirmations.has_written {
+                confirmations.has_written = true;
                 let write = dummy_write(&self.nodes[node], key, token.clone());
                 sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), write, ReplyTo::Nobody);
             }
@@ -142,7 +149,8 @@ impl Machine {
     }
 }
 
-/// With several masters, the dummy key must be in the lock's slot, or another master would have to write it.
+/// Builds a SET of a dummy key with a TTL of 1 ms, which gives `WAIT` a write to confirm. In a cluster of several
+/// masters, the key must be in the lock's hash slot, so that the same master writes it.
 fn dummy_write(node: &Node, lock_key: &[u8], token: Bytes) -> Request {
     let key =
         if node.is_shard { slot::same_slot_key(lock_key, PROBE_SUFFIX) } else { [lock_key, PROBE_SUFFIX].concat() };

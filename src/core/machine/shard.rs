@@ -14,15 +14,14 @@ use crate::core::state::pending::{Parked, Pending, ReplyTo};
 use crate::core::time::Now;
 use crate::core::timeouts::Timeouts;
 
-/// The TTLs from which the restart guard takes its length. They are those of the whole handle, on whichever master it has
-/// used them.
+/// The longest TTLs that the handle has used on any cluster master. They determine how long the restart guard lasts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LongestTtls {
     ordinary_ms: u64,
     any_ms: u64,
 }
 
-/// The health of a master, from best to worst. The handle's notes describe the least healthy master.
+/// The health of a master, from best to worst. The handle's diagnostics describe the least healthy master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum MasterHealth {
     Unused,
@@ -33,20 +32,26 @@ pub(crate) enum MasterHealth {
 }
 
 impl Machine {
-    /// Marks this machine as that of one of several masters. Returns a new one, which connects when it is first used.
+    /// Creates the machine for another cluster master, with the same settings, and marks both machines as serving only
+    /// some hash slots. The new machine connects when it is first used.
     pub(crate) fn add_sibling(&mut self) -> Machine {
         let mut sibling = Machine::with_timeouts(self.config.clone(), self.timeouts);
-        (self.nodes[0].is_shard, sibling.nodes[0].is_shard) = (true, true);
+        self.nodes[0].is_shard = true;
+        sibling.nodes[0].is_shard = true;
         sibling.program_loop = self.program_loop.without_work();
-        (sibling.ttls, sibling.largest_ttl_ms) = (self.ttls.clone(), self.largest_ttl_ms);
+        sibling.ttls = self.ttls.clone();
+        sibling.largest_ttl_ms = self.largest_ttl_ms;
         sibling
     }
 
-    /// Forgets the server, which has neither slots nor a connection any more.
+    /// Resets the node's state, except for its statistics. Called when its master has neither hash slots nor a
+    /// connection any more.
     pub(crate) fn forget_server(&mut self) {
         let counters = self.nodes[0].counters;
-        (self.nodes[0], self.cleared) = (Node::new(self.config.limits), NodeSet::EMPTY);
-        (self.nodes[0].counters, self.nodes[0].is_shard) = (counters, true);
+        self.nodes[0] = Node::new(self.config.limits);
+        self.nodes[0].counters = counters;
+        self.nodes[0].is_shard = true;
+        self.cleared = NodeSet::EMPTY;
     }
 
     pub(crate) fn timeouts(&self) -> &Timeouts {
@@ -62,12 +67,12 @@ impl Machine {
         self.largest_ttl_ms = self.largest_ttl_ms.max(ttls.any_ms);
     }
 
-    /// No operation or lease of this machine has ever had a larger index.
+    /// An upper bound on the slotmap index of every operation id and lease id that this machine has ever used.
     pub(crate) fn largest_index(&self) -> usize {
         self.ops.capacity().max(self.leases.capacity())
     }
 
-    /// The operations that a caller has begun.
+    /// The operations in progress that callers have started, which excludes automatic extensions.
     pub(crate) fn callers_operations(&self) -> impl Iterator<Item = OpId> {
         self.ops_that(|op| !matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))).into_iter()
     }
@@ -78,7 +83,8 @@ impl Machine {
         self.leases.iter().filter(is_acquired).map(|(id, lease)| (id, lease.claim.key()))
     }
 
-    /// The key of the lock that an operation is about. `None` for the release of a lease, which no longer knows it.
+    /// The key of the lock that an operation is about. `None` for an unlock, which does not store its key, and for a
+    /// wait for connections.
     pub(crate) fn key_of(&self, op: OpId) -> Option<&Bytes> {
         match self.ops.get(op)? {
             Op::Lock(lock) => Some(lock.params.claim.key()),
@@ -100,14 +106,14 @@ impl Machine {
         Some((&lock.params.claim, lock.params.fence))
     }
 
-    /// Who gets the master's next reply.
+    /// The operation or lease that will receive the master's next reply.
     pub(super) fn next_recipient(&self) -> Option<&ReplyTo> {
         let connection = &self.nodes[0].connection;
         Some(&connection.in_flight.get(connection.confirmations.answers())?.reply_to)
     }
 
-    /// The slot that the master's next reply is about. `None` if nothing depends on that reply. That is so for every
-    /// request that was in flight when its slot was taken away.
+    /// The hash slot of the request that the master's next reply answers. `None` if nothing waits for that reply, as
+    /// for every request that was in flight when its slot moved away.
     pub(crate) fn awaited_slot(&self) -> Option<slot::HashSlot> {
         let key = match *self.next_recipient()? {
             ReplyTo::Vote { lease, .. }
@@ -131,13 +137,14 @@ impl Machine {
         key.map(|key| slot::of(key))
     }
 
-    /// The attempt whose vote is the master's next reply. It may have ended.
+    /// The lock attempt that the master's next reply answers, if any. The attempt may already have ended.
     pub(crate) fn awaited_attempt(&self) -> Option<LeaseId> {
         let ReplyTo::Vote { lease, .. } = *self.next_recipient()? else { return None };
         Some(lease)
     }
 
-    /// The attempts in `slot` that have a request in flight, no grant yet, and a generated token, each with that token.
+    /// The id and token of each lock attempt in `slot` that is in flight and has not been granted. Attempts with
+    /// caller-chosen tokens are left out.
     pub(crate) fn attempts_in_flight(&self, slot: slot::HashSlot) -> Vec<(LeaseId, Bytes)> {
         let attempt = |sent: &Pending| {
             let ReplyTo::Vote { lease: id, .. } = sent.reply_to else { return None };
@@ -148,7 +155,7 @@ impl Machine {
         self.nodes[0].connection.in_flight.iter().filter_map(attempt).collect()
     }
 
-    /// Drops the unsent releases with this token, because it has no key.
+    /// Drops the unsent releases with this token. Called when it is certain that no key was set with the token.
     pub(crate) fn forget_release(&mut self, token: &Bytes) {
         self.nodes[0].releases.take_those(|release| release.token == *token);
         self.nodes[0].parked.retain(|parked| parked.reply_to.release().is_none_or(|release| release.token != *token));
@@ -159,12 +166,14 @@ impl Machine {
         self.nodes[0].connection.ask_mono_ns = Some(now.mono_ns);
     }
 
-    /// Records that the master's next reply is MOVED. If it answers the write that precedes `WAIT`, that write has not happened.
+    /// Records that the master's next reply is MOVED. The refused request may be the dummy write that `WAIT` relies on,
+    /// so the connection no longer counts as having written.
     pub(crate) fn note_moved(&mut self) {
         self.nodes[0].connection.confirmations.has_written = false;
     }
 
-    /// Looks for the master again once the requests in flight are answered, because it has named an unknown server.
+    /// Reconnects once the requests in flight are answered, in order to learn the new topology. Called when the master
+    /// has redirected the client to an unknown server.
     pub(crate) fn seek_master(&mut self, cx: &mut Context<'_>, why: Fault) {
         let node = &mut self.nodes[0];
         node.leave_for_unknown_server(cx.now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
@@ -173,18 +182,19 @@ impl Machine {
         }
     }
 
-    /// Connects to the master, unless that has been done or has just failed.
+    /// Connects to the master, unless it is already connected or connecting, or a connection attempt has just failed.
     pub(crate) fn connect(&mut self, now: Now) {
         self.reach_for_quorum(now);
     }
 
-    /// Lets requests wait in a machine that has no master. If they time out, they fail with `why`.
+    /// Makes new requests wait instead of failing at once, in the machine for paused slots, which has no server. If
+    /// they time out, they fail with `why`.
     pub(crate) fn hold_requests(&mut self, why: Fault) {
         self.nodes[0].hold_requests(why);
     }
 
-    /// Fails the requests for `slot` that are waiting here. With `only_late`, these are only the attempts whose caller's
-    /// time limit has passed.
+    /// Fails the unsent requests for `slot`. With `only_late`, fails only the lock attempts whose caller's time limit
+    /// has passed.
     pub(crate) fn fail_requests(&mut self, cx: &mut Context<'_>, slot: slot::HashSlot, only_late: bool) {
         let limit_of = |reply_to: &ReplyTo| {
             let ReplyTo::Vote { lease, .. } = *reply_to else { return None };
@@ -196,6 +206,7 @@ impl Machine {
         let fails = |parked: &Parked| {
             parked.request.key().is_some_and(|key| slot::of(key) == slot) && (!only_late || is_late(parked))
         };
+
         let failed;
         (failed, self.nodes[0].parked) = std::mem::take(&mut self.nodes[0].parked).into_iter().partition(fails);
         for parked in failed {
@@ -204,8 +215,8 @@ impl Machine {
         self.run(cx);
     }
 
-    /// Whether the master cannot have lost keys since the machine last spoke to it, given that it now describes itself with
-    /// `info`. That is `None` if another member has answered.
+    /// Whether the master certainly has lost no keys since the last connection, as it could in a restart or failover.
+    /// `info` is from its new handshake, or `None` if another cluster member has answered instead.
     pub(crate) fn has_all_keys(&self, info: Option<&ServerInfo>) -> bool {
         self.nodes[0].connections == 0 || info.is_some_and(|info| self.nodes[0].is_same_process(info))
     }
@@ -224,7 +235,7 @@ impl Machine {
         self.ops_that(|op| matches!(op, Op::Ready { .. })).into_iter()
     }
 
-    /// Ends a wait for a connection, because another master has one.
+    /// Completes an operation that waits for a connection, because another cluster master is connected.
     pub(crate) fn declare_ready(&mut self, op: OpId) {
         self.complete(op, Ok(Completion::Done));
     }

@@ -70,12 +70,13 @@ pub enum Answer {
     Inspected(Vec<NodeView>),
 }
 
-/// An output that [`Emitted::action`] converts where the engine matches on it, so that the conversion costs no copy.
+/// A machine's output on its way to the engine. The engine calls [`Emitted::action`] right where it matches on the
+/// result, so that the compiler can convert the output without a copy.
 #[derive(Debug, Clone)]
 pub struct Emitted {
-    /// The link of the machine's first node.
-    pub(super) first: LinkId,
-    /// Its ids are already the router's.
+    /// The offset that turns the node numbers in `output` into link numbers.
+    pub(super) first_link: LinkId,
+    /// The machine's output, with its operation and lease ids already replaced by the router's.
     pub(super) output: Output,
 }
 
@@ -83,7 +84,7 @@ impl Emitted {
     #[inline(always)]
     #[must_use]
     pub fn action(self) -> Action {
-        let first = self.first;
+        let first = self.first_link;
         match self.output {
             Output::Send { nodes, request } => Action::Send { first, nodes, request },
             Output::Reset { node } => Action::Reset { link: first + node },

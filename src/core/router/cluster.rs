@@ -14,23 +14,25 @@ use crate::core::request::{Fault, FaultKind};
 use crate::core::slot::{self, HASH_SLOTS, HashSlot};
 use crate::core::time::Now;
 
-/// The number of the machine that has the paused slots. It is used wherever the number of a master is expected.
+/// The pseudo master number of [`Cluster::paused`], the machine for hash slots that are backing off after redirections.
 pub(super) const PAUSED: LinkId = u8::MAX as LinkId;
 
 #[derive(Debug, Clone)]
 pub(super) struct Master {
     pub(super) machine: Machine,
-    /// Its host and port, for messages.
+    /// The master's host and port, for messages.
     pub(super) address: Box<str>,
-    /// A slot has arrived since the engine last asked this master for the topology, so the answer may predate that move.
+    /// A hash slot has moved to this master since the engine last asked it for the topology, so that topology may be
+    /// outdated.
     pub(super) is_refresh_stale: bool,
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Cluster {
-    /// Each has the number of its link.
+    /// The cluster's masters, indexed by the numbers of their links.
     pub(super) masters: Vec<Master>,
-    /// A machine without a connection. It has the slots that are *paused* between two tries (`backoff.rs`).
+    /// A machine without a connection. It keeps the leases and calls of *paused* slots, which are backing off after
+    /// repeated redirections (`backoff.rs`).
     pub(super) paused: Master,
     /// The master of each slot, or [`PAUSED`].
     pub(super) owners: Box<[u8]>,
@@ -39,11 +41,11 @@ pub(super) struct Cluster {
     pub(super) backoffs: Backoffs,
     /// The calls that wait for a connection to any master.
     pub(super) ready_calls: Vec<CallId>,
-    /// How often the client has reconnected to the masters that it has forgotten.
+    /// The number of reconnects to masters that have since been retired, kept for the statistics.
     pub(super) former_reconnects: u64,
     /// The masters whose machines may have outputs.
     touched: LinkSet,
-    /// Outputs that were collected early, because their ids were about to change.
+    /// Outputs that were taken from the machines before a slot move, while their ids could still be translated.
     out: VecDeque<Emitted>,
 }
 
@@ -54,16 +56,23 @@ impl Master {
 }
 
 impl Cluster {
-    /// Makes `first` the machine of the first master, which has all slots so far. Its ids stay valid.
+    /// Creates the cluster's state with `first` as the only master, which has all slots so far. The ids of its
+    /// operations and leases stay valid.
     pub(super) fn new(cx: &mut Context<'_>, mut first: Machine) -> Cluster {
-        let out = std::iter::from_fn(|| first.poll_output()).map(|output| Emitted { first: 0, output }).collect();
+        let mut out = VecDeque::new();
+        while let Some(output) = first.poll_output() {
+            out.push_back(Emitted { first_link: 0, output });
+        }
+
         let slot_of = |op| first.key_of(op).map(|key| slot::of(key));
         let calls = Ids::new(first.largest_index(), first.callers_operations().map(|op| (op, slot_of(op))));
         let leases =
             Ids::new(first.largest_index(), first.leases_with_keys().map(|(id, key)| (id, Some(slot::of(key)))));
+
         let cross_slot =
             |op| first.claim_of(op).and_then(|(claim, is_fenced)| slot::cross_slot_reason(claim, is_fenced));
         let impossible: Vec<_> = first.operations().filter_map(|op| Some((op, cross_slot(op)?))).collect();
+
         let mut cluster = Cluster {
             ready_calls: first.ready_calls().map(recast).collect(),
             paused: Master::new(first.add_sibling()),
@@ -76,6 +85,7 @@ impl Cluster {
             touched: LinkSet::default(),
             out,
         };
+
         for (op, why) in impossible {
             cluster.refuse(recast(op), why);
             cluster.machine(0).handle(cx, Input::Cancel { op, status: Status::Config });
@@ -87,7 +97,7 @@ impl Cluster {
         self.masters.get(number).unwrap_or(&self.paused)
     }
 
-    /// The machine of a master, for a call that may cause outputs.
+    /// Returns a master's machine, and marks it to be polled for outputs.
     pub(super) fn machine(&mut self, number: LinkId) -> &mut Machine {
         let Some(master) = self.masters.get_mut(number) else { return &mut self.paused.machine };
         self.touched.insert(number);
@@ -99,7 +109,7 @@ impl Cluster {
         self.masters.iter().enumerate().chain([(PAUSED, &self.paused)])
     }
 
-    /// Calls `visit` with each machine. That of the paused slots is the last.
+    /// Calls `visit` with each master's machine, and finally with the machine of the paused slots.
     #[inline(never)]
     pub(super) fn each(&mut self, visit: &mut dyn FnMut(&mut Machine)) {
         for (number, master) in self.masters.iter_mut().enumerate() {
@@ -149,14 +159,17 @@ impl Cluster {
             }
             Call::Ready { .. } => Location { master: self.preferred_master(cx.now), ..Location::default() },
         };
+
         let is_ready_call = matches!(call, Call::Ready { .. });
         let machine = self.machine(master);
         let ttls = machine.longest_ttls();
         let local = call.submit_to(machine, cx, |_| lease);
+
         let longer = machine.longest_ttls();
         if longer != ttls {
             self.each(&mut |machine| machine.assume_ttls(longer));
         }
+
         let id = self.calls.allocate(Location { master, local, slot });
         if is_ready_call {
             self.ready_calls.push(id);
@@ -164,18 +177,23 @@ impl Cluster {
         id
     }
 
-    /// Ends a call for a lock that no cluster can grant. No machine's result for it gets through afterwards.
+    /// Fails a call whose lock cannot work in a cluster. The call's id is removed, so a later result from its machine
+    /// is discarded.
     fn refuse(&mut self, call: CallId, why: String) {
         self.calls.remove(call);
         let outcome = Outcome::Failed(Fault::new(FaultKind::Permanent, why));
         let failure = Failure::of(Status::Config, vec![NodeReport { node: 0, outcome, elapsed_ns: 0 }]);
-        self.out.push_back(Emitted { first: 0, output: Output::Completed { op: recast(call), result: Err(failure) } });
+        let output = Output::Completed { op: recast(call), result: Err(failure) };
+        self.out.push_back(Emitted { first_link: 0, output });
     }
 
     /// The master that is most likely to be connected soon, for a call that waits for any of them.
     fn preferred_master(&self, now: Now) -> LinkId {
         let mut have_slots = [false; PAUSED + 1];
-        self.owners.iter().for_each(|&owner| have_slots[usize::from(owner)] = true);
+        for &owner in &self.owners {
+            have_slots[usize::from(owner)] = true;
+        }
+
         let rank = |&(number, master): &(LinkId, &Master)| {
             let machine = &master.machine;
             (!machine.is_connected(0), !have_slots[number], machine.master_health(now), !machine.is_connecting())
@@ -189,7 +207,8 @@ impl Cluster {
         owned.or_else(|| self.backoffs.paused_for(master))
     }
 
-    /// The `node` in `input` is a link.
+    /// Passes an input to the machine of the master that it concerns. The field `node` of `input` is that master's link
+    /// number.
     #[inline(never)]
     pub(super) fn handle(&mut self, cx: &mut Context<'_>, mut input: Input) {
         let master = match &mut input {
@@ -205,9 +224,11 @@ impl Cluster {
                 return debug_assert!(false, "use Router::cancel or Router::expire");
             }
         };
+
         if matches!(input, Input::Reply { .. }) && !self.backoffs.is_empty() {
             self.backoffs.answered(cx.now, self.masters[master].machine.awaited_slot());
         }
+
         let is_change = matches!(input, Input::Up { .. } | Input::Down { .. });
         self.pass(cx, master, input);
         if is_change && !self.ready_calls.is_empty() {
@@ -215,19 +236,22 @@ impl Cluster {
         }
     }
 
-    /// Ends the calls that wait for a connection if any master has one, and otherwise tries the most promising master.
+    /// Completes the calls that wait for a connection if any master has one, and otherwise connects to the most
+    /// promising master.
     fn await_any(&mut self, now: Now) {
         let preferred_master = self.preferred_master(now);
         if !self.masters[preferred_master].machine.is_connected(0) {
             return self.machine(preferred_master).connect(now);
         }
+
         for call in std::mem::take(&mut self.ready_calls) {
             let Location { master, local, .. } = self.calls.location(call);
             self.machine(master).declare_ready(local);
         }
     }
 
-    /// Passes an input to one machine. Not inlined, because [`Machine::handle`] is.
+    /// Passes an input to one master's machine. Never inlined, because each caller would get a copy of
+    /// [`Machine::handle`].
     #[inline(never)]
     pub(super) fn pass(&mut self, cx: &mut Context<'_>, master: LinkId, input: Input) {
         self.machine(master).handle(cx, input);
@@ -253,7 +277,7 @@ impl Cluster {
         self.out.pop_front().or_else(|| self.next_output())
     }
 
-    /// Collects the outputs of all machines, so that none is left that has an id from before a move.
+    /// Takes the pending outputs of all machines and translates their ids. Called before a slot move changes those ids.
     pub(super) fn collect_outputs(&mut self) {
         while let Some(emitted) = self.next_output() {
             self.out.push_back(emitted);
@@ -270,8 +294,9 @@ impl Cluster {
                 self.touched.remove(master);
                 continue;
             };
+
             if let Some(output) = self.translate(master, output) {
-                return Some(Emitted { first: master, output });
+                return Some(Emitted { first_link: master, output });
             }
         }
     }
@@ -285,6 +310,7 @@ impl Cluster {
                 let slot = self.calls.remove(call);
                 *op = recast(call);
                 self.ready_calls.retain(|&other| other != call);
+
                 let address = &self.master(master).address;
                 match result {
                     Ok(Completion::Locked { lease, .. }) => {

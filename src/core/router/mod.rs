@@ -4,8 +4,8 @@
 //! with a single node, and the link with the same number. The router picks the machine by the hash slot of a lock's key,
 //! and moves a slot's leases and calls when the cluster moves the slot (`moves.rs`).
 //!
-//! Most methods have the names of those of [`Machine`]. This file has those that pick one machine, `combined.rs` those that
-//! ask all, and `assignment.rs` those through which the engine passes on what the cluster says about its slots.
+//! Most methods forward to a method of [`Machine`]. This file has the methods that pick one machine, and `combined.rs`
+//! the methods that ask all machines. Topologies and redirections are handled in `assignment.rs`.
 #![allow(missing_docs, reason = "the items mirror those of `Machine` and `operation.rs`")]
 
 use self::calls::recast;
@@ -67,12 +67,14 @@ impl Router {
     pub fn submit_lazy_wait_lost(&mut self, cx: &mut Context<'_>, lease: HoldId, wait_ms: Option<u64>) -> CallId {
         let (machine, local) = self.machine_of_lease_mut(lease);
         let local = machine.submit_lazy_wait_lost(cx, local, wait_ms);
+
         let Machines::Cluster(cluster) = &mut self.0 else { return recast(local) };
         let Location { master, slot, .. } = cluster.leases.location(lease);
         cluster.calls.allocate(Location { master, local, slot })
     }
 
-    /// Passes a tick, or an input whose `node` is a link. For the others, call [`Router::cancel`] or [`Router::expire`].
+    /// Processes a tick, or an event of the link whose number is in the input's `node`. Instead of passing
+    /// `Input::Cancel` or `Input::Expired`, call [`Router::cancel`] or [`Router::expire`].
     #[inline(always)]
     pub fn handle(&mut self, cx: &mut Context<'_>, input: Input) {
         match &mut self.0 {
@@ -105,12 +107,12 @@ impl Router {
     #[inline(always)]
     pub fn poll_output(&mut self) -> Option<Emitted> {
         match &mut self.0 {
-            Machines::One(machine) => Some(Emitted { first: 0, output: machine.poll_output()? }),
+            Machines::One(machine) => Some(Emitted { first_link: 0, output: machine.poll_output()? }),
             Machines::Cluster(cluster) => cluster.poll_output(),
         }
     }
 
-    /// The machine of a link, and the node that the link is for it.
+    /// The machine that uses this link, and the link's node number within that machine.
     #[inline(always)]
     #[must_use]
     pub fn at(&self, link: LinkId) -> (&Machine, NodeId) {
@@ -198,7 +200,7 @@ impl Router {
         Some(named(machine.extension_failure(now, local)?, address))
     }
 
-    /// Like [`Router::machine_of_lease`], for a call.
+    /// The machine of a call, the id that the call has there, and the address to name in messages.
     fn machine_of_call(&self, call: CallId) -> (&Machine, OpId, &str) {
         match &self.0 {
             Machines::One(machine) => (machine, recast(call), ""),

@@ -37,13 +37,13 @@ pub struct AnsweredReleases {
     repetition: Repetition,
 }
 
-/// Whether the releases have been repeated since a `WAIT` last succeeded.
+/// Whether the remembered releases have been sent to a new master since a `WAIT` last succeeded.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 enum Repetition {
     #[default]
     NotYet,
     Begun,
-    /// They have, and must be repeated once more when a `WAIT` succeeds.
+    /// The releases have been repeated, and must be repeated once more when a `WAIT` succeeds.
     Postponed,
 }
 
@@ -54,10 +54,12 @@ impl AnsweredReleases {
         if !self.has_uncovered() {
             wait.within(now, SHARING_NS);
         }
+
         // A release is remembered until its key would have expired. If the key's SET went unanswered
         // (`is_open_ended`), a paused server may only just have executed it, and the key would expire later on the
         // replicas. So the time that the server took to answer the release is added to the expiry.
         let release = if release.is_open_ended { release.renewed(queued, now) } else { Arc::clone(release) };
+
         if self.uncovered.len() >= most {
             self.uncovered.pop_front();
             self.coverable = self.coverable.saturating_sub(1);
@@ -77,7 +79,9 @@ impl AnsweredReleases {
         if std::mem::take(&mut self.repetition) == Repetition::Postponed {
             return self.repeat_all();
         }
-        self.covered.extend(self.uncovered.drain(..std::mem::take(&mut self.coverable)));
+
+        let confirmed_count = std::mem::take(&mut self.coverable);
+        self.covered.extend(self.uncovered.drain(..confirmed_count));
         self.trim_covered();
         if self.uncovered.is_empty() {
             *wait = Due::default();
@@ -132,7 +136,12 @@ impl AnsweredReleases {
     /// Removes and returns the next release to repeat on the new master. Releases whose keys have expired by now are
     /// discarded.
     pub fn next_to_repeat(&mut self, now: Now) -> Option<Arc<PendingRelease>> {
-        std::iter::from_fn(|| self.to_repeat.pop_front()).find(|release| may_have_key(release, now))
+        while let Some(release) = self.to_repeat.pop_front() {
+            if may_have_key(&release, now) {
+                return Some(release);
+            }
+        }
+        None
     }
 
     /// Forgets the releases whose keys have expired by now. This applies to the releases that the replicas have not
@@ -141,8 +150,8 @@ impl AnsweredReleases {
         self.retain_unfinished(|release| may_have_key(release, now));
     }
 
-    /// Removes and returns the releases for which `has_moved` is true. No `WAIT` at their next master can confirm what this
-    /// one has executed, so the unconfirmed ones are to be repeated there.
+    /// Removes and returns the releases whose hash slots have moved to another master (`has_moved`). A `WAIT` on the
+    /// new master cannot confirm writes of the old one, so the unconfirmed releases are scheduled for repetition.
     pub fn split_off(&mut self, has_moved: impl Fn(&PendingRelease) -> bool) -> AnsweredReleases {
         let unconfirmed = self.uncovered.iter().chain(&self.to_repeat).filter(|release| has_moved(release));
         let mut taken = AnsweredReleases { to_repeat: unconfirmed.cloned().collect(), ..AnsweredReleases::default() };
@@ -151,10 +160,13 @@ impl AnsweredReleases {
         taken
     }
 
-    /// Adds the result of [`AnsweredReleases::split_off`] at another master.
+    /// Adds the releases of hash slots that have moved here, which [`AnsweredReleases::split_off`] took from their old
+    /// master.
     pub fn append(&mut self, arrived: AnsweredReleases) {
         let room = COVERED_MAX.saturating_sub(self.covered.len());
-        arrived.covered.into_iter().rev().take(room).for_each(|release| self.covered.push_front(release));
+        for release in arrived.covered.into_iter().rev().take(room) {
+            self.covered.push_front(release);
+        }
         self.to_repeat.extend(arrived.to_repeat);
     }
 
@@ -175,7 +187,7 @@ impl AnsweredReleases {
     /// no key is not a write.
     #[must_use]
     pub fn needs_write(&self) -> Option<&PendingRelease> {
-        self.uncovered.back().filter(|_| self.coverable < self.uncovered.len()).map(Arc::as_ref)
+        if self.coverable < self.uncovered.len() { self.uncovered.back().map(Arc::as_ref) } else { None }
     }
 
     /// Whether any answered release still awaits confirmation by the replicas.

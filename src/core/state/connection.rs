@@ -23,7 +23,8 @@ pub enum Pace {
 pub struct Connection {
     /// Unanswered requests, oldest first.
     pub in_flight: VecDeque<Pending>,
-    /// Relies on requests being added only at the back of `in_flight`, and removed only at its front.
+    /// A search index over `in_flight`. It relies on requests being added only at the back, and removed only at the
+    /// front.
     pub index: RequestIndex,
     /// How many requests at the front of `in_flight` have timed out. While there are any, the node is suspect and gets
     /// no new locks.
@@ -38,9 +39,9 @@ pub struct Connection {
     pub renewals: Renewals,
     /// The server sends invalidation pushes.
     pub tracks: bool,
-    /// When the reads of all watched keys were last queued, on the wait clock.
+    /// When the client last began to read all keys that it watches on this node again, on the wait clock.
     pub read_all_mono_ns: u64,
-    /// When this master of a cluster last answered ASK, on the wait clock. The importer tracks no key, so a read that was in
-    /// flight then may cause no push.
+    /// When this cluster master last answered ASK, on the wait clock. The master to which ASK redirects has no client
+    /// tracking, so a read that was in flight at that time may never lead to an invalidation message.
     pub ask_mono_ns: Option<u64>,
 }

@@ -51,7 +51,9 @@ pub fn decided_by_node_0(script: &mut Scripted) -> OpId {
     script.reply(2, Reply::Not);
     script.reply(1, Reply::Done);
     script.reply(0, Reply::Done);
-    script.asked.iter_mut().for_each(std::collections::VecDeque::clear);
+    for asked in &mut script.asked {
+        asked.clear();
+    }
     op
 }
 
@@ -224,7 +226,10 @@ fn a_strict_handle_counts_the_age_of_a_master_from_its_promotion() {
                 ..server("a replica")
             },
         );
-        (1..3).for_each(|node| script.up(node, &format!("process {node}"), 86_400, 0));
+        for node in 1..3 {
+            script.up(node, &format!("process {node}"), 86_400, 0);
+        }
+
         let op = decided_by_node_0(&mut script);
         if votes {
             script.lease(op);
@@ -260,6 +265,7 @@ fn without_a_max_ttl_the_longest_ttl_so_far_decides() {
     let op = decided_by_node_0(&mut script);
     assert!(reason(&script.failure(op)).ends_with("not counted toward the quorum for 1 ms more"));
     answer_all_releases(&mut script);
+
     script.pass_ms(1);
     let op = decided_by_node_0(&mut script);
     script.lease(op);
@@ -303,14 +309,16 @@ fn without_a_max_ttl_a_long_time_guards_only_its_own_names() {
         &|_| by_token.clone(),
         &|script| {
             let op = script.submit(Operation::Lock(named("daily", TTL_MS)));
-            (0..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+            script.reply_each(0..3, &Reply::Done);
             Operation::Extend { lease: script.lease(op), ttl_ms: HOUR_MS }
         },
     ];
+
     for long in uses {
         let mut script = Scripted::connected(Config::new(3));
         let long = long(&mut script);
         assert!(counts_node_0(&mut script, long));
+
         restart(&mut script, 0);
         while !script.asked[0].is_empty() {
             script.reply(0, Reply::Not);
@@ -319,6 +327,7 @@ fn without_a_max_ttl_a_long_time_guards_only_its_own_names() {
         script.pass_ms(GUARD_MS);
         assert!(counts_node_0(&mut script, Operation::Lock(named("other", TTL_MS))));
         assert!(!counts_node_0(&mut script, Operation::Lock(named("daily", TTL_MS))));
+
         script.pass_ms(HOUR_MS + HOUR_MS / 20);
         assert!(counts_node_0(&mut script, Operation::Lock(named("daily", TTL_MS))));
     }
@@ -351,11 +360,13 @@ fn the_strict_guard_waits_for_servers_that_are_new() {
     for node in 0..3 {
         script.up(node, &format!("process {node}"), if node == 0 { 4 } else { 3_600 }, 0);
     }
+
     let op = decided_by_node_0(&mut script);
     assert_eq!(
         reason(&script.failure(op)),
         "may have restarted 2.0 s ago; not counted toward the quorum for 8.1 s more"
     );
+
     answer_all_releases(&mut script);
     script.pass_ms(GUARD_MS - 2_000);
     let op = decided_by_node_0(&mut script);
@@ -399,8 +410,9 @@ fn two_wrong_clocks_of_five_do_not_confirm_each_other() {
     script.pass_ms(GUARD_MS);
     script.up(0, "process 0", 3_600, an_hour_us);
     script.up(1, "process 1", 3_600, an_hour_us);
+
     let op = script.lock(TTL_MS);
-    (0..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..3, &Reply::Done);
     script.pass_ms(1_000);
     assert_eq!(script.failure(op).status, Status::NoQuorum);
 }
@@ -408,9 +420,10 @@ fn two_wrong_clocks_of_five_do_not_confirm_each_other() {
 #[test]
 fn without_a_max_ttl_an_extension_lengthens_the_guard() {
     let mut script = Scripted::connected(Config { max_ttl_ms: None, ..config(RestartGuard::Seen) });
-    let (key, token) = (Bytes::from(&b"r"[..]), Bytes::from(&b"t"[..]));
+    let key = Bytes::from(&b"r"[..]);
+    let token = Bytes::from(&b"t"[..]);
     script.submit(Operation::ExtendToken { key, token, ttl_ms: 2 * TTL_MS });
-    (0..3).for_each(|node| drop(script.reply(node, Reply::Done)));
+    script.reply_each(0..3, &Reply::Done);
     restart(&mut script, 0);
     script.pass_ms(GUARD_MS);
     let op = decided_by_node_0(&mut script);
@@ -432,14 +445,18 @@ fn a_server_whose_restarts_cannot_be_seen_is_a_flaw_where_they_matter() {
 fn a_node_that_may_have_restarted_before_it_could_be_reached_is_guarded() {
     let mut script = Scripted::new(config(RestartGuard::Seen));
     script.down(0);
-    (1..3).for_each(|node| script.up(node, &format!("process {node}"), 1, 0));
+    for node in 1..3 {
+        script.up(node, &format!("process {node}"), 1, 0);
+    }
     script.pass_ms(3_000);
     script.up(0, "another process", 0, 0);
+
     let op = decided_by_node_0(&mut script);
     assert_eq!(
         reason(&script.failure(op)),
         "may have restarted 0 ms ago; not counted toward the quorum for 10.1 s more"
     );
+
     answer_all_releases(&mut script);
     script.pass_ms(GUARD_MS);
     let op = decided_by_node_0(&mut script);
@@ -449,9 +466,14 @@ fn a_node_that_may_have_restarted_before_it_could_be_reached_is_guarded() {
 #[test]
 fn an_application_that_starts_before_its_servers_gets_its_first_lock_at_once() {
     let mut script = Scripted::new(config(RestartGuard::Seen));
-    (0..3).for_each(|node| script.down(node));
+    for node in 0..3 {
+        script.down(node);
+    }
     script.pass_ms(3_000);
-    (0..3).for_each(|node| script.up(node, &format!("process {node}"), 1, 0));
+    for node in 0..3 {
+        script.up(node, &format!("process {node}"), 1, 0);
+    }
+
     let op = decided_by_node_0(&mut script);
     script.lease(op);
 }
@@ -460,9 +482,14 @@ fn an_application_that_starts_before_its_servers_gets_its_first_lock_at_once() {
 #[test]
 fn nodes_that_are_older_than_the_handle_vote_however_late_they_are_reached() {
     let mut script = Scripted::new(config(RestartGuard::Seen));
-    (0..3).for_each(|node| script.down(node));
+    for node in 0..3 {
+        script.down(node);
+    }
     script.pass_ms(3_000);
-    (0..3).for_each(|node| script.up(node, &format!("process {node}"), if node == 1 { 1 } else { 8 }, 0));
+    for node in 0..3 {
+        script.up(node, &format!("process {node}"), if node == 1 { 1 } else { 8 }, 0);
+    }
+
     let op = decided_by_node_0(&mut script);
     assert_eq!(script.failure(op).nodes[0].outcome, Outcome::Done);
     assert!(script.machine.node_note(script.now, 1).is_some_and(|note| note.starts_with("may have restarted")));
@@ -481,7 +508,7 @@ fn who_sets_the_guard_gets_it_for_the_only_server_too() {
 fn the_note_of_a_node_names_its_restart_for_as_long_as_a_long_ttl_guards_it() {
     let mut script = Scripted::connected(Config::new(3));
     script.lock(120_000);
-    (0..3).for_each(|node| _ = script.reply(node, Reply::Not));
+    script.reply_each(0..3, &Reply::Not);
     script.down(0);
     script.up(0, "restarted", 0, 0);
     script.pass_ms(120_000);

@@ -1,4 +1,4 @@
-//! The state of a node that is one of several masters of a cluster, and loses hash slots to the others.
+//! The methods of [`Node`] for a cluster master whose hash slots move to other masters.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl Node {
     /// Removes the releases of the keys for which `has_moved` is true, and the other requests for these keys that were not
     /// sent. Returns the releases that the server has not executed, oldest first, and those that its replicas may lack.
     ///
-    /// `redirection` is the server's latest answer, if that has announced the move and is yet to be processed.
+    /// `redirection` is the `MOVED` reply that has revealed the move, if that reply has not been processed yet.
     pub fn take_releases(
         &mut self,
         has_moved: &dyn Fn(&Bytes) -> bool,
@@ -30,10 +30,10 @@ impl Node {
             parked,
             releases,
             answered_releases,
-            // What these say about a slot travels as its `InheritedGuard`.
+            // The restarts that these fields record move with a hash slot as its `InheritedGuard`.
             process: _,
             importers: _,
-            // These describe the server or the way to it, and stay.
+            // The remaining fields describe the server or its connection, and do not move with a hash slot.
             run_id: _,
             time: _,
             pauses: _,
@@ -52,9 +52,11 @@ impl Node {
             reply_ns: _,
             counters: _,
         } = self;
+
         let is_moving = |release: &PendingRelease| has_moved(release.claim.key());
         let mut taken: Vec<_> = releases.take_those(is_moving).into_iter().map(|release| (release, None)).collect();
         take_in_flight(connection, &is_moving, redirection, &mut taken);
+
         parked.retain(|parked| {
             let stays = !parked.request.key().is_some_and(has_moved);
             if let (ReplyTo::Release { op, release }, false) = (&parked.reply_to, stays) {
@@ -62,38 +64,46 @@ impl Node {
             }
             stays
         });
+
         (taken, answered_releases.split_off(is_moving))
     }
 
-    /// Begins to close the connection gracefully, because the server has sent the client to one that it does not know. The
-    /// next handshake shows whether that is a new master, or has replaced this one. Requests wait for it for `search_ns`.
+    /// Begins to close the connection gracefully, because `MOVED` has named a server that the client does not know. The
+    /// next handshake shows whether that server is an additional master or has replaced this one. Requests wait up to
+    /// `search_ns` for the new connection.
     pub fn leave_for_unknown_server(&mut self, now: Now, why: Fault, within_ns: u64, search_ns: u64) {
         if self.link == LinkState::Up {
             self.leave(now, within_ns);
         }
         self.search.insist(now, search_ns);
-        (self.last_fault, self.process.has_handed_over) = (Some(why), true);
+        self.last_fault = Some(why);
+        self.process.has_handed_over = true;
     }
 
-    /// Lets requests wait although the node has no server. If they time out, they fail with `why`.
+    /// Marks the node as connecting although it has no server, so that new requests wait instead of failing at once. If
+    /// they time out, they fail with `why`.
     pub fn hold_requests(&mut self, why: Fault) {
-        (self.link, self.last_fault, self.dial_failed_mono_ns) = (LinkState::Connecting, Some(why), None);
+        self.link = LinkState::Connecting;
+        self.last_fault = Some(why);
+        self.dial_failed_mono_ns = None;
     }
 }
 
-/// Takes the releases in flight. They stay in line without a recipient, because their answers are still to come.
+/// Adds the unexecuted releases of moving hash slots to `taken`. Their requests stay in `in_flight` with
+/// `ReplyTo::Nobody`, because the server will still answer them.
 fn take_in_flight(
     Connection { in_flight, confirmations, .. }: &mut Connection,
     is_moving: &dyn Fn(&PendingRelease) -> bool,
     redirection: Option<&Reply>,
     taken: &mut Vec<Unexecuted>,
 ) {
-    // With `min_replicas`, the oldest requests may have answers that wait for the replicas.
+    // With `min_replicas`, the oldest requests may already have replies, which are held back until `WAIT` returns.
     let mut answers = confirmations.replies().chain(redirection.map(Some));
     for Pending { reply_to, .. } in in_flight {
         let answer = answers.next().flatten();
         let is_executed = matches!(answer, Some(Reply::Done | Reply::Not));
         let has_set_key = matches!(answer, Some(Reply::Done | Reply::Fenced { .. } | Reply::Unclear(_)));
+
         match reply_to {
             ReplyTo::Release { op, release } if !is_executed && is_moving(release) => {
                 taken.push((Arc::clone(release), *op));
