@@ -173,7 +173,7 @@ fn inspect_locks(
     let mut locks = Locks::new();
     let names = Vec::from_iter(names.iter().map(Vec::as_slice));
     let master_of = |name: &[u8]| {
-        let slot = slot::of(&[prefix, name].concat());
+        let slot = slot::for_key(&[prefix, name].concat());
         masters.iter().position(|master| master.share.owns(slot))
     };
 

@@ -59,7 +59,7 @@ pub fn behind_proxy(client: &Client, probe: &mut Probe) -> Vec<MasterContact> {
 /// Whether this master shares the locks with others that the library cannot know, because the user may not call
 /// `CLUSTER NODES`. Only redirections show that.
 pub fn are_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
-    slot::tag(prefix).is_none() && redirects(probe, prefix) == Some(true) && are_refused(probe)
+    slot::hash_tag(prefix).is_none() && redirects(probe, prefix) == Some(true) && are_refused(probe)
 }
 
 /// Whether this server sends some keys with this prefix to another one. Returns `None` if it does not tell, as when the user

@@ -179,7 +179,7 @@ impl Search {
                 || awaited.contains(key)
                 || Key::parse(key, prefix).is_some_and(|key| key.is_waiter)
         };
-        let slots: Vec<_> = keys.iter().map(|key| slot::of(key)).collect();
+        let slots: Vec<_> = keys.iter().map(|key| slot::for_key(key)).collect();
         nodes::in_parallel(self.nodes.iter_mut().enumerate(), |(at, node)| {
             let of_master: Option<Vec<_>> = self.masters.get(at).map(|master| {
                 let here = keys.iter().zip(&slots).filter(|&(_, &slot)| master.share.includes(slot));

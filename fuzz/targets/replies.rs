@@ -130,7 +130,7 @@ fn check_topology(topology: &Topology) {
     for address in topology.members().iter().filter_map(|member| member.address.as_ref()) {
         check_address(address);
     }
-    if let Err(fault) = topology.locate(&SoughtMaster { id: "b".to_owned(), slot: Some(0) }) {
+    if let Err(fault) = topology.locate_master(&SoughtMaster { id: "b".to_owned(), slot: Some(0) }) {
         check_fault(&fault);
     }
 }

@@ -31,14 +31,14 @@ static CRC: [u16; 256] = {
     table
 };
 
-fn crc_after(crc: u16, bytes: &[u8]) -> u16 {
+fn update_crc16(crc: u16, bytes: &[u8]) -> u16 {
     bytes.iter().fold(crc, |crc, &byte| (crc << 8) ^ CRC[usize::from((crc >> 8) as u8 ^ byte)])
 }
 
 /// Returns the hash tag of a key, which alone determines its slot: the text between the first `{` and the first `}`
 /// after it, unless that text is empty.
 #[must_use]
-pub fn tag(key: &[u8]) -> Option<&[u8]> {
+pub fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     let begin = key.iter().position(|&byte| byte == b'{')? + 1;
     let length = key[begin..].iter().position(|&byte| byte == b'}')?;
     Some(&key[begin..begin + length]).filter(|tag| !tag.is_empty())
@@ -46,35 +46,35 @@ pub fn tag(key: &[u8]) -> Option<&[u8]> {
 
 /// Returns the hash slot of a key.
 #[must_use]
-pub fn of(key: &[u8]) -> HashSlot {
-    crc_after(0, tag(key).unwrap_or(key)) % HASH_SLOTS
+pub fn for_key(key: &[u8]) -> HashSlot {
+    update_crc16(0, hash_tag(key).unwrap_or(key)) % HASH_SLOTS
 }
 
 /// Whether the additional keys of a lock, such as its queue, can be put into the lock's hash slot. These keys use the
 /// lock's hash tag, or else its whole key as their hash tag. That is impossible for a key with a `}` but no hash tag,
 /// because the `}` would end the tag early.
 #[must_use]
-pub fn has_additional_keys(key: &[u8]) -> bool {
-    tag(key).is_some() || !key.contains(&b'}')
+pub fn supports_additional_keys(key: &[u8]) -> bool {
+    hash_tag(key).is_some() || !key.contains(&b'}')
 }
 
 /// Returns a key that is in the slot of `key`, and ends with `suffix` or a variation of it. `suffix` has no braces, and
 /// at least five bytes.
 pub(crate) fn same_slot_key(key: &[u8], suffix: &[u8]) -> Vec<u8> {
-    if tag(key).is_some() {
+    if hash_tag(key).is_some() {
         return [key, suffix].concat();
     }
-    if has_additional_keys(key) {
+    if supports_additional_keys(key) {
         return [b"{", key, b"}", suffix].concat();
     }
 
     // The key cannot be used as a hash tag, so the last five bytes are varied until the new key hashes to the same
     // slot.
     let mut name = [key, &suffix[..suffix.len() - 5]].concat();
-    let wanted = of(key);
-    let crc = crc_after(0, &name);
+    let wanted = for_key(key);
+    let crc = update_crc16(0, &name);
     let mut endings = (0..1 << 20).map(|number: u32| [0, 4, 8, 12, 16].map(|bit| b'K' + (number >> bit & 15) as u8));
-    if let Some(ending) = endings.find(|ending| crc_after(crc, ending) % HASH_SLOTS == wanted) {
+    if let Some(ending) = endings.find(|ending| update_crc16(crc, ending) % HASH_SLOTS == wanted) {
         name.extend(ending);
     }
     name
@@ -83,14 +83,14 @@ pub(crate) fn same_slot_key(key: &[u8], suffix: &[u8]) -> Vec<u8> {
 /// Says why a cluster cannot grant this lock, if its keys would be in several slots.
 #[must_use]
 pub fn cross_slot_reason(claim: &Claim, is_fenced: bool) -> Option<String> {
-    if claim.has_parts() && claim.names().skip(1).any(|name| of(name) != of(claim.key())) {
+    if claim.has_parts() && claim.names().skip(1).any(|name| for_key(name) != for_key(claim.key())) {
         return Some(SEVERAL_SLOTS.to_owned());
     }
 
     let features =
         [(is_fenced, "a fencing token"), (claim.is_shared(), "a read lock"), (claim.limit() > 0, "a semaphore")];
     let (_, feature) = features.into_iter().find(|&(is_used, _)| is_used)?;
-    claim.names().any(|name| !has_additional_keys(name)).then(|| {
+    claim.names().any(|name| !supports_additional_keys(name)).then(|| {
         format!(
             "in cluster mode, {feature} needs further keys in the slot of its name, which is impossible for a name that has \
              a }} but no hash tag; remove the }}, or add a hash tag such as {{stock}}"
@@ -105,9 +105,9 @@ mod tests {
 
     #[test]
     fn slots_are_those_of_the_servers() {
-        assert_eq!(of(b"123456789"), 0x31c3);
-        assert_eq!([of(b"locks"), of(b"a{locks}:b")], [1236; 2]);
-        assert_ne!(of(b"a}b"), of(b"{a}b}"));
+        assert_eq!(for_key(b"123456789"), 0x31c3);
+        assert_eq!([for_key(b"locks"), for_key(b"a{locks}:b")], [1236; 2]);
+        assert_ne!(for_key(b"a}b"), for_key(b"{a}b}"));
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
             (0..100).flat_map(|number| [format!("a}}{number}"), format!("{{}}{number}"), format!("}}{{{number}")]);
         for key in ["a", "{a}b", "a{b"].map(String::from).into_iter().chain(odd) {
             let neighbour = same_slot_key(key.as_bytes(), b":neighbour");
-            assert_eq!(of(&neighbour), of(key.as_bytes()), "{key}");
+            assert_eq!(for_key(&neighbour), for_key(key.as_bytes()), "{key}");
             assert!(neighbour.len() >= key.len() + b":neighbour".len(), "{key}");
         }
     }

@@ -74,7 +74,7 @@ impl Timeouts {
     /// may take a whole connect timeout, after a wait of `credentials_ms` for the credential provider. A quarter is
     /// added, in which the dialer tests after a timeout whether the port speaks a different protocol than the URL says,
     /// so that the calls can report that as the cause.
-    pub(crate) fn with_route(self, hops: u64, credentials_ms: u64) -> Timeouts {
+    pub(crate) fn with_hops_and_credentials(self, hops: u64, credentials_ms: u64) -> Timeouts {
         let route_ms = self.dial_ms * hops + credentials_ms;
         let connection_ms = route_ms + route_ms.div_ceil(4);
         let needed_connection_ms = connection_ms + (self.needed_connection_ms - self.connection_ms);
@@ -91,7 +91,7 @@ impl Timeouts {
     /// The timeout for a diagnostic query on a separate connection, as the CLI makes them. It includes no time for
     /// replicas.
     #[must_use]
-    pub fn query_ms(&self) -> u64 {
+    pub fn query_timeout_ms(&self) -> u64 {
         if self.is_exact() { self.node_ms } else { PATIENT_REPLY_MS }
     }
 
@@ -102,31 +102,31 @@ impl Timeouts {
         (!self.is_exact()).then_some(self.reply_ms)
     }
 
-    pub(crate) fn reply_ns(&self) -> u64 {
+    pub(crate) fn reply_timeout_ns(&self) -> u64 {
         self.reply_ms.saturating_mul(NS_PER_MS)
     }
 
-    pub(crate) fn needed_reply_ns(&self) -> u64 {
+    pub(crate) fn needed_reply_timeout_ns(&self) -> u64 {
         self.needed_reply_ms.saturating_mul(NS_PER_MS)
     }
 
-    pub(crate) fn stall_ns(&self) -> u64 {
+    pub(crate) fn stall_timeout_ns(&self) -> u64 {
         self.stall_ms.saturating_mul(NS_PER_MS)
     }
 
-    pub(crate) fn dial_ns(&self) -> u64 {
+    pub(crate) fn dial_timeout_ns(&self) -> u64 {
         self.dial_ms.saturating_mul(NS_PER_MS)
     }
 
-    pub(crate) fn needed_dial_ns(&self) -> u64 {
+    pub(crate) fn needed_dial_timeout_ns(&self) -> u64 {
         self.needed_dial_ms.saturating_mul(NS_PER_MS)
     }
 
-    pub(crate) fn connection_ns(&self) -> u64 {
+    pub(crate) fn connection_wait_ns(&self) -> u64 {
         self.connection_ms.saturating_mul(NS_PER_MS)
     }
 
-    pub(crate) fn needed_connection_ns(&self) -> u64 {
+    pub(crate) fn needed_connection_wait_ns(&self) -> u64 {
         self.needed_connection_ms.saturating_mul(NS_PER_MS)
     }
 }

@@ -214,11 +214,11 @@ impl World {
     /// The close ends. `is_over`: because of its timeout.
     fn check_close(&mut self, client: usize, is_over: bool) {
         let of = &self.clients[client];
-        let left = of.machine.leftovers(of.now(self.now));
+        let left = of.machine.count_leftover_locks(of.now(self.now));
         tell!(self, "c{client} has closed: {left:?}");
         let has_room = of.knobs.config.limits == Default::default();
         let had_time = of.close.as_ref().is_some_and(|close| close.outlasts_outages) && !is_over;
-        let (dropped, is_gone) = (of.machine.dropped_releases(of.now(self.now)), !of.machine.is_connected(0));
+        let (dropped, is_gone) = (of.machine.dropped_release_count(of.now(self.now)), !of.machine.is_connected(0));
         let released = self.released_by(client);
         let blocked = released.iter().filter(|claim| self.is_worth_freeing(client, claim) && self.is_blocked_by(claim));
         if self.nodes.len() == 1 && !self.knobs.confirms && blocked.count() > left.granted + dropped {

@@ -201,7 +201,7 @@ impl World {
                     }
                     if is_loading(&reply) {
                         let now = self.clients[client].now(self.now);
-                        self.clients[client].machine.note_loading(now, node);
+                        self.clients[client].machine.on_loading_error(now, node);
                     }
                     self.handle(client, Input::Reply { node, reply: reply.clone() });
                     self.check_warning(client, before);

@@ -148,9 +148,9 @@ impl Cluster {
         // Each master is needed for its names, so it gets the longer timeout. The advice for the slowest master suits all.
         let masters = self.members_with_master(None).filter_map(|(at, _)| self.exams[at].as_ref().ok());
         let slowest = masters.max_by_key(|exam| exam.round_trip).unwrap_or(exam);
-        let own = check_round_trip(at, exam, ttl, timeouts.query_ms());
+        let own = check_round_trip(at, exam, ttl, timeouts.query_timeout_ms());
         let is_own = |finding: &Finding| own.iter().any(|other| other.check == finding.check);
-        found.extend(check_round_trip(at, slowest, ttl, timeouts.query_ms()).into_iter().filter(is_own));
+        found.extend(check_round_trip(at, slowest, ttl, timeouts.query_timeout_ms()).into_iter().filter(is_own));
 
         found.extend(self.check_membership(at, exam));
         found

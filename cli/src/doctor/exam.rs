@@ -339,5 +339,5 @@ fn parse_info(text: &str) -> HashMap<String, String> {
 
 /// Whether the prefix contains a hash tag.
 pub fn has_hash_tag(options: &Options) -> bool {
-    slot::tag(&options.key_prefix).is_some()
+    slot::hash_tag(&options.key_prefix).is_some()
 }

@@ -31,7 +31,7 @@ pub fn check_all(
 ) -> Vec<Finding> {
     // A slow node gets the longer timeout only if the quorum needs it.
     let prompt = exams.iter().flatten().filter(|exam| !is_slow(exam, timeouts.node_ms)).count();
-    let node_timeout_ms = if prompt > exams.len() / 2 { timeouts.node_ms } else { timeouts.query_ms() };
+    let node_timeout_ms = if prompt > exams.len() / 2 { timeouts.node_ms } else { timeouts.query_timeout_ms() };
 
     let mut found = Vec::new();
     for (node, exam) in exams.iter().enumerate() {

@@ -110,7 +110,7 @@ impl Trial<'_> {
         };
 
         let Some(share) = self.share.filter(|share| !share.slots.is_empty()) else { return numbered(0) };
-        let is_on_master = |name: &String| share.keeps(slot::of(format!("{}{name}", self.key_prefix).as_bytes()));
+        let is_on_master = |name: &String| share.keeps(slot::for_key(format!("{}{name}", self.key_prefix).as_bytes()));
         (0..NAME_TRIES_MAX).map(numbered).find(is_on_master).unwrap_or_else(|| numbered(0))
     }
 

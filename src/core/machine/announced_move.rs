@@ -30,13 +30,13 @@ impl Machine {
     #[cold]
     pub fn leave_replaced_master(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];
-        if node.link() != LinkState::Up {
+        if node.link_state() != LinkState::Up {
             return;
         }
 
-        node.leave(cx.now, self.timeouts.needed_reply_ns());
+        node.begin_graceful_close(cx.now, self.timeouts.needed_reply_timeout_ns());
         node.last_fault = Some(Fault::new(FaultKind::Refused, "the Sentinels have replaced the master"));
-        node.search.insist(cx.now, self.timeouts.connection_ns());
+        node.search.keep_retrying_for(cx.now, self.timeouts.connection_wait_ns());
         node.search.is_moving = true;
 
         // From now on, these releases are unfinished work, for which the driver and the close wait.
@@ -45,9 +45,9 @@ impl Machine {
         self.limit_repetition(cx.now, at);
 
         if self.nodes[at].connection.in_flight.is_empty() || self.nodes[at].is_suspect() {
-            self.finish_leaving(cx, at);
+            self.finish_graceful_close(cx, at);
         }
-        self.run(cx);
+        self.resume_woken_ops(cx);
     }
 
     /// Repeats the latest releases on the new connection, before any other request. Their keys would make a later lease of
@@ -55,12 +55,12 @@ impl Machine {
     #[cold]
     pub(super) fn finish_move(&mut self, now: Now, at: NodeId) {
         self.nodes[at].search.is_moving = false;
-        self.repeat_releases(now, at);
+        self.resend_releases_to_new_master(now, at);
 
         while self.nodes[at].connection.in_flight.len() < self.config.limits.in_flight / 4
-            && let Some(release) = self.nodes[at].answered_releases.next_to_repeat(now)
+            && let Some(release) = self.nodes[at].answered_releases.pop_next_to_repeat(now)
         {
-            self.release_on(now, NodeSet::of(at), &release, None);
+            self.release_on_nodes(now, NodeSet::of(at), &release, None);
             if release.since_mono_ns.saturating_add(UNANNOUNCED_NS) < now.mono_ns {
                 break;
             }
@@ -82,14 +82,14 @@ impl Machine {
             }
         }
 
-        self.repeat_releases(now, from);
+        self.resend_releases_to_new_master(now, from);
     }
 
     /// Called before a lease is released during a move. The new master may never have had its key, so the release would
     /// report a loss. A renewal therefore goes first, after which the release fails only if another client has the lock.
     #[cold]
     pub(super) fn renew_before_release(&mut self, now: Now, lease_id: LeaseId) {
-        let limit = self.counter_limit(self.median_time_us(now));
+        let limit = self.fencing_counter_limit(self.median_time_us(now));
         for at in 0..self.nodes.len() {
             let Some(lease) = self.leases.get(lease_id) else { return };
             // A request with the caller's token would have to wait for its turn (`reused_tokens.rs`).
@@ -100,7 +100,7 @@ impl Machine {
             if self.nodes[at].search.is_moving && is_renewable && has_room {
                 let ttl_ms = ttl_until(now.lease_ns, lease.bounds.of(at), self.config.drift_ppm);
                 let renewal = lease.extend_request(ttl_ms, limit, Some(now));
-                self.ask(now, at, renewal, ReplyTo::Nobody);
+                self.send_or_park(now, at, renewal, ReplyTo::Nobody);
             }
         }
     }

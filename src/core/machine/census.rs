@@ -40,7 +40,7 @@ impl Machine {
             pending_releases: self
                 .nodes
                 .iter()
-                .map(|node| node.releases.pending().len() + node.answered_releases.unfinished())
+                .map(|node| node.releases.pending().len() + node.answered_releases.unreplicated_count())
                 .sum(),
         }
     }

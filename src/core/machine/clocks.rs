@@ -24,13 +24,13 @@ impl Machine {
     /// Estimates the current time on each node's clock, and returns the median. `None` if fewer than a quorum of the
     /// clocks are known.
     pub(super) fn median_time_us(&self, now: Now) -> Option<u64> {
-        self.median(self.nodes.iter().filter_map(|node| node.time.at(now)))
+        self.median_if_quorum(self.nodes.iter().filter_map(|node| node.time.estimate_us(now)))
     }
 
     /// Returns the median of `known`, which has at most one clock time or fencing counter per node. With an even count,
     /// it takes the lower middle value, so that one clock that is ahead cannot set the result. `None` if there are
     /// fewer values than a quorum, because all clocks of a minority could be wrong.
-    pub(super) fn median(&self, known: impl Iterator<Item = u64>) -> Option<u64> {
+    pub(super) fn median_if_quorum(&self, known: impl Iterator<Item = u64>) -> Option<u64> {
         let mut places = [0; MAX_NODES];
         let mut count = 0;
         for (place, value) in places.iter_mut().zip(known) {
@@ -45,19 +45,19 @@ impl Machine {
 
     /// Whether a quorum of nodes have reported their time recently. A node's time is extrapolated from its last report
     /// with the local clock, so an older estimate may have drifted.
-    pub(super) fn knows_times(&self, now: Now) -> bool {
+    pub(super) fn has_recent_server_times(&self, now: Now) -> bool {
         self.nodes.iter().filter(|node| node.time.is_recent(now)).count() >= self.quorum
     }
 
     /// Estimates the current time on the node's clock. `None` if that clock is unknown.
     pub(super) fn node_time_us(&self, node: NodeId, now: Now) -> Option<u64> {
-        self.nodes[node].time.at(now)
+        self.nodes[node].time.estimate_us(now)
     }
 
     /// Records the clock time that a node reported in reply to a request. If the reply was prompt, the node is assumed
     /// to have read its clock at `queued`, when the request was queued. The estimate of the node's clock is then ahead
     /// by about the one-way latency, and so predicts what that clock will show when a later request arrives.
-    pub(super) fn learn_time(&mut self, now: Now, from: NodeId, queued: Now, time_us: u64) {
+    pub(super) fn record_server_time(&mut self, now: Now, from: NodeId, queued: Now, time_us: u64) {
         let was_prompt = now.mono_ns.saturating_sub(queued.mono_ns) <= PROMPT_REPLY_NS;
         let read = if was_prompt { queued } else { now };
         self.nodes[from].time = ServerTime::new(time_us, read.mono_ns);
@@ -65,7 +65,7 @@ impl Machine {
 
     /// Whether the timers of the leases must be adjusted now, because the lease clock has jumped ahead of the wait
     /// clock, so that leases would end before their timers expire.
-    pub(super) fn has_lease_time_leapt(&self, now: Now) -> bool {
+    pub(super) fn has_lease_clock_jumped(&self, now: Now) -> bool {
         let leap_ns = now.lease_ns.saturating_sub(now.mono_ns).saturating_sub(self.lease_ahead_ns);
         let is_time = now.mono_ns >= self.leapt_mono_ns.saturating_add(LEAP_PAUSE_NS);
         leap_ns > LEAP_PAUSE_NS || leap_ns > LEAP_NS && is_time
@@ -73,13 +73,13 @@ impl Machine {
 
     /// After a forward jump of the lease clock, notifies the owners of the leases that the jump has ended, and brings
     /// the automatic extensions of the other leases forward.
-    pub(super) fn follow_leap(&mut self, now: Now) {
-        if self.has_lease_time_leapt(now) {
+    pub(super) fn handle_lease_clock_jump(&mut self, now: Now) {
+        if self.has_lease_clock_jumped(now) {
             self.lease_ahead_ns = now.lease_ns.saturating_sub(now.mono_ns);
             self.leapt_mono_ns = now.mono_ns;
-            for lease in self.leases_that(|_| true) {
-                self.plan_extension_earlier(now, lease);
-                self.publish(now, lease);
+            for lease in self.leases_matching(|_| true) {
+                self.reschedule_extension_earlier(now, lease);
+                self.publish_lease_state(now, lease);
             }
         }
     }

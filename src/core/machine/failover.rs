@@ -26,7 +26,7 @@ impl Machine {
     /// connection gracefully. `is_late`: the request had already timed out. Returns true if the request will be
     /// repeated on the next connection, so that the error must not be passed on to the operation.
     #[cold]
-    pub(super) fn follows_master(
+    pub(super) fn handle_failover_error(
         &mut self,
         cx: &mut Context<'_>,
         from: NodeId,
@@ -42,23 +42,25 @@ impl Machine {
         // `WAIT` is processed, so that the failed attempt's release is still sent on it.
         let is_alone =
             matches!(reply, Reply::Refused(_)) && matches!(fault.cause, Cause::NoReplicas | Cause::ClusterDown);
-        let is_awaited = !is_late && self.is_awaited(cx.now, &pending.reply_to);
+        let is_awaited = !is_late && self.has_call_with_time_to_retry(cx.now, &pending.reply_to);
 
-        let reply_ns = self.timeouts.needed_reply_ns();
-        let connect_timeout_ns = self.timeouts.connection_ns();
+        let reply_ns = self.timeouts.needed_reply_timeout_ns();
+        let connect_timeout_ns = self.timeouts.connection_wait_ns();
         let node = &mut self.nodes[from];
         // Reconnections in search of the master are rate-limited unless they are urgent. A READONLY error is urgent if
         // a call waits for the request, or if the request sets or extends a key. A background release is not urgent,
         // because it could be refused on each new connection and so cause endless reconnections.
         let is_urgent = is_replica && (is_awaited || pending.kind.gives_life());
-        if node.link() == LinkState::Up && (is_urgent || (is_replica || is_alone) && node.search.take_turn(cx.now)) {
-            node.leave(cx.now, reply_ns);
+        if node.link_state() == LinkState::Up
+            && (is_urgent || (is_replica || is_alone) && node.search.try_begin(cx.now))
+        {
+            node.begin_graceful_close(cx.now, reply_ns);
         }
 
-        if !is_replica || node.link() != LinkState::Leaving {
+        if !is_replica || node.link_state() != LinkState::Leaving {
             return false;
         }
-        node.search.insist(cx.now, connect_timeout_ns);
+        node.search.keep_retrying_for(cx.now, connect_timeout_ns);
         // A request that got READONLY is repeated on the next connection only if a call waits for it, or if it is a
         // background release. Repeating the release keeps it in order. Otherwise it would join the pending releases,
         // which are sent first on the next connection, and could overtake an earlier request with the same token.
@@ -68,37 +70,38 @@ impl Machine {
 
         node.counters.errors += 1;
         if let (Reply::Unclear(_), ReplyTo::Extension { lease, .. }) = (reply, &pending.reply_to)
-            && let Some(lease) = self.leases.get_mut(*lease).filter(|lease| lease.may_hold().contains(from))
+            && let Some(lease) =
+                self.leases.get_mut(*lease).filter(|lease| lease.nodes_that_may_have_key().contains(from))
         {
-            lease.leave(NodeSet::of(from), Trace::LostExtension);
+            lease.mark_for_cleanup(NodeSet::of(from), Trace::LostExtension);
         }
-        self.repeat(cx, from, pending.clone(), fault.clone());
+        self.resend_or_fail(cx, from, pending.clone(), fault.clone());
         true
     }
 
     /// Closes the connection to a server that may no longer be the master. Called once the requests in flight have all
     /// been answered, or one of them has timed out.
     #[cold]
-    pub(super) fn finish_leaving(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        self.drop_connection(cx, node, self.nodes[node].why_down());
+    pub(super) fn finish_graceful_close(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        self.drop_connection(cx, node, self.nodes[node].disconnection_fault());
     }
 
     /// Fails the requests that wait for a connection, because no master was found within the connect timeout.
     #[cold]
-    pub(super) fn end_search(&mut self, cx: &mut Context<'_>, at: NodeId) {
-        let fault = self.nodes[at].why_down();
-        for parked in self.nodes[at].end_search() {
-            self.deliver_unasked(cx, at, parked, fault.clone());
+    pub(super) fn on_master_search_timeout(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let fault = self.nodes[at].disconnection_fault();
+        for parked in self.nodes[at].end_master_search() {
+            self.fail_parked_request(cx, at, parked, fault.clone());
         }
     }
 
     /// Called when a connection or a connection attempt has ended with `fault`. Returns true if the client is still
     /// searching for the node's new master. The unsent requests then wait for the next connection instead of failing.
-    pub(super) fn goes_on_searching(&mut self, now: Now, node: NodeId, fault: &Fault) -> bool {
+    pub(super) fn try_continue_master_search(&mut self, now: Now, node: NodeId, fault: &Fault) -> bool {
         let node = &mut self.nodes[node];
-        match node.link() {
+        match node.link_state() {
             LinkState::Leaving => true,
-            LinkState::Connecting => fault.kind != FaultKind::Permanent && node.insists(now),
+            LinkState::Connecting => fault.kind != FaultKind::Permanent && node.try_continue_master_search(now),
             LinkState::Up | LinkState::Down | LinkState::BackingOff => false,
         }
     }

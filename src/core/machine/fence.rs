@@ -45,20 +45,28 @@ const COUNTER_MAX: u64 = 1 << 53;
 impl Machine {
     /// Creates the fencing state for a new attempt, with the fencing token to propose to the nodes and the highest
     /// counter value that is plausible.
-    pub(super) fn begin_fencing(&self, now: Now) -> Box<Fencing> {
+    pub(super) fn new_fencing_state(&self, now: Now) -> Box<Fencing> {
         let median_us = self.median_time_us(now);
-        Fencing::new(self.propose_fence(now, median_us), self.counter_limit(median_us), !self.knows_times(now))
+        Fencing::new(
+            self.propose_fencing_token(now, median_us),
+            self.fencing_counter_limit(median_us),
+            !self.has_recent_server_times(now),
+        )
     }
 
     /// Returns the fencing token to propose to the nodes, chosen so high that they will most likely all accept it
     /// unchanged. It exceeds each node's clock in microseconds, ignoring clocks that are implausibly far ahead of their
     /// median, `median_us`. It also exceeds every fencing token that this handle has seen for any lock, so that nothing
     /// has to be stored per lock.
-    fn propose_fence(&self, now: Now, median_us: Option<u64>) -> u64 {
+    fn propose_fencing_token(&self, now: Now, median_us: Option<u64>) -> u64 {
         let newest_us = median_us.map_or(0, |median_us| {
-            let limit_us = median_us.saturating_add(self.ahead_max_us());
-            let times = self.nodes.iter().filter_map(|node| node.time.at(now));
-            times.filter(|&time_us| time_us <= limit_us).max().unwrap_or(median_us).saturating_add(self.lead_us())
+            let limit_us = median_us.saturating_add(self.max_clock_lead_us());
+            let times = self.nodes.iter().filter_map(|node| node.time.estimate_us(now));
+            times
+                .filter(|&time_us| time_us <= limit_us)
+                .max()
+                .unwrap_or(median_us)
+                .saturating_add(self.fencing_token_lead_us())
         });
         newest_us.max(self.highest_fence.saturating_add(1))
     }
@@ -69,19 +77,19 @@ impl Machine {
     /// This lead must be far shorter than the restart guard's wait. A server that has lost its counter continues from
     /// its clock, so it could repeat a token until its clock has passed that token. With only one node, the minimum
     /// lead is used, because the restart guard may not apply, and no other node has to report the same token.
-    fn lead_us(&self) -> u64 {
+    fn fencing_token_lead_us(&self) -> u64 {
         let covered_us = if self.nodes.len() > 1 { self.largest_ttl_ms.saturating_mul(US_PER_MS) / 100 } else { 0 };
         covered_us.clamp(LEAD_MIN_US, LEAD_MAX_US)
     }
 
     /// Returns the value above which a node should treat its fencing counter or clock as implausible. It is sent with
     /// the request. It is the median of the nodes' clocks (`median_us`), plus twice the tolerance that
-    /// [`Machine::incredible`] allows for votes, plus the stall timeout for the time in transit. If the median is
+    /// [`Machine::check_fencing_counter`] allows for votes, plus the stall timeout for the time in transit. If the median is
     /// unknown, it is `COUNTER_MAX`.
-    pub(super) fn counter_limit(&self, median_us: Option<u64>) -> u64 {
+    pub(super) fn fencing_counter_limit(&self, median_us: Option<u64>) -> u64 {
         median_us.map_or(COUNTER_MAX, |median_us| {
             let under_way_us = self.timeouts.stall_ms.saturating_mul(US_PER_MS);
-            median_us.saturating_add(self.ahead_max_us().saturating_mul(2)).saturating_add(under_way_us)
+            median_us.saturating_add(self.max_clock_lead_us().saturating_mul(2)).saturating_add(under_way_us)
         })
     }
 
@@ -90,7 +98,7 @@ impl Machine {
     /// would advance all counters permanently. As an exception, a counter is accepted if the median of the voters'
     /// counters is similarly far ahead. That happens when all clocks were ahead and have been corrected, and the next
     /// token must then continue from those counters. A vote that has passed this check is not checked again.
-    pub(super) fn incredible(&mut self, now: Now, lease_id: LeaseId, node: NodeId) -> Option<Fault> {
+    pub(super) fn check_fencing_counter(&mut self, now: Now, lease_id: LeaseId, node: NodeId) -> Option<Fault> {
         let lease = self.leases.get(lease_id)?;
         let fencing = lease.fencing.as_ref()?;
         let counter = fencing.counters[node];
@@ -101,12 +109,13 @@ impl Machine {
         }
 
         let voters = lease.votes.done.iter();
-        let median_counter = self.median(voters.map(|node| fencing.counters[node])).unwrap_or(0);
-        let limit_us = self.median_time_us(now)?.saturating_add(self.ahead_max_us());
-        let are_all_ahead = median_counter > limit_us && counter <= median_counter.saturating_add(self.ahead_max_us());
+        let median_counter = self.median_if_quorum(voters.map(|node| fencing.counters[node])).unwrap_or(0);
+        let limit_us = self.median_time_us(now)?.saturating_add(self.max_clock_lead_us());
+        let are_all_ahead =
+            median_counter > limit_us && counter <= median_counter.saturating_add(self.max_clock_lead_us());
         if counter > limit_us && !are_all_ahead {
             let clock_us = self.node_time_us(node, now).unwrap_or(0);
-            let ahead = |us: u64| Milliseconds((us - limit_us).saturating_add(self.ahead_max_us()) / US_PER_MS);
+            let ahead = |us: u64| Milliseconds((us - limit_us).saturating_add(self.max_clock_lead_us()) / US_PER_MS);
             let text = if clock_us > limit_us {
                 format!("its clock is {} ahead of the nodes' median", ahead(clock_us))
             } else {
@@ -125,7 +134,7 @@ impl Machine {
     /// Returns false if some voters must first raise their counters to the token. Their confirmations count as votes,
     /// and this method then runs again. Meanwhile, a late vote from another node may complete a different quorum. The
     /// token is therefore recomputed each time, because it must not be smaller than any counter in the final quorum.
-    pub(super) fn settle_fence(&mut self, cx: &mut Context<'_>, attempt: LeaseId) -> bool {
+    pub(super) fn try_settle_fencing_token(&mut self, cx: &mut Context<'_>, attempt: LeaseId) -> bool {
         let Some(lease) = self.leases.get_mut(attempt) else { return false };
         let Some(fencing) = lease.fencing.as_mut() else { return true };
 
@@ -133,40 +142,41 @@ impl Machine {
         let largest_vote = voters.map(|node| fencing.counters[node]).max();
         fencing.token = fencing.token.max(largest_vote.unwrap_or(fencing.proposal));
         self.highest_fence = self.highest_fence.max(fencing.token);
-        !self.raise_those_below(cx, attempt)
+        !self.raise_low_fencing_counters(cx, attempt)
     }
 
     /// Raises the fencing counters of the nodes that granted the key with a counter below the fencing token. Until such
     /// a node confirms, it counts toward neither the quorum nor the lease's validity. Returns true if there were any
     /// such nodes.
-    pub(super) fn raise_those_below(&mut self, cx: &mut Context<'_>, lease_id: LeaseId) -> bool {
+    pub(super) fn raise_low_fencing_counters(&mut self, cx: &mut Context<'_>, lease_id: LeaseId) -> bool {
         if self.leases.get(lease_id).is_none_or(|lease| lease.fencing.is_none()) {
             return false;
         }
 
         let mut were_any = false;
-        let limit = self.counter_limit(self.median_time_us(cx.now));
+        let limit = self.fencing_counter_limit(self.median_time_us(cx.now));
         for node in 0..self.nodes.len() {
-            let Some(lease) = self.leases.get_mut(lease_id).filter(|lease| lease.is_below_token(node)) else {
+            let Some(lease) = self.leases.get_mut(lease_id).filter(|lease| lease.is_counter_below_token(node)) else {
                 continue;
             };
 
             were_any = true;
             lease.bounds.clear(node);
-            let is_wanted = lease.stage.wants_keys();
+            let is_wanted = lease.stage.may_set_keys();
             let ttl_ms = lease.ttl_ms;
             let request = lease.extend_request(ttl_ms, limit, None);
-            lease.votes.revise(node, Answer::Awaited);
-            lease.want_token(node);
-            if is_wanted && let Some(fault) = self.ask(cx.now, node, request, ReplyTo::Vote { lease: lease_id, ttl_ms })
+            lease.votes.replace_answer(node, Answer::Awaited);
+            lease.record_counter_raise_requested(node);
+            if is_wanted
+                && let Some(fault) = self.send_or_park(cx.now, node, request, ReplyTo::Vote { lease: lease_id, ttl_ms })
             {
-                self.leases[lease_id].votes.answer(node, Answer::Failed(fault.into()), cx.now);
+                self.leases[lease_id].votes.record_answer(node, Answer::Failed(fault.into()), cx.now);
             }
         }
         were_any
     }
 
-    fn ahead_max_us(&self) -> u64 {
+    fn max_clock_lead_us(&self) -> u64 {
         self.config.max_ttl_ms.unwrap_or(AHEAD_MAX_MS).saturating_mul(US_PER_MS)
     }
 }

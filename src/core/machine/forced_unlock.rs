@@ -32,9 +32,9 @@ impl Machine {
         unlock.begin_step(cx.now, Step::Inspect, self.all_nodes());
         let op = self.ops.insert(Op::ForcedUnlock(unlock.into()));
 
-        self.reach_for_quorum(cx.now);
+        self.reconnect_if_below_quorum(cx.now);
         self.advance_forced_unlock(cx, op);
-        self.run(cx);
+        self.resume_woken_ops(cx);
         op
     }
 
@@ -80,7 +80,7 @@ impl Machine {
         let step = if unlock.step == Step::EndMinHolds { Step::FindClaims } else { unlock.step };
         unlock.begin_step(cx.now, step, nodes);
 
-        self.reach_for_quorum(cx.now);
+        self.reconnect_if_below_quorum(cx.now);
         self.advance_forced_unlock(cx, op);
     }
 
@@ -111,7 +111,7 @@ impl Machine {
             let Some(unlock) = self.forced_unlock_mut(op) else { return };
             let Some(step) = unlock.finish_step() else {
                 let result = unlock.verdict();
-                return self.complete(op, result);
+                return self.complete_op(op, result);
             };
             unlock.begin_step(cx.now, step, unlock.round.done);
             if step == Step::Release {
@@ -126,12 +126,12 @@ impl Machine {
             && unlock.round.awaited.contains(node)
         {
             if unlock.batch.is_answered_by(node) || unlock.is_step_outdated(now, node) {
-                return unlock.round.answer(node, Answer::Done, now);
+                return unlock.round.record_answer(node, Answer::Done, now);
             }
 
             let Some((number, request)) = unlock.batch.take_next(node) else { return };
-            if let Some(fault) = self.ask(now, node, request, ReplyTo::ForcedUnlock { op, number }) {
-                self.note_answer(now, op, node, Answer::Failed(fault.into()));
+            if let Some(fault) = self.send_or_park(now, node, request, ReplyTo::ForcedUnlock { op, number }) {
+                self.record_op_answer(now, op, node, Answer::Failed(fault.into()));
             }
         }
     }
@@ -143,13 +143,13 @@ impl Machine {
 
         for Target { token, claims, is_removed, .. } in &mut targets {
             for claim in claims {
-                let own_lease = self.holder_with(claim, token);
+                let own_lease = self.find_lease_by_token(claim, token);
                 if let Some(lease) = own_lease {
                     // The lease's own release gets to the nodes first.
                     self.void(lease);
                     *is_removed = true;
                 }
-                self.end_repairs(claim, token);
+                self.stop_restoring_token_keys(claim, token);
                 self.end_uses_of_token(cx, claim, token, own_lease);
             }
         }
@@ -169,8 +169,8 @@ impl Machine {
         for Target { token, claims, .. } in unlock.targets.clone() {
             for claim in claims {
                 let release = self.release_for_token(now, &claim, &token);
-                self.clean_up(now, unserved, &release.into());
-                self.hint_released(&claim, self.resources.first(&claim));
+                self.release_leftover_keys(now, unserved, &release.into());
+                self.wake_waiters_after_release(&claim, self.resources.first_waiter(&claim));
             }
         }
     }
@@ -181,7 +181,7 @@ impl Machine {
             self.timers.set(Sleeper::Op(op), Some(now.mono_after_ms(RETRY_PAUSE_MS)));
         } else {
             let failure = unlock.failure(status);
-            self.complete(op, Err(failure));
+            self.complete_op(op, Err(failure));
         }
     }
 }

@@ -35,7 +35,7 @@ impl Machine {
             lease.auto.is_some() && lease.trouble.as_ref().is_some_and(|trouble| trouble.failing.is_some());
         Some(if lease.is_held(now) && is_failing {
             Health::NotExtended
-        } else if lease.goes_on(now) || self.surprise(now, lease_id).is_some() {
+        } else if lease.may_still_be_held(now) || self.inquiry_targets(now, lease_id).is_some() {
             Health::Held
         } else {
             Health::Lost

@@ -28,10 +28,10 @@ impl Machine {
     /// can be dropped without leaving a key. Dropping is unsafe if the connection carries an attempt with a token that
     /// the caller chose, because only the answer shows whether a key with that token may be deleted
     /// (`reused_tokens.rs`).
-    pub(super) fn is_worth_replacing(&self, at: NodeId) -> bool {
+    pub(super) fn should_replace_idle_connection(&self, at: NodeId) -> bool {
         let node = &self.nodes[at];
         let needs_answer = |to: &ReplyTo| match to {
-            ReplyTo::Vote { .. } => self.takes_turns(to),
+            ReplyTo::Vote { .. } => self.may_set_key_with_callers_token(to),
             _ => matches!(to, ReplyTo::Abandoned(_)),
         };
         let oldest = node.connection.in_flight.front();
@@ -44,7 +44,7 @@ impl Machine {
     /// if the server had executed the first one, the call would wrongly report a lost lock.
     #[cold]
     pub(super) fn replace_idle_connection(&mut self, cx: &mut Context<'_>, at: NodeId) {
-        let withdrawn = self.withdraw_attempts(cx.now, at);
+        let withdrawn = self.release_unanswered_attempts(cx.now, at);
 
         let node = &mut self.nodes[at];
         let mut repeated = Vec::new();
@@ -70,30 +70,30 @@ impl Machine {
         let fault = Fault::new(FaultKind::Unreachable, "no answer on a connection that had been idle");
         self.drop_connection(cx, at, fault.clone());
         for pending in repeated {
-            self.repeat(cx, at, pending, fault.clone());
+            self.resend_or_fail(cx, at, pending, fault.clone());
         }
 
         // An attempt may still reach its quorum on the other nodes. Its key must not be restored on this node while the
         // server may still execute the release from the old connection.
         let node = &mut self.nodes[at];
         for (_, release) in withdrawn.into_iter().filter(|(attempt, _)| self.leases.contains_key(*attempt)) {
-            node.releases.lose_sight(cx.now, node.connections, release);
+            node.releases.record_lost_in_flight(cx.now, node.connections, release);
         }
     }
 
     /// Sends a release after each lock attempt that the node has not answered. Returns the attempts and their releases.
-    fn withdraw_attempts(&mut self, now: Now, at: NodeId) -> Vec<(LeaseId, Arc<PendingRelease>)> {
+    fn release_unanswered_attempts(&mut self, now: Now, at: NodeId) -> Vec<(LeaseId, Arc<PendingRelease>)> {
         let release_of = |reply_to: &ReplyTo| {
             let ReplyTo::Vote { lease: id, .. } = *reply_to else { return None };
             let lease = self.leases.get(id)?;
             let is_open = matches!(lease.stage, Stage::Attempt(_)) && !lease.granted.contains(at);
-            is_open.then(|| (id, lease.release(now, &self.config, false)))
+            is_open.then(|| (id, lease.build_release(now, &self.config, false)))
         };
 
         let withdrawn: Vec<_> =
             self.nodes[at].connection.in_flight.iter().filter_map(|sent| release_of(&sent.reply_to)).collect();
         for (_, release) in &withdrawn {
-            self.send(now, NodeSet::of(at), release.request(now), ReplyTo::Nobody);
+            self.send(now, NodeSet::of(at), release.to_request(now), ReplyTo::Nobody);
         }
         withdrawn
     }

@@ -13,27 +13,29 @@ use crate::core::time::{NS_PER_MS, Now};
 impl Machine {
     /// The restart guard that a hash slot inherits if it leaves this master now. If `has_all_keys` is false, the master
     /// is treated as if it had just restarted.
-    pub(super) fn guard_to_pass_on(&self, now: Now, has_all_keys: bool) -> InheritedGuard {
+    pub(super) fn restart_guard_for_moved_slots(&self, now: Now, has_all_keys: bool) -> InheritedGuard {
         let Node { process, importers, connections, alive_mono_ns, .. } = &self.nodes[0];
         if *connections == 0 {
             return InheritedGuard::default();
         }
 
-        let rival_left_ns = self.rival_left_ns(now, 0);
+        let rival_left_ns = self.old_master_time_left_ns(now, 0);
         let old_master_until_mono_ns = if rival_left_ns > 0 { now.mono_ns.saturating_add(rival_left_ns) } else { 0 };
 
-        let lost = Process::met(now, &ServerInfo::default(), Past::Replaced { alive_mono_ns: *alive_mono_ns });
+        let lost =
+            Process::from_handshake(now, &ServerInfo::default(), Past::Replaced { alive_mono_ns: *alive_mono_ns });
         let known = std::iter::once(process).chain(importers.iter().map(|(_, importer)| importer));
         let processes =
             known.map(|process| (process, self.cleared.contains(0))).chain((!has_all_keys).then_some((&lost, false)));
 
         let mut guard = InheritedGuard { restart: None, old_master_until_mono_ns };
         for (process, is_short_wait_over) in processes {
-            if self.is_doubtful(now, 0, process) {
-                let age_ns = process.age_ns(now, self.is_clock_right(now, 0));
-                let since_mono_ns = signed(now.mono_ns.saturating_add(process.lag_ns)).saturating_sub(signed(age_ns));
+            if self.is_subject_to_restart_guard(now, 0, process) {
+                let age_ns = process.age_ns(now, self.is_clock_confirmed_by_quorum(now, 0));
+                let since_mono_ns =
+                    saturating_i64(now.mono_ns.saturating_add(process.lag_ns)).saturating_sub(saturating_i64(age_ns));
                 let restart = Some(Restart { since_mono_ns, is_short_wait_over });
-                guard = guard.and(InheritedGuard { restart, ..InheritedGuard::default() });
+                guard = guard.strictest_with(InheritedGuard { restart, ..InheritedGuard::default() });
             }
         }
         guard
@@ -42,12 +44,12 @@ impl Machine {
     /// If the restart guard of a former master still applies to the slot of this lock, returns when it ends on the wait
     /// clock. `own_ttl_ms` is the lock's minimum hold time or unusually long TTL, or 0 if it has neither.
     pub(super) fn inherited_guard_end(&self, now: Now, claim: &Claim, own_ttl_ms: u64) -> Option<u64> {
-        let restart = self.inherited_guards.of(claim.key())?.restart?;
+        let restart = self.inherited_guards.for_key(claim.key())?.restart?;
         if own_ttl_ms == 0 && restart.is_short_wait_over {
             return None;
         }
 
-        let end_mono_ns = restart.since_mono_ns.saturating_add(signed(self.needed_uptime_ns(own_ttl_ms)));
+        let end_mono_ns = restart.since_mono_ns.saturating_add(saturating_i64(self.needed_uptime_ns(own_ttl_ms)));
         u64::try_from(end_mono_ns).ok().filter(|&end_mono_ns| end_mono_ns > now.mono_ns)
     }
 
@@ -62,11 +64,11 @@ impl Machine {
     /// that has moved to this master since that failover.
     pub(super) fn inherited_old_master_left_ns(&self, now: Now, claim: &Claim) -> u64 {
         self.inherited_guards
-            .of(claim.key())
+            .for_key(claim.key())
             .map_or(0, |guard| guard.old_master_until_mono_ns.saturating_sub(now.mono_ns))
     }
 }
 
-fn signed(ns: u64) -> i64 {
+fn saturating_i64(ns: u64) -> i64 {
     i64::try_from(ns).unwrap_or(i64::MAX)
 }

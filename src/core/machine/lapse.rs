@@ -21,17 +21,17 @@ impl Machine {
     /// that shows whether the nodes still have the lease's keys. Does not start a second inquiry. Returns whether an
     /// inquiry is in progress.
     #[cold]
-    pub(super) fn is_in_question(&mut self, now: Now, lease_id: LeaseId) -> bool {
+    pub(super) fn ensure_inquiry(&mut self, now: Now, lease_id: LeaseId) -> bool {
         if let Some(op) = self.leases.get(lease_id).and_then(|lease| lease.inquiry) {
             return self.ops.contains_key(op) && self.leases[lease_id].stage == Stage::Held;
         }
-        let Some((witnesses, ttl_ms)) = self.surprise(now, lease_id) else { return false };
+        let Some((witnesses, ttl_ms)) = self.inquiry_targets(now, lease_id) else { return false };
 
-        let limit = self.counter_limit(self.median_time_us(now));
+        let limit = self.fencing_counter_limit(self.median_time_us(now));
         let request = self.leases[lease_id].extend_request(ttl_ms, limit, None);
-        let op = self.begin_extension(now, lease_id, ttl_ms, true);
+        let op = self.create_extension_op(now, lease_id, ttl_ms, true);
         self.leases[lease_id].inquiry = Some(op);
-        self.ask_extension(now, op, witnesses, request);
+        self.send_extension(now, op, witnesses, request);
 
         // Schedule a check of the extension's result now. Answers normally trigger that check, but none will arrive if
         // the request could not be sent to any node.
@@ -43,17 +43,17 @@ impl Machine {
     /// process or a clock jump. Returns the nodes to ask, which are those that have had the key all along, and the TTL
     /// to ask for. `None`: the lease has ended, because it expired as expected or fewer than a quorum of such nodes
     /// remain.
-    pub(super) fn surprise(&self, now: Now, lease_id: LeaseId) -> Option<(NodeSet, u64)> {
+    pub(super) fn inquiry_targets(&self, now: Now, lease_id: LeaseId) -> Option<(NodeSet, u64)> {
         let lease = self.leases.get(lease_id).filter(|lease| lease.stage == Stage::Held)?;
-        let witnesses = self.all_nodes().filter(|node| lease.is_witness(node));
-        let ttl_ms = lease.ttl_after_surprise(now)?;
+        let witnesses = self.all_nodes().filter(|node| lease.can_prove_continuous_hold(node));
+        let ttl_ms = lease.inquiry_ttl_ms(now)?;
         (witnesses.len() >= self.quorum).then_some((witnesses, ttl_ms))
     }
 
     /// Tells the owner whether a lease has survived an unexpectedly missed deadline, as after a pause of the process.
     /// Called when the nodes have answered whether they still have its keys.
-    pub(super) fn end_inquiry(&mut self, now: Now, lease_id: LeaseId) {
-        self.publish(now, lease_id);
+    pub(super) fn publish_inquiry_result(&mut self, now: Now, lease_id: LeaseId) {
+        self.publish_lease_state(now, lease_id);
         self.wake_loss_waiters(lease_id);
     }
 }
@@ -63,12 +63,12 @@ impl Lease {
     /// auto-extending lease, this is the TTL of its extensions. For other leases, it is the time left until the
     /// deadline that was last reported to the owner. `None`: the lease must not continue, usually because it has
     /// expired as expected.
-    fn ttl_after_surprise(&self, now: Now) -> Option<u64> {
-        let left_ms = self.told_left_ms(now);
+    fn inquiry_ttl_ms(&self, now: Now) -> Option<u64> {
+        let left_ms = self.reported_remaining_ms(now);
         let late_ns = now.lease_ns.saturating_sub(self.valid_until_ns());
         let is_unexpected = left_ms > 0 || late_ns >= SURPRISE_NS;
         let ttl_ms = match &self.auto {
-            Some(auto) if is_unexpected && !auto.is_paused => auto.ttl_now_ms(now).unwrap_or(left_ms),
+            Some(auto) if is_unexpected && !auto.is_paused => auto.next_extension_ttl_ms(now).unwrap_or(left_ms),
             _ => left_ms,
         };
 

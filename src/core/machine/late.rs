@@ -16,9 +16,9 @@ impl Machine {
     /// Handles an attempt that a quorum has granted too late for its TTL or minimum hold time. Returns whether to try
     /// again at once.
     #[cold]
-    pub(super) fn repeats_late_grant(&mut self, now: Now, op: OpId) -> bool {
+    pub(super) fn prepare_late_grant_retry(&mut self, now: Now, op: OpId) -> bool {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
-        let are_nodes_blamed = self.late_grant_ms(&lock.last_votes).is_some();
+        let are_nodes_blamed = self.late_grant_duration_ms(&lock.last_votes).is_some();
         let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return false };
         let has_retries = lock.attempts_left != Some(0);
 
@@ -35,10 +35,11 @@ impl Machine {
             return is_first_retry;
         }
 
-        let repeats = (has_retries || are_nodes_blamed) && lock.allows_for_lateness(now, self.timeouts.reply_ms);
+        let repeats =
+            (has_retries || are_nodes_blamed) && lock.try_grow_lateness_allowance(now, self.timeouts.reply_ms);
         if repeats && are_nodes_blamed {
             // The library has chosen to wait beyond the node timeout, which must not cost the caller a retry.
-            lock.permit_guess();
+            lock.allow_extra_attempt();
         }
         repeats
     }
@@ -56,8 +57,8 @@ impl LockOp {
     /// The first retry uses the same TTL, because most delays are transient, and a longer TTL could block the next run
     /// of a scheduled job. Each further retry lengthens the TTL by the last attempt's delay. Retries stop when this
     /// allowance has reached `PATIENT_REPLY_MS`.
-    fn allows_for_lateness(&mut self, now: Now, node_timeout_ms: u64) -> bool {
-        if self.limit_mono_ns().is_some_and(|limit| limit <= now.mono_ns) {
+    fn try_grow_lateness_allowance(&mut self, now: Now, node_timeout_ms: u64) -> bool {
+        if self.explicit_deadline_mono_ns().is_some_and(|limit| limit <= now.mono_ns) {
             return false;
         }
 

@@ -24,7 +24,7 @@ impl Machine {
         let process = &self.nodes[node].process;
         if !self.is_connected(node) {
             None
-        } else if self.guarded_until(now, node, self.ttls.longest_ms()).is_some() {
+        } else if self.restart_guard_end(now, node, self.ttls.longest_ms()).is_some() {
             Some(Flaw::Guarded)
         } else if !process.eviction.is_empty() {
             Some(Flaw::Evicting)
@@ -40,9 +40,9 @@ impl Machine {
     pub fn node_note(&self, now: Now, node: NodeId) -> Option<Box<str>> {
         let state = &self.nodes[node];
         if !self.is_connected(node) {
-            return Some(state.why_down().text);
+            return Some(state.disconnection_fault().text);
         }
-        if let Some(fault) = state.refusal(now) {
+        if let Some(fault) = state.overload_fault(now) {
             return Some(fault.text);
         }
         if let Some(shortfall) = &state.process.shortfall {
@@ -50,9 +50,9 @@ impl Machine {
         }
 
         match self.flaw(now, node)? {
-            Flaw::Guarded => self.doubt(now, node, 0).or_else(|| {
+            Flaw::Guarded => self.restart_guard_reason(now, node, 0).or_else(|| {
                 let ttl_ms = self.ttls.longest_ms();
-                let why = self.doubt(now, node, ttl_ms)?;
+                let why = self.restart_guard_reason(now, node, ttl_ms)?;
                 Some(format!("{why}, for locks with a TTL of {}", Milliseconds(ttl_ms)).into())
             }),
             Flaw::Evicting => {

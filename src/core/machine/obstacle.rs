@@ -53,22 +53,22 @@ impl Machine {
 
         // If several operations of this handle wait for the same lock, only the first one sends requests to the nodes.
         // So the obstacle is taken from what that operation has learned.
-        let first = if lock.is_queued { self.resources.first(claim).and_then(lock_of) } else { None };
-        let lock = first.filter(|first| first.has_tried() || !lock.has_tried()).unwrap_or(lock);
+        let first = if lock.is_queued { self.resources.first_waiter(claim).and_then(lock_of) } else { None };
+        let lock = first.filter(|first| first.has_failed_attempt() || !lock.has_failed_attempt()).unwrap_or(lock);
 
-        if let Some(own) = claim.names().find_map(|key| self.own_obstacle(now, claim, key)) {
+        if let Some(own) = claim.names().find_map(|key| self.own_lease_obstacle(now, claim, key)) {
             return Some(own);
         }
-        if let Some(failure) = self.trouble_with_nodes(now, lock) {
+        if let Some(failure) = self.node_failure_for(now, lock) {
             return Some(Obstacle::Nodes(failure));
         }
 
-        let is_first_attempt = matches!(lock.phase, Phase::Voting(_)) && !lock.has_tried();
+        let is_first_attempt = matches!(lock.phase, Phase::Voting(_)) && !lock.has_failed_attempt();
         let refused = lock.last_votes.not.iter().find_map(|node| lock.holder.get(node)?.resource.clone());
         (!is_first_attempt).then_some(Obstacle::Others(refused))
     }
 
-    fn own_obstacle(&self, now: Now, claim: &Claim, key: &Bytes) -> Option<Obstacle> {
+    fn own_lease_obstacle(&self, now: Now, claim: &Claim, key: &Bytes) -> Option<Obstacle> {
         let held = self.resources.holders(key).filter_map(|lease| self.leases.get(lease));
         let held: Vec<_> =
             held.filter(|lease| lease.is_held(now) && !(claim.is_shared() && lease.claim.is_shared())).collect();
@@ -84,22 +84,25 @@ impl Machine {
         Some(Obstacle::Own { key: key.clone(), tokens, left_ms: until_ns.saturating_sub(now.lease_ns) / NS_PER_MS })
     }
 
-    fn trouble_with_nodes(&self, now: Now, lock: &LockOp) -> Option<Failure> {
+    fn node_failure_for(&self, now: Now, lock: &LockOp) -> Option<Failure> {
         let tally = lock.last_votes.tally();
         // Ignore the last attempt's failure if the operation now waits for an invalidation push or for its turn in the
         // lock's queue. It reaches these phases only after the nodes have answered newer requests.
-        let is_current = lock.has_tried() && !matches!(lock.phase, Phase::Watching | Phase::InLine);
+        let is_current = lock.has_failed_attempt() && !matches!(lock.phase, Phase::Watching | Phase::InLine);
         let is_late = tally.done >= self.quorum;
         let has_failed = is_late || tally.not == 0 || tally.failure_status(self.nodes.len(), self.quorum).is_some();
         if is_current && has_failed {
             return Some(self.why_not_acquired(lock));
         }
 
-        let own_ttl_ms = self.own_ttl_ms(&lock.params);
+        let own_ttl_ms = self.lock_specific_guard_ms(&lock.params);
         let inherited = || self.inherited_guard_reason(now, &lock.params.claim, own_ttl_ms);
         let outcome = |node| match self.is_connected(node) {
-            true => self.doubt(now, node, own_ttl_ms).or_else(inherited).map_or(Outcome::NotAwaited, Outcome::Guarded),
-            false => Outcome::Failed(self.nodes[node].why_down()),
+            true => self
+                .restart_guard_reason(now, node, own_ttl_ms)
+                .or_else(inherited)
+                .map_or(Outcome::NotAwaited, Outcome::Guarded),
+            false => Outcome::Failed(self.nodes[node].disconnection_fault()),
         };
         let reports = (0..self.nodes.len()).map(|node| NodeReport { node, outcome: outcome(node), elapsed_ns: 0 });
         let unfit: Vec<_> = reports.filter(|report| report.outcome != Outcome::NotAwaited).collect();

@@ -8,7 +8,7 @@
 //! its caller's own limit.
 
 use super::Machine;
-use super::repeat::call_of;
+use super::repeat::op_awaiting_reply;
 use crate::core::config::Patience;
 use crate::core::quorum::NodeSet;
 use crate::core::request::NodeId;
@@ -28,32 +28,32 @@ impl Machine {
 
     /// How long a request could take now if no timeout were prolonged for the sake of a quorum. `None` if the program
     /// has set the node timeout, which is never prolonged.
-    pub(crate) fn impatient_wait_ns(&self) -> Option<u64> {
+    pub(crate) fn unprolonged_timeout_ns(&self) -> Option<u64> {
         let has_quorum = self.all_nodes().filter(|node| self.is_connected(node)).len() >= self.quorum;
-        let connect_ns = if has_quorum { 0 } else { self.timeouts.connection_ns() };
-        (!self.timeouts.is_exact()).then(|| self.timeouts.reply_ns().saturating_add(connect_ns))
+        let connect_ns = if has_quorum { 0 } else { self.timeouts.connection_wait_ns() };
+        (!self.timeouts.is_exact()).then(|| self.timeouts.reply_timeout_ns().saturating_add(connect_ns))
     }
 
     /// Whether the node is connected and answers within the node timeout.
-    pub(super) fn is_prompt(&self, node: NodeId) -> bool {
+    pub(super) fn is_answering_in_time(&self, node: NodeId) -> bool {
         self.nodes[node].is_up() && !self.nodes[node].is_slow()
     }
 
     /// Whether the other nodes that are connected and answer in time are too few for a quorum.
-    fn depends_on(&self, node: NodeId) -> bool {
-        self.all_nodes().filter(|other| other != node && self.is_prompt(other)).len() < self.quorum
+    fn is_needed_for_quorum(&self, node: NodeId) -> bool {
+        self.all_nodes().filter(|other| other != node && self.is_answering_in_time(other)).len() < self.quorum
     }
 
     /// Whether an operation still lacks a quorum of answers to this request. That can be so although enough other nodes
     /// are responsive now, because one of them was unavailable when it was asked, or does not have the lease's key.
-    fn lacks_answers(&self, reply_to: &ReplyTo) -> bool {
+    fn lacks_quorum_of_answers(&self, reply_to: &ReplyTo) -> bool {
         if let ReplyTo::Vote { lease, .. } = *reply_to {
             // A refusal counts as an answer, so that an attempt with split votes gives up its keys soon.
             let attempt = self.leases.get(lease).filter(|lease| matches!(lease.stage, Stage::Attempt(_)));
             return attempt.is_some_and(|attempt| attempt.votes.done.len() + attempt.votes.not.len() < self.quorum);
         }
 
-        let round = match call_of(reply_to).and_then(|op| self.ops.get(op)) {
+        let round = match op_awaiting_reply(reply_to).and_then(|op| self.ops.get(op)) {
             Some(Op::Unlock(unlock)) => &unlock.round,
             Some(Op::Extend(extend)) => &extend.round,
             Some(Op::ByToken(call)) => &call.round,
@@ -61,83 +61,92 @@ impl Machine {
             Some(Op::ForcedUnlock(unlock)) => &unlock.round,
             Some(Op::Lock(_) | Op::Ready { .. } | Op::WaitLost { .. }) | None => return false,
         };
-        round.is_open(self.quorum)
+        round.is_undecided(self.quorum)
     }
 
     /// Returns those of `nodes` on which a request has missed the normal node timeout, but not yet the longer timeout
     /// for nodes that a quorum needs. An extension or release still waits for these nodes, because too few others may
     /// have the key.
-    pub(super) fn recent_suspects(&self, now: Now, nodes: NodeSet) -> NodeSet {
+    pub(super) fn recently_timed_out_nodes(&self, now: Now, nodes: NodeSet) -> NodeSet {
         if self.timeouts.is_exact() {
             return NodeSet::EMPTY;
         }
 
-        let is_recent = |since: u64| now.mono_ns < since.saturating_add(self.timeouts.needed_reply_ns());
+        let is_recent = |since: u64| now.mono_ns < since.saturating_add(self.timeouts.needed_reply_timeout_ns());
         nodes.filter(|at| {
             let node = &self.nodes[at];
-            let has_room = node.link() == LinkState::Up && !node.is_full() && node.releases.are_accounted_for();
-            has_room && node.is_suspect() && node.silent_since().is_some_and(is_recent)
+            let has_room =
+                node.link_state() == LinkState::Up && !node.is_full() && node.releases.has_none_lost_in_flight();
+            has_room && node.is_suspect() && node.oldest_request_sent_mono_ns().is_some_and(is_recent)
         })
     }
 
     /// Marks the nodes that have missed the node timeout as slow. A tick does this before it fails any request, so that
     /// it does not give up on one node while relying on another that is just as late.
     pub(super) fn mark_slow_nodes(&mut self, now: Now) {
-        let is_overdue = |since: u64| now.mono_ns >= since.saturating_add(self.timeouts.reply_ns());
-        let is_newly_slow =
-            |at: NodeId| !self.nodes[at].is_slow() && self.nodes[at].silent_since().is_some_and(is_overdue);
+        let is_overdue = |since: u64| now.mono_ns >= since.saturating_add(self.timeouts.reply_timeout_ns());
+        let is_newly_slow = |at: NodeId| {
+            !self.nodes[at].is_slow() && self.nodes[at].oldest_request_sent_mono_ns().is_some_and(is_overdue)
+        };
         let slow = self.all_nodes().filter(is_newly_slow);
         if !self.timeouts.is_exact() && !slow.is_empty() {
             for at in slow.iter() {
-                self.nodes[at].became_slow();
+                self.nodes[at].mark_slow();
             }
-            self.plan_cutoffs();
+            self.schedule_all_cutoffs();
         }
     }
 
     /// Whether the node has requests in flight that may stay unanswered for longer than the node timeout.
-    pub(super) fn is_patient_with(&self, at: NodeId) -> bool {
+    pub(super) fn has_prolonged_requests(&self, at: NodeId) -> bool {
         let node = &self.nodes[at];
-        !self.timeouts.is_exact() && !node.connection.in_flight.is_empty() && !node.is_suspect() && self.depends_on(at)
+        !self.timeouts.is_exact()
+            && !node.connection.in_flight.is_empty()
+            && !node.is_suspect()
+            && self.is_needed_for_quorum(at)
     }
 
     /// The timeout of the node's oldest request that has not timed out yet. It is longer while a quorum depends on the
     /// reply.
-    pub(super) fn reply_timeout_ns(&self, at: NodeId) -> u64 {
-        if self.nodes[at].is_slow() && self.needs_reply(at) {
-            self.timeouts.needed_reply_ns()
+    pub(super) fn current_reply_timeout_ns(&self, at: NodeId) -> u64 {
+        if self.nodes[at].is_slow() && self.is_next_reply_needed(at) {
+            self.timeouts.needed_reply_timeout_ns()
         } else {
-            self.timeouts.reply_ns()
+            self.timeouts.reply_timeout_ns()
         }
     }
 
-    fn needs_reply(&self, at: NodeId) -> bool {
+    fn is_next_reply_needed(&self, at: NodeId) -> bool {
         let next = self.nodes[at].connection.in_flight.get(self.nodes[at].connection.judged);
-        self.depends_on(at) || next.is_some_and(|next| self.lacks_answers(&next.reply_to))
+        self.is_needed_for_quorum(at) || next.is_some_and(|next| self.lacks_quorum_of_answers(&next.reply_to))
     }
 
     /// Whether an attempt to connect to this node may take longer than usual, because the connect timeout is the
     /// default and there is no quorum without the node.
     #[must_use]
     pub fn needs_connection(&self, at: NodeId) -> bool {
-        self.timeouts.patience == Patience::Full && !self.nodes[at].has_connection() && self.depends_on(at)
+        self.timeouts.patience == Patience::Full && !self.nodes[at].has_connection() && self.is_needed_for_quorum(at)
     }
 
     /// How long requests wait for the node's connection, unless the connection attempt fails earlier.
-    pub(super) fn parking_timeout_ns(&self, at: NodeId) -> u64 {
-        if self.depends_on(at) { self.timeouts.needed_connection_ns() } else { self.timeouts.connection_ns() }
+    pub(super) fn parked_request_timeout_ns(&self, at: NodeId) -> u64 {
+        if self.is_needed_for_quorum(at) {
+            self.timeouts.needed_connection_wait_ns()
+        } else {
+            self.timeouts.connection_wait_ns()
+        }
     }
 
     /// The timeout for the node's next `WAIT`. A `WAIT` blocks the connection and delays the search for a new master,
     /// so it stays short while the replicas are known to be missing.
     pub(super) fn replica_timeout_ms(&self, now: Now, at: NodeId) -> u64 {
-        let is_patient = self.nodes[at].allows_patient_wait(now);
+        let is_patient = self.nodes[at].allows_long_replica_wait(now);
         if is_patient { self.timeouts.replicas_ms } else { self.timeouts.brief_replicas_ms }
     }
 
     /// How long it took a quorum to grant an attempt, if that exceeded the default node timeout. Otherwise `None`.
-    pub(super) fn late_grant_ms(&self, votes: &Round) -> Option<u64> {
-        let took_ms = votes.done_after_ms(self.quorum)?;
+    pub(super) fn late_grant_duration_ms(&self, votes: &Round) -> Option<u64> {
+        let took_ms = votes.time_to_quorum_ms(self.quorum)?;
         (!self.timeouts.is_exact() && took_ms >= self.timeouts.reply_ms).then_some(took_ms)
     }
 }

@@ -19,32 +19,32 @@ impl Machine {
     /// Forgets the node's last login failure, because fresh credentials have arrived. New operations then wait for the
     /// next connection attempt, instead of failing with the old error.
     pub fn forget_login_failure(&mut self, node: usize) {
-        self.nodes[node].forget_failure();
+        self.nodes[node].clear_connect_failure();
     }
 
     /// Dates the node's next reported connection failure back to `mono_ns`, because the error may have waited in the
     /// socket while no thread was polling. Calls that began much later then get a new connection attempt instead of
     /// that old error.
     pub fn backdate_failure(&mut self, node: usize, mono_ns: u64) {
-        self.nodes[node].backdate_failure(mono_ns);
+        self.nodes[node].backdate_connect_failure(mono_ns);
     }
 
     /// Wakes the operations that wait for a quorum of connections. Called when a node has connected or disconnected.
-    pub(super) fn check_ready(&mut self) {
-        self.runnable.extend(self.ops_that(|op| matches!(op, Op::Ready { .. })));
+    pub(super) fn wake_ready_ops(&mut self) {
+        self.runnable.extend(self.ops_matching(|op| matches!(op, Op::Ready { .. })));
     }
 
-    pub(super) fn resume_ready(&mut self, op: OpId) {
+    pub(super) fn resume_ready_op(&mut self, op: OpId) {
         let Some(&Op::Ready { is_due }) = self.ops.get(op) else { return };
-        let up = self.nodes.iter().filter(|node| node.link() == LinkState::Up).count();
+        let up = self.nodes.iter().filter(|node| node.link_state() == LinkState::Up).count();
         let faults = self.nodes.iter().filter_map(|node| node.last_fault.as_ref());
         let is_hopeless = self.rules_out_quorum(faults.filter(|fault| fault.kind == FaultKind::Permanent).count());
 
         if up >= self.quorum {
-            self.complete(op, Ok(Completion::Done));
+            self.complete_op(op, Ok(Completion::Done));
         } else if is_hopeless || is_due {
             let status = if is_hopeless { Status::Config } else { Status::NoQuorum };
-            self.complete(op, Err(Failure::of(status, self.connection_reports())));
+            self.complete_op(op, Err(Failure::of(status, self.connection_reports())));
         }
     }
 
@@ -52,7 +52,11 @@ impl Machine {
     pub(super) fn connection_reports(&self) -> Vec<NodeReport> {
         let report = |(node, state): (usize, &Node)| NodeReport {
             node,
-            outcome: if state.link() == LinkState::Up { Outcome::Done } else { Outcome::Failed(state.why_down()) },
+            outcome: if state.link_state() == LinkState::Up {
+                Outcome::Done
+            } else {
+                Outcome::Failed(state.disconnection_fault())
+            },
             elapsed_ns: 0,
         };
         self.nodes.iter().enumerate().map(report).collect()

@@ -24,10 +24,10 @@ impl Machine {
     /// `Input::Reply`. The reply cannot say so itself, because a new variant of `Cause` would break Rust programs.
     #[doc(hidden)]
     #[cold]
-    pub fn note_loading(&mut self, now: Now, node: NodeId) {
+    pub fn on_loading_error(&mut self, now: Now, node: NodeId) {
         let Node { connection, timers, .. } = &mut self.nodes[node];
-        let Some(refused) = connection.in_flight.get(connection.confirmations.answers()) else { return };
-        if may_be_tracked(refused) {
+        let Some(refused) = connection.in_flight.get(connection.confirmations.held_reply_count()) else { return };
+        if may_be_tracked_read(refused) {
             timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);
         }
     }
@@ -35,16 +35,16 @@ impl Machine {
     /// Schedules a retry if a busy server has refused a read with client tracking. While a script runs, Valkey 9.1
     /// accepts `CLIENT CACHING YES` and refuses only the read.
     #[cold]
-    pub(super) fn note_refused_read(&mut self, now: Now, from: NodeId, refused: &Pending, fault: &Fault) {
+    pub(super) fn schedule_read_retry_if_busy(&mut self, now: Now, from: NodeId, refused: &Pending, fault: &Fault) {
         let Node { connection, timers, .. } = &mut self.nodes[from];
-        if fault.cause == Cause::Busy && connection.tracks && may_be_tracked(refused) {
+        if fault.cause == Cause::Busy && connection.tracks && may_be_tracked_read(refused) {
             timers[NodeTimer::ReadRetry].within(now, BUSY_PAUSE_NS);
         }
     }
 
     /// Handles the reply to the request that turns on tracking for the next read. Only a lasting refusal shows that the
     /// server cannot track keys. A timeout or a lost connection does not.
-    pub(super) fn on_tracking(&mut self, now: Now, from: NodeId, reply: &Reply) {
+    pub(super) fn on_tracking_reply(&mut self, now: Now, from: NodeId, reply: &Reply) {
         let Reply::Refused(fault) = reply else { return };
         if fault.is_of_busy_server() {
             self.nodes[from].timers[NodeTimer::ReadRetry].within(now, BUSY_PAUSE_NS);
@@ -56,9 +56,9 @@ impl Machine {
     /// Reads all watched keys again, as a new connection does. The previous batch of these reads must have been answered,
     /// so that they do not pile up on a slow server.
     #[cold]
-    pub(super) fn repeat_reads(&mut self, cx: &mut Context<'_>, at: NodeId) {
+    pub(super) fn repeat_tracked_reads(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];
-        if node.link() != LinkState::Up {
+        if node.link_state() != LinkState::Up {
             return;
         }
         let oldest = node.connection.in_flight.front();
@@ -69,12 +69,12 @@ impl Machine {
         node.connection.read_all_mono_ns = cx.now.mono_ns;
         // End the pause between tries to restore lost keys, because such a key is read only after it has been restored.
         node.timers.stop(NodeTimer::RenewalRetry);
-        self.check_leases_at(at);
-        self.watch_again(cx, at);
-        self.watch_sighted(cx.now, at);
+        self.queue_key_checks(at);
+        self.resume_tracking_at(cx, at);
+        self.track_avoided_locks(cx.now, at);
     }
 }
 
-fn may_be_tracked(refused: &Pending) -> bool {
+fn may_be_tracked_read(refused: &Pending) -> bool {
     refused.kind == RequestKind::Remaining || matches!(refused.reply_to, ReplyTo::Check(_))
 }

@@ -17,13 +17,13 @@ impl Machine {
     /// The requests of lock attempts are not returned, and their operations make new attempts instead. The reason is
     /// that an attempt with a fencing token sends several commands, and the first may have been executed.
     #[cold]
-    pub(super) fn take_redirected(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
+    pub(super) fn take_redirected_requests(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
         let judged = self.nodes[node].connection.judged;
-        let answered = self.nodes[node].connection.confirmations.answers();
+        let answered = self.nodes[node].connection.confirmations.held_reply_count();
 
         let mut redirected = Vec::new();
         for (at, pending) in (judged..).zip(self.nodes[node].connection.in_flight.split_off(judged)) {
-            let is_awaited = self.is_awaited(now, &pending.reply_to);
+            let is_awaited = self.has_call_with_time_to_retry(now, &pending.reply_to);
             // A release must not overtake an earlier request and delete that request's key. So once one request is
             // repeated, all later releases are repeated behind it. Otherwise they would be stored as pending releases,
             // which the next connection sends first. Releases that the node has already executed (`at < answered`) are
@@ -43,34 +43,39 @@ impl Machine {
 
     /// Whether a call waits for this answer, and still has time to repeat its request on another master. A call follows
     /// redirections for at most one connect timeout, because servers may redirect a client to each other in a loop.
-    pub(super) fn is_awaited(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
-        let patience_ns = self.timeouts.connection_ns();
-        let round = call_of(reply_to).and_then(|op| self.ops.get_mut(op)?.round());
+    pub(super) fn has_call_with_time_to_retry(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
+        let patience_ns = self.timeouts.connection_wait_ns();
+        let round = op_awaiting_reply(reply_to).and_then(|op| self.ops.get_mut(op)?.round_mut());
         round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns))
     }
 
     /// Handles a request that the node has not executed. The request is sent again if an operation waits for it, or if
     /// it affects other clients, like a release or a request to leave a lock's queue. Any other request fails with
     /// `fault`. If leaving the queue never succeeds, the waiter's place expires by itself.
-    pub(super) fn repeat(&mut self, cx: &mut Context<'_>, to: NodeId, pending: Pending, fault: Fault) {
+    pub(super) fn resend_or_fail(&mut self, cx: &mut Context<'_>, to: NodeId, pending: Pending, fault: Fault) {
         match pending.reply_to {
             ReplyTo::Release { op, release } => {
-                let release = release.renewed(pending.queued, cx.now);
-                let refusal = self.release_on(cx.now, NodeSet::of(to), &release, op).pop().map(|(_, fault)| fault);
+                let release = release.with_postponed_expiry(pending.queued, cx.now);
+                let refusal =
+                    self.release_on_nodes(cx.now, NodeSet::of(to), &release, op).pop().map(|(_, fault)| fault);
                 if let (Some(op), Some(fault)) = (op, refusal) {
-                    self.on_release(cx, to, op, &release.claim, &Reply::Refused(fault));
+                    self.on_release_reply(cx, to, op, &release.claim, &Reply::Refused(fault));
                 }
             }
-            ReplyTo::Ticket { op, .. } => self.wait(cx, op, |waiting, lock| waiting.renew_places(lock, usize::MAX)),
-            ReplyTo::LeftPlace(id) => self.waiting(cx).leave_again(|place| place.id == id),
-            ReplyTo::Abandoned(release) => self.resume_turns(cx, to, &release.token),
+            ReplyTo::Ticket { op, .. } => {
+                self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.renew_places(lock, usize::MAX))
+            }
+            ReplyTo::LeftPlace(id) => self.waiting_context(cx).leave_again(|place| place.id == id),
+            ReplyTo::Abandoned(release) => self.retry_parked_grants_with_token(cx, to, &release.token),
             ref reply_to => {
-                let refusal = match self.request_of(cx.now, &pending) {
-                    Some(request) if self.is_still_wanted(reply_to) => self.ask(cx.now, to, request, reply_to.clone()),
+                let refusal = match self.rebuild_request(cx.now, &pending) {
+                    Some(request) if self.should_still_send(reply_to) => {
+                        self.send_or_park(cx.now, to, request, reply_to.clone())
+                    }
                     _ => Some(fault),
                 };
                 if let Some(fault) = refusal {
-                    self.deliver(cx, to, reply_to, pending.queued, &Reply::Refused(fault));
+                    self.deliver_failure(cx, to, reply_to, pending.queued, &Reply::Refused(fault));
                 }
             }
         }
@@ -79,12 +84,12 @@ impl Machine {
     /// Rebuilds a request that the node has not executed, so that it can be sent again. Returns `None` if its lease or
     /// operation no longer needs it, or if requests of its kind are not rebuilt, such as an acquisition with a fencing
     /// token.
-    fn request_of(&self, now: Now, pending: &Pending) -> Option<Request> {
-        let call = call_of(&pending.reply_to).and_then(|op| self.ops.get(op));
+    fn rebuild_request(&self, now: Now, pending: &Pending) -> Option<Request> {
+        let call = op_awaiting_reply(&pending.reply_to).and_then(|op| self.ops.get(op));
         match (&pending.reply_to, call, pending.kind) {
             (&ReplyTo::Vote { lease, .. }, _, RequestKind::Grant(_)) => Some(self.leases.get(lease)?.vote_request()),
             (&ReplyTo::Extension { lease, ttl_ms, .. }, ..) => {
-                let limit = self.counter_limit(self.median_time_us(now));
+                let limit = self.fencing_counter_limit(self.median_time_us(now));
                 let lease = self.leases.get(lease).filter(|lease| !lease.stage.is_releasing())?;
                 Some(lease.extend_request(ttl_ms, limit, None))
             }
@@ -113,7 +118,7 @@ impl Machine {
 
 /// Returns the operation that waits for the answer addressed to `reply_to`. Returns `None` if there is no such
 /// operation, and also for the vote on a lock attempt.
-pub(super) fn call_of(reply_to: &ReplyTo) -> Option<OpId> {
+pub(super) fn op_awaiting_reply(reply_to: &ReplyTo) -> Option<OpId> {
     match *reply_to {
         ReplyTo::Extension { op, .. }
         | ReplyTo::TokenExtension { op, .. }

@@ -43,9 +43,9 @@ impl Machine {
     /// Sends `WAIT` to those of `nodes` that have `min_replicas`, to learn whether their replicas have received the
     /// writes sent so far. If a node already has a `WAIT` in flight, the new one is sent when that one is answered.
     #[inline(never)]
-    pub(super) fn ask_replicas(&mut self, now: Now, nodes: NodeSet) {
+    pub(super) fn send_replica_wait(&mut self, now: Now, nodes: NodeSet) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
-            if self.nodes[node].connection.confirmations.ask() {
+            if self.nodes[node].connection.confirmations.request_wait() {
                 let replicas = self.config.min_replicas[node];
                 let timeout_ms = self.replica_timeout_ms(now, node);
                 self.nodes[node].connection.confirmations.timeout_ms = timeout_ms;
@@ -58,47 +58,48 @@ impl Machine {
     /// Handles a reply or push from a node with `min_replicas`. A reply that grants, extends or ends a lease is held back
     /// until the `WAIT` that follows it is answered, and so are all replies and pushes after that reply.
     #[inline(never)]
-    pub(super) fn hear_replicated(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
+    pub(super) fn on_replicated_node_message(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         let awaited = self.awaited(from);
-        let is_held = self.nodes[from].connection.confirmations.answers() > 0 || self.needs_confirmation(from, &heard);
+        let is_held = self.nodes[from].connection.confirmations.held_reply_count() > 0
+            || self.needs_replica_confirmation(from, &heard);
         let Connection { in_flight, confirmations, .. } = &mut self.nodes[from].connection;
-        let at = confirmations.answers();
+        let at = confirmations.held_reply_count();
         let reply_to = in_flight.get(at).map(|pending| &pending.reply_to);
         let is_extension = matches!(reply_to, Some(ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. }));
 
         match heard {
-            Heard::Reply(reply) if awaited == Some(RequestKind::Confirm) => self.on_confirmation(cx, from, reply),
+            Heard::Reply(reply) if awaited == Some(RequestKind::Confirm) => self.on_replica_wait_reply(cx, from, reply),
             heard if is_held => {
                 let is_release = awaited == Some(RequestKind::Release) && matches!(heard, Heard::Reply(Reply::Done));
                 confirmations.has_extension |= is_extension;
-                confirmations.hold(heard);
-                if confirmations.pushes() > PUSHES_HELD_MAX {
+                confirmations.hold_back(heard);
+                if confirmations.held_push_count() > PUSHES_HELD_MAX {
                     let fault = Fault::new(FaultKind::Refused, "too many pushes before the replicas confirmed");
-                    self.process_held(cx, from, Some(&fault));
-                } else if !confirmations.is_asked() {
+                    self.process_held_messages(cx, from, Some(&fault));
+                } else if !confirmations.is_wait_in_flight() {
                     // Key checks and releases are sent without a `WAIT`, so send one now. A release that found no key
                     // has written nothing, so its `WAIT` also needs a dummy write.
-                    if let Some(release) = reply_to.and_then(ReplyTo::release).cloned()
-                        && self.nodes[from].link() == LinkState::Up
+                    if let Some(release) = reply_to.and_then(ReplyTo::pending_release).cloned()
+                        && self.nodes[from].link_state() == LinkState::Up
                     {
-                        self.write_once(cx.now, NodeSet::of(from), release.claim.key(), &release.token);
+                        self.ensure_write_before_wait(cx.now, NodeSet::of(from), release.claim.key(), &release.token);
                     }
-                    self.ask_replicas(cx.now, NodeSet::of(from));
+                    self.send_replica_wait(cx.now, NodeSet::of(from));
                     self.nodes[from].restart_timeouts(cx.now);
                 } else if is_release && !confirmations.has_extension {
-                    self.report_release(cx, from, at);
+                    self.report_release_early(cx, from, at);
                 }
             }
-            heard => self.process(cx, from, heard),
+            heard => self.process_message(cx, from, heard),
         }
 
-        self.repeat_releases(cx.now, from);
+        self.resend_releases_to_new_master(cx.now, from);
     }
 
     /// The release at position `at` among the node's requests has succeeded, and its reply is held back. If an unlock
     /// waits for it, completes the release now instead of after the confirmation of other callers' locks. Releases with
     /// caller-chosen tokens are excluded, because their replies must be processed in order.
-    fn report_release(&mut self, cx: &mut Context<'_>, from: NodeId, at: usize) {
+    fn report_release_early(&mut self, cx: &mut Context<'_>, from: NodeId, at: usize) {
         let Pending { reply_to, queued, .. } = &mut self.nodes[from].connection.in_flight[at];
         let ReplyTo::Release { op: Some(op), ref release } = *reply_to else { return };
         if release.is_callers_token {
@@ -112,27 +113,27 @@ impl Machine {
 
         let Node { answered_releases, limits, timers, .. } = &mut self.nodes[from];
         answered_releases.add(cx.now, &release, queued, limits.releases, &mut timers[NodeTimer::ReleaseWait]);
-        self.on_release(cx, from, op, &release.claim, &Reply::Done);
+        self.on_release_reply(cx, from, op, &release.claim, &Reply::Done);
     }
 
-    fn on_confirmation(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply) {
-        let shortfall = self.shortfall(from, reply);
+    fn on_replica_wait_reply(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply) {
+        let shortfall = self.replica_wait_fault(from, reply);
         let node = &mut self.nodes[from];
         node.process.shortfall = shortfall.as_ref().map(|fault| fault.text.clone());
         if shortfall.is_none() {
-            node.pause_patient_waits(0);
+            node.suspend_long_replica_waits(0);
         } else if node.connection.confirmations.timeout_ms > self.timeouts.brief_replicas_ms {
-            node.pause_patient_waits(cx.now.mono_after_ms(BRIEF_WAITS_MS));
+            node.suspend_long_replica_waits(cx.now.mono_after_ms(BRIEF_WAITS_MS));
         }
 
         let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
-        self.nodes[from].connection.confirmations.hold(Heard::Reply(reply));
-        self.process_held(cx, from, shortfall.as_ref());
+        self.nodes[from].connection.confirmations.hold_back(Heard::Reply(reply));
+        self.process_held_messages(cx, from, shortfall.as_ref());
 
         // Send the next `WAIT` if requests need one. If the connection has just been closed, its state has been reset,
         // and none is sent.
-        if self.nodes[from].connection.confirmations.answered() {
-            self.ask_replicas(cx.now, NodeSet::of(from));
+        if self.nodes[from].connection.confirmations.finish_wait() {
+            self.send_replica_wait(cx.now, NodeSet::of(from));
             // The answers to the requests in flight cannot be processed until the `WAIT` that was just queued is
             // answered. Restart their timeouts, so that a delay in sending the `WAIT` does not make them time out.
             self.nodes[from].restart_timeouts(cx.now);
@@ -141,7 +142,7 @@ impl Machine {
 
     /// Checks the answer to a `WAIT`. Returns a fault if the command has failed or too few replicas have confirmed the
     /// writes, and `None` if enough have.
-    fn shortfall(&self, from: NodeId, reply: Reply) -> Option<Fault> {
+    fn replica_wait_fault(&self, from: NodeId, reply: Reply) -> Option<Fault> {
         let needed = self.config.min_replicas[from];
         let timeout_ms = self.nodes[from].connection.confirmations.timeout_ms;
         let count = match reply {
@@ -158,34 +159,38 @@ impl Machine {
 
     /// Processes the replies and pushes that were held back for a `WAIT`. If `shortfall` is set, those that needed the
     /// confirmation do not count, and fail with that fault.
-    fn process_held(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
-        while let Some(heard) = self.nodes[from].connection.confirmations.take() {
+    fn process_held_messages(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
+        while let Some(heard) = self.nodes[from].connection.confirmations.pop_held() {
             let heard = match shortfall {
-                Some(fault) if self.needs_confirmation(from, &heard) => Heard::Reply(Reply::Unclear(fault.clone())),
+                Some(fault) if self.needs_replica_confirmation(from, &heard) => {
+                    Heard::Reply(Reply::Unclear(fault.clone()))
+                }
                 _ => heard,
             };
-            self.process(cx, from, heard);
+            self.process_message(cx, from, heard);
         }
     }
 
-    fn process(&mut self, cx: &mut Context<'_>, node: NodeId, heard: Heard) {
+    fn process_message(&mut self, cx: &mut Context<'_>, node: NodeId, heard: Heard) {
         match heard {
             Heard::Reply(reply) => {
-                self.track_releases(cx.now, node, &reply);
-                let wanted = self.lock_to_probe(cx.now, node, &reply);
-                self.answered(cx, node, |machine, cx| machine.node_replied(cx, node, &reply));
+                self.track_release_replication(cx.now, node, &reply);
+                let wanted = self.key_for_due_replica_probe(cx.now, node, &reply);
+                self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &reply));
                 if let Some(key) = wanted {
-                    self.probe_master(cx, node, &key);
+                    self.check_master_has_replicas(cx, node, &key);
                 }
             }
-            Heard::Retry(fault) => self.answered(cx, node, |machine, cx| machine.send_again(cx, node, fault)),
+            Heard::Retry(fault) => {
+                self.process_reply_with(cx, node, |machine, cx| machine.resend_with_other_command(cx, node, fault))
+            }
             Heard::Push(push) => self.on_push(cx, node, push),
         }
     }
 
     /// Returns a lock's key if it is time to check that the master still has its replicas. That is so if `reply`
     /// refuses the lock or keeps its call waiting, and there was no such check recently.
-    fn lock_to_probe(&self, now: Now, at: NodeId, reply: &Reply) -> Option<Bytes> {
+    fn key_for_due_replica_probe(&self, now: Now, at: NodeId, reply: &Reply) -> Option<Bytes> {
         let node = &self.nodes[at];
         let claim = match node.connection.in_flight.front()?.reply_to {
             ReplyTo::Vote { lease, .. } if matches!(reply, Reply::Not | Reply::Taken(_) | Reply::Free(_)) => {
@@ -204,7 +209,7 @@ impl Machine {
 
     /// Checks that the master which says that the lock `key` is taken still has its replicas. A replaced master never
     /// hears of the holder's release, and only a failed `WAIT` makes the client look for the new one.
-    fn probe_master(&mut self, cx: &mut Context<'_>, at: NodeId, key: &Bytes) {
+    fn check_master_has_replicas(&mut self, cx: &mut Context<'_>, at: NodeId, key: &Bytes) {
         let node = &mut self.nodes[at];
         if !node.is_up() || node.is_full() {
             return;
@@ -214,22 +219,22 @@ impl Machine {
         // Write a dummy key for `WAIT` only if the ACL permits it. That key needs the same permission as the flag with
         // which a waiting writer blocks readers.
         if node.can_block_readers(cx.now) {
-            self.probe_replicas(cx.now, at, key, cx.entropy.token());
+            self.send_dummy_write_and_wait(cx.now, at, key, cx.entropy.token());
         } else {
-            self.ask_replicas(cx.now, NodeSet::of(at));
+            self.send_replica_wait(cx.now, NodeSet::of(at));
         }
     }
 
     /// Whether the answer to the node's oldest request says that a key was set or extended, or that a holder has lost it.
-    fn needs_confirmation(&self, from: NodeId, heard: &Heard) -> bool {
+    fn needs_replica_confirmation(&self, from: NodeId, heard: &Heard) -> bool {
         let (Some(oldest), Heard::Reply(reply)) = (self.nodes[from].connection.in_flight.front(), heard) else {
             return false;
         };
         let is_grant = oldest.kind.gives_life() && matches!(reply, Reply::Done | Reply::Fenced { .. });
-        is_grant || self.is_denial(&oldest.reply_to, reply)
+        is_grant || self.is_key_loss_reply(&oldest.reply_to, reply)
     }
 
-    fn is_denial(&self, reply_to: &ReplyTo, reply: &Reply) -> bool {
+    fn is_key_loss_reply(&self, reply_to: &ReplyTo, reply: &Reply) -> bool {
         match *reply_to {
             ReplyTo::Renewal { .. } | ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. } => {
                 reply.brief() == Reply::Not
@@ -240,7 +245,9 @@ impl Machine {
             ReplyTo::Release { op: Some(op), .. } => {
                 matches!((reply, self.ops.get(op)), (Reply::Not, Some(Op::Unlock(UnlockOp { has_expired: false, .. }))))
             }
-            ReplyTo::Check(lease) => self.leases.get(lease).and_then(|lease| lease.is_found_by(reply)) == Some(false),
+            ReplyTo::Check(lease) => {
+                self.leases.get(lease).and_then(|lease| lease.is_key_found_in(reply)) == Some(false)
+            }
             _ => false,
         }
     }

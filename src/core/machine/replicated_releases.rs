@@ -34,7 +34,7 @@ impl Machine {
     /// Keeps track of the releases that the master has executed but its replicas have not yet confirmed. `reply` is the
     /// answer to the node's oldest request: an answered release is added to the record, and a successful `WAIT`
     /// confirms the releases in the record.
-    pub(super) fn track_releases(&mut self, now: Now, from: NodeId, reply: &Reply) {
+    pub(super) fn track_release_replication(&mut self, now: Now, from: NodeId, reply: &Reply) {
         let Node { connection, answered_releases: answered, limits, timers, .. } = &mut self.nodes[from];
         let Connection { in_flight, confirmations, .. } = connection;
         let wait = &mut timers[NodeTimer::ReleaseWait];
@@ -47,16 +47,16 @@ impl Machine {
         }
 
         match reply {
-            Reply::Done if *kind == RequestKind::Confirm => answered.confirmed(wait),
+            Reply::Done if *kind == RequestKind::Confirm => answered.on_wait_confirmed(wait),
             Reply::Done | Reply::Fenced { .. } if !kind.is_harmless() => {
-                answered.written();
+                answered.record_write();
                 confirmations.has_written = true;
             }
             // The server forbids `WAIT` or the write that precedes it. Asking again would not change that, so the
             // releases are treated as confirmed.
             Reply::Refused(fault) if fault.kind == FaultKind::Permanent && matches!(reply_to, ReplyTo::Nobody) => {
-                answered.written();
-                answered.confirmed(wait);
+                answered.record_write();
+                answered.on_wait_confirmed(wait);
             }
             _ => {}
         }
@@ -69,41 +69,41 @@ impl Machine {
     /// once, and counts even replicas that are unreachable. So after a reconnection, or after a release that found no
     /// key and therefore wrote nothing, the client first sets a dummy key with a TTL of one millisecond.
     #[cold]
-    pub(super) fn cover_releases(&mut self, now: Now, at: NodeId) {
-        self.repeat_releases(now, at);
+    pub(super) fn send_wait_for_releases(&mut self, now: Now, at: NodeId) {
+        self.resend_releases_to_new_master(now, at);
         let node = &mut self.nodes[at];
         node.answered_releases.forget_expired(now);
-        if node.answered_releases.unfinished() > 0 {
+        if node.answered_releases.unreplicated_count() > 0 {
             node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
         }
 
-        if !node.answered_releases.has_uncovered() || !node.is_up() || node.is_full() {
+        if !node.answered_releases.has_unconfirmed() || !node.is_up() || node.is_full() {
             return;
         }
-        match node.answered_releases.needs_write() {
+        match node.answered_releases.release_needing_write() {
             Some(release) => {
                 let key = release.claim.key().clone();
                 let token = release.token.clone();
-                self.probe_replicas(now, at, &key, token);
+                self.send_dummy_write_and_wait(now, at, &key, token);
             }
-            None => self.ask_replicas(now, NodeSet::of(at)),
+            None => self.send_replica_wait(now, NodeSet::of(at)),
         }
     }
 
     /// Tests replication by setting a dummy key beside the lock `key`. A `WAIT` follows, as after any lock request.
-    pub(super) fn probe_replicas(&mut self, now: Now, at: NodeId, key: &[u8], token: Bytes) {
-        self.send(now, NodeSet::of(at), dummy_write(&self.nodes[at], key, token), ReplyTo::Nobody);
+    pub(super) fn send_dummy_write_and_wait(&mut self, now: Now, at: NodeId, key: &[u8], token: Bytes) {
+        self.send(now, NodeSet::of(at), dummy_write_request(&self.nodes[at], key, token), ReplyTo::Nobody);
     }
 
     /// Sets a dummy key on those of `nodes` that have `min_replicas`, unless their connections have written already. Call it
     /// before a request whose refusal would end a lease. A refusal writes nothing, so its `WAIT` would otherwise succeed on
     /// a replaced master that has not noticed yet that its replicas are gone.
-    pub(super) fn write_once(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
+    pub(super) fn ensure_write_before_wait(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
             let confirmations = &mut self.nodes[node].connection.confirmations;
             if !confirmations.has_written {
                 confirmations.has_written = true;
-                let write = dummy_write(&self.nodes[node], key, token.clone());
+                let write = dummy_write_request(&self.nodes[node], key, token.clone());
                 sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), write, ReplyTo::Nobody);
             }
         }
@@ -112,12 +112,12 @@ impl Machine {
     /// If the server that has just connected may be a new master, schedules the releases that the previous master
     /// answered to be sent again, because they may not have been replicated. Call this method before the node's state
     /// is updated to describe the new server.
-    pub(super) fn doubt_releases(&mut self, now: Now, at: NodeId, info: &ServerInfo) {
+    pub(super) fn queue_releases_for_new_master(&mut self, now: Now, at: NodeId, info: &ServerInfo) {
         let node = &mut self.nodes[at];
         // A server that hides its `run_id` may be a new master on every connection.
         if info.run_id.is_empty() || !node.is_same_process(info) {
             if node.is_same_process(info) {
-                node.answered_releases.repeat_sparingly();
+                node.answered_releases.repeat_now_or_postpone();
             } else {
                 node.answered_releases.repeat_all();
             }
@@ -136,22 +136,22 @@ impl Machine {
 
     /// After a failover, sends the node's new master the releases that it may have missed. Stops when too many requests
     /// are in flight, and leaves the remaining releases for a later call.
-    pub(super) fn repeat_releases(&mut self, now: Now, to: NodeId) {
+    pub(super) fn resend_releases_to_new_master(&mut self, now: Now, to: NodeId) {
         let most = REPEATED_AT_ONCE.min(self.config.limits.in_flight / 2);
         while self.nodes[to].answered_releases.has_more_to_repeat()
             && self.nodes[to].is_up()
             && !self.nodes[to].is_full()
             && self.nodes[to].connection.in_flight.len() < most
-            && let Some(release) = self.nodes[to].answered_releases.next_to_repeat(now)
+            && let Some(release) = self.nodes[to].answered_releases.pop_next_to_repeat(now)
         {
-            self.release_on(now, NodeSet::of(to), &release, None);
+            self.release_on_nodes(now, NodeSet::of(to), &release, None);
         }
     }
 }
 
 /// Builds a SET of a dummy key with a TTL of 1 ms, which gives `WAIT` a write to confirm. In a cluster of several
 /// masters, the key must be in the lock's hash slot, so that the same master writes it.
-fn dummy_write(node: &Node, lock_key: &[u8], token: Bytes) -> Request {
+fn dummy_write_request(node: &Node, lock_key: &[u8], token: Bytes) -> Request {
     let key =
         if node.is_shard { slot::same_slot_key(lock_key, PROBE_SUFFIX) } else { [lock_key, PROBE_SUFFIX].concat() };
     Request::grant(How::Lock, Bytes::from(key).into(), token, 1)

@@ -34,11 +34,11 @@ pub(crate) enum MasterHealth {
 impl Machine {
     /// Creates the machine for another cluster master, with the same settings, and marks both machines as serving only
     /// some hash slots. The new machine connects when it is first used.
-    pub(crate) fn add_sibling(&mut self) -> Machine {
+    pub(crate) fn create_sibling(&mut self) -> Machine {
         let mut sibling = Machine::with_timeouts(self.config.clone(), self.timeouts);
         self.nodes[0].is_shard = true;
         sibling.nodes[0].is_shard = true;
-        sibling.program_loop = self.program_loop.without_work();
+        sibling.program_loop = self.program_loop.clone_without_work();
         sibling.ttls = self.ttls.clone();
         sibling.largest_ttl_ms = self.largest_ttl_ms;
         sibling
@@ -62,19 +62,19 @@ impl Machine {
         LongestTtls { ordinary_ms: self.ttls.of_all_ms, any_ms: self.largest_ttl_ms }
     }
 
-    pub(crate) fn assume_ttls(&mut self, ttls: LongestTtls) {
+    pub(crate) fn raise_longest_ttls(&mut self, ttls: LongestTtls) {
         self.ttls.of_all_ms = self.ttls.of_all_ms.max(ttls.ordinary_ms);
         self.largest_ttl_ms = self.largest_ttl_ms.max(ttls.any_ms);
     }
 
     /// An upper bound on the slotmap index of every operation id and lease id that this machine has ever used.
-    pub(crate) fn largest_index(&self) -> usize {
+    pub(crate) fn largest_id_index(&self) -> usize {
         self.ops.capacity().max(self.leases.capacity())
     }
 
     /// The operations in progress that callers have started, which excludes automatic extensions.
     pub(crate) fn callers_operations(&self) -> impl Iterator<Item = OpId> {
-        self.ops_that(|op| !matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))).into_iter()
+        self.ops_matching(|op| !matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))).into_iter()
     }
 
     /// The acquired leases, without attempts, with their keys.
@@ -85,7 +85,7 @@ impl Machine {
 
     /// The key of the lock that an operation is about. `None` for an unlock, which does not store its key, and for a
     /// wait for connections.
-    pub(crate) fn key_of(&self, op: OpId) -> Option<&Bytes> {
+    pub(crate) fn key_of_op(&self, op: OpId) -> Option<&Bytes> {
         match self.ops.get(op)? {
             Op::Lock(lock) => Some(lock.params.claim.key()),
             Op::ByToken(call) => Some(call.claim.key()),
@@ -101,21 +101,21 @@ impl Machine {
     }
 
     /// What an operation wants to lock, and whether it wants a fencing token.
-    pub(crate) fn claim_of(&self, op: OpId) -> Option<(&Claim, bool)> {
+    pub(crate) fn claim_of_op(&self, op: OpId) -> Option<(&Claim, bool)> {
         let Op::Lock(lock) = self.ops.get(op)? else { return None };
         Some((&lock.params.claim, lock.params.fence))
     }
 
     /// The operation or lease that will receive the master's next reply.
-    pub(super) fn next_recipient(&self) -> Option<&ReplyTo> {
+    pub(super) fn next_reply_recipient(&self) -> Option<&ReplyTo> {
         let connection = &self.nodes[0].connection;
-        Some(&connection.in_flight.get(connection.confirmations.answers())?.reply_to)
+        Some(&connection.in_flight.get(connection.confirmations.held_reply_count())?.reply_to)
     }
 
     /// The hash slot of the request that the master's next reply answers. `None` if nothing waits for that reply, as
     /// for every request that was in flight when its slot moved away.
-    pub(crate) fn awaited_slot(&self) -> Option<slot::HashSlot> {
-        let key = match *self.next_recipient()? {
+    pub(crate) fn slot_of_next_reply(&self) -> Option<slot::HashSlot> {
+        let key = match *self.next_reply_recipient()? {
             ReplyTo::Vote { lease, .. }
             | ReplyTo::Renewal { lease, .. }
             | ReplyTo::Extension { lease, .. }
@@ -123,7 +123,7 @@ impl Machine {
             ReplyTo::TokenExtension { op, .. }
             | ReplyTo::Question(op)
             | ReplyTo::ForcedUnlock { op, .. }
-            | ReplyTo::Ticket { op, .. } => self.key_of(op),
+            | ReplyTo::Ticket { op, .. } => self.key_of_op(op),
             ReplyTo::Release { ref release, .. } => Some(release.claim.key()),
             ReplyTo::LeftPlace(ref id) => {
                 self.others.left_places.iter().find(|place| place.id == *id).map(|place| &place.key)
@@ -134,12 +134,12 @@ impl Machine {
             | ReplyTo::Waiters(_)
             | ReplyTo::Nobody => None,
         };
-        key.map(|key| slot::of(key))
+        key.map(|key| slot::for_key(key))
     }
 
     /// The lock attempt that the master's next reply answers, if any. The attempt may already have ended.
-    pub(crate) fn awaited_attempt(&self) -> Option<LeaseId> {
-        let ReplyTo::Vote { lease, .. } = *self.next_recipient()? else { return None };
+    pub(crate) fn attempt_of_next_reply(&self) -> Option<LeaseId> {
+        let ReplyTo::Vote { lease, .. } = *self.next_reply_recipient()? else { return None };
         Some(lease)
     }
 
@@ -148,7 +148,7 @@ impl Machine {
     pub(crate) fn attempts_in_flight(&self, slot: slot::HashSlot) -> Vec<(LeaseId, Bytes)> {
         let attempt = |sent: &Pending| {
             let ReplyTo::Vote { lease: id, .. } = sent.reply_to else { return None };
-            let lease = self.leases.get(id).filter(|lease| slot::of(lease.claim.key()) == slot)?;
+            let lease = self.leases.get(id).filter(|lease| slot::for_key(lease.claim.key()) == slot)?;
             let is_open = matches!(lease.stage, Stage::Attempt(_)) && lease.granted.is_empty();
             (is_open && !lease.is_callers_token).then(|| (id, lease.token.clone()))
         };
@@ -156,63 +156,70 @@ impl Machine {
     }
 
     /// Drops the unsent releases with this token. Called when it is certain that no key was set with the token.
-    pub(crate) fn forget_release(&mut self, token: &Bytes) {
-        self.nodes[0].releases.take_those(|release| release.token == *token);
-        self.nodes[0].parked.retain(|parked| parked.reply_to.release().is_none_or(|release| release.token != *token));
+    pub(crate) fn drop_unsent_releases(&mut self, token: &Bytes) {
+        self.nodes[0].releases.take_matching(|release| release.token == *token);
+        self.nodes[0]
+            .parked
+            .retain(|parked| parked.reply_to.pending_release().is_none_or(|release| release.token != *token));
     }
 
     /// Records that the master's next reply comes from the importing master, to which ASK has pointed.
-    pub(crate) fn note_ask(&mut self, now: Now) {
+    pub(crate) fn record_ask_redirect(&mut self, now: Now) {
         self.nodes[0].connection.ask_mono_ns = Some(now.mono_ns);
     }
 
     /// Records that the master's next reply is MOVED. The refused request may be the dummy write that `WAIT` relies on,
     /// so the connection no longer counts as having written.
-    pub(crate) fn note_moved(&mut self) {
+    pub(crate) fn record_moved_redirect(&mut self) {
         self.nodes[0].connection.confirmations.has_written = false;
     }
 
     /// Reconnects once the requests in flight are answered, in order to learn the new topology. Called when the master
     /// has redirected the client to an unknown server.
-    pub(crate) fn seek_master(&mut self, cx: &mut Context<'_>, why: Fault) {
+    pub(crate) fn reconnect_to_find_master(&mut self, cx: &mut Context<'_>, why: Fault) {
         let node = &mut self.nodes[0];
-        node.leave_for_unknown_server(cx.now, why, self.timeouts.needed_reply_ns(), self.timeouts.connection_ns());
+        node.close_for_unknown_redirect(
+            cx.now,
+            why,
+            self.timeouts.needed_reply_timeout_ns(),
+            self.timeouts.connection_wait_ns(),
+        );
         if node.has_connection() && node.connection.in_flight.is_empty() {
-            self.finish_leaving(cx, 0);
+            self.finish_graceful_close(cx, 0);
         }
     }
 
     /// Connects to the master, unless it is already connected or connecting, or a connection attempt has just failed.
     pub(crate) fn connect(&mut self, now: Now) {
-        self.reach_for_quorum(now);
+        self.reconnect_if_below_quorum(now);
     }
 
     /// Makes new requests wait instead of failing at once, in the machine for paused slots, which has no server. If
     /// they time out, they fail with `why`.
-    pub(crate) fn hold_requests(&mut self, why: Fault) {
-        self.nodes[0].hold_requests(why);
+    pub(crate) fn start_parking_requests(&mut self, why: Fault) {
+        self.nodes[0].start_parking_requests(why);
     }
 
     /// Fails the unsent requests for `slot`. With `only_late`, fails only the lock attempts whose caller's time limit
     /// has passed.
-    pub(crate) fn fail_requests(&mut self, cx: &mut Context<'_>, slot: slot::HashSlot, only_late: bool) {
+    pub(crate) fn fail_parked_requests(&mut self, cx: &mut Context<'_>, slot: slot::HashSlot, only_late: bool) {
         let limit_of = |reply_to: &ReplyTo| {
             let ReplyTo::Vote { lease, .. } = *reply_to else { return None };
             let Stage::Attempt(op) = self.leases.get(lease)?.stage else { return None };
             let Op::Lock(lock) = self.ops.get(op)? else { return None };
-            lock.limit_mono_ns()
+            lock.explicit_deadline_mono_ns()
         };
         let is_late = |parked: &Parked| limit_of(&parked.reply_to).is_some_and(|limit| limit <= cx.now.mono_ns);
         let fails = |parked: &Parked| {
-            parked.request.key().is_some_and(|key| slot::of(key) == slot) && (!only_late || is_late(parked))
+            parked.request.key().is_some_and(|key| slot::for_key(key) == slot) && (!only_late || is_late(parked))
         };
 
         let failed;
         (failed, self.nodes[0].parked) = std::mem::take(&mut self.nodes[0].parked).into_iter().partition(fails);
         for parked in failed {
-            self.deliver_unasked(cx, 0, parked, self.nodes[0].why_down());
+            self.fail_parked_request(cx, 0, parked, self.nodes[0].disconnection_fault());
         }
-        self.run(cx);
+        self.resume_woken_ops(cx);
     }
 
     /// Whether the master certainly has lost no keys since the last connection, as it could in a restart or failover.
@@ -232,12 +239,12 @@ impl Machine {
 
     /// The `Ready` operations, which wait for a connection.
     pub(crate) fn ready_calls(&self) -> impl Iterator<Item = OpId> {
-        self.ops_that(|op| matches!(op, Op::Ready { .. })).into_iter()
+        self.ops_matching(|op| matches!(op, Op::Ready { .. })).into_iter()
     }
 
     /// Completes an operation that waits for a connection, because another cluster master is connected.
-    pub(crate) fn declare_ready(&mut self, op: OpId) {
-        self.complete(op, Ok(Completion::Done));
+    pub(crate) fn complete_ready_op(&mut self, op: OpId) {
+        self.complete_op(op, Ok(Completion::Done));
     }
 
     pub(crate) fn master_health(&self, now: Now) -> MasterHealth {

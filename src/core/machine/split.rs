@@ -21,31 +21,35 @@ const PAUSE_ROUND_TRIPS: u64 = 4;
 impl Machine {
     /// Fails a lock operation whose last attempt has failed. A non-waiting call retries instead if the votes may have
     /// been split, so that no client has the lock.
-    pub(super) fn conclude(&mut self, cx: &mut Context<'_>, op: OpId) {
+    pub(super) fn retry_split_vote_or_fail(&mut self, cx: &mut Context<'_>, op: OpId) {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
         let refusals = lock.last_votes.not.len();
-        let may_retry = self.may_retry(cx.now, lock);
+        let may_retry = self.may_retry_split_vote(cx.now, lock);
         // The holder of one permit says nothing about the other permits of a semaphore.
         let may_be_one_holder = refusals >= self.quorum && lock.params.claim.limit() == 0;
 
         if may_retry && !may_be_one_holder {
-            self.retry_after_split(cx, op);
+            self.schedule_split_vote_retry(cx, op);
         } else if may_retry || lock.params.explain && refusals > 0 {
-            self.explain(cx, op);
+            self.query_refusing_nodes(cx, op);
         } else {
-            self.give_up(cx, op);
+            self.fail_lock_operation(cx, op);
         }
     }
 
     /// Retries or fails a lock operation, after the nodes that refused it have reported the lock's holders.
-    pub(super) fn explained(&mut self, cx: &mut Context<'_>, op: OpId) {
+    pub(super) fn on_holder_query_done(&mut self, cx: &mut Context<'_>, op: OpId) {
         let Some(Op::Lock(lock @ LockOp { phase: Phase::Asking(explanation), .. })) = self.ops.get(op) else { return };
         let tokens = || explanation.tokens.values();
         let has_holder = tokens().any(|token| tokens().filter(|&other| other == token).count() >= self.quorum);
-        if !has_holder && self.may_retry(cx.now, lock) { self.retry_after_split(cx, op) } else { self.give_up(cx, op) }
+        if !has_holder && self.may_retry_split_vote(cx.now, lock) {
+            self.schedule_split_vote_retry(cx, op)
+        } else {
+            self.fail_lock_operation(cx, op)
+        }
     }
 
-    fn may_retry(&self, now: Now, lock: &LockOp) -> bool {
+    fn may_retry_split_vote(&self, now: Now, lock: &LockOp) -> bool {
         let is_allowed = lock.params.wait_ms == Some(0) && lock.attempts_left != Some(0);
         let tally = lock.last_votes.tally();
         is_allowed
@@ -53,14 +57,14 @@ impl Machine {
             && lock.were_votes_split()
             && tally.done < self.quorum
             && tally.failure_status(self.nodes.len(), self.quorum).is_none()
-            && !self.is_held_here(now, &lock.params.claim)
+            && !self.is_held_by_this_handle(now, &lock.params.claim)
     }
 
     /// Schedules the next attempt after a random pause, so that competing clients do not split the votes again. The
     /// pause is scaled by the failed attempt's round trip, because the average of a rarely used handle is unreliable.
     /// That unit is at least a millisecond, the resolution of the timers.
-    fn retry_after_split(&mut self, cx: &mut Context<'_>, op: OpId) {
-        let longest_ns = self.timeouts.reply_ns().max(NS_PER_MS);
+    fn schedule_split_vote_retry(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let longest_ns = self.timeouts.reply_timeout_ns().max(NS_PER_MS);
         let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
         let round_trip_ns = lock.last_votes.slowest_vote_ns().clamp(NS_PER_MS, longest_ns);
         let pause_ns = cx.entropy.up_to(round_trip_ns.saturating_mul(PAUSE_ROUND_TRIPS << lock.lost_races));

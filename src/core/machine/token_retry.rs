@@ -18,7 +18,7 @@ impl Machine {
     #[cold]
     pub(super) fn record_release_answer(&mut self, from: NodeId, reply_to: &ReplyTo, reply: Option<&Reply>) {
         let ReplyTo::Release { release, .. } = reply_to else { return };
-        let Some(record) = self.token_releases.of_request(release) else { return };
+        let Some(record) = self.token_releases.find_for_request(release) else { return };
         match reply {
             Some(Reply::Done) => record.deleted.insert(from),
             Some(Reply::Unclear(_)) | None => record.unanswered.insert(from),
@@ -31,7 +31,7 @@ impl Machine {
     /// Once that quorum is complete, the token may hold a new lock of another type. The call then takes the nodes' answers
     /// as they are, so that it searches for that lock, and `settle_token_failure` counts the earlier deletions.
     pub(super) fn has_earlier_vote(&self, call: &TokenOp, node: NodeId) -> bool {
-        self.retried_by(call)
+        self.failed_release_retried_by(call)
             .is_some_and(|earlier| earlier.deleted.contains(node) && earlier.deleted.len() < self.quorum)
     }
 
@@ -40,7 +40,8 @@ impl Machine {
     pub(super) fn settle_token_failure(&mut self, op: OpId, mut failure: Failure) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
 
-        if let (Some(earlier), Status::Lost | Status::Unknown) = (self.retried_by(call), failure.status) {
+        if let (Some(earlier), Status::Lost | Status::Unknown) = (self.failed_release_retried_by(call), failure.status)
+        {
             // The answer that has decided the round is not recorded yet.
             let mut deleted = earlier.deleted;
             if call.search.is_none() {
@@ -60,7 +61,7 @@ impl Machine {
         } else {
             self.expect_token_retry(op);
         }
-        self.complete(op, Err(failure));
+        self.complete_op(op, Err(failure));
     }
 
     /// Completes a successful call by token. After an extension too, earlier deletions no longer describe the lock.
@@ -68,7 +69,7 @@ impl Machine {
         if let Some(Op::ByToken(call)) = self.ops.get(op) {
             self.token_releases.remove(&call.claim, &call.token);
         }
-        self.complete(op, Ok(Completion::Done));
+        self.complete_op(op, Ok(Completion::Done));
     }
 
     /// Call this before `op` ends without a definite result. If it is a release by token, its answers count for a retry.
@@ -82,11 +83,11 @@ impl Machine {
     }
 
     /// Returns the failed release of which `call` is a retry.
-    fn retried_by(&self, call: &TokenOp) -> Option<&TokenRelease> {
+    fn failed_release_retried_by(&self, call: &TokenOp) -> Option<&TokenRelease> {
         if call.ttl_ms.is_some() {
             return None;
         }
-        self.token_releases.failed(&call.claim, &call.token)
+        self.token_releases.find_failed(&call.claim, &call.token)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The work that a handle has started and must finish without another call from the application. It consists of
 //! completing releases, and of setting a lease's keys on the nodes that its acquisition or extension did not wait for.
-//! [`Machine::unfinished_at`] is the only function that finds this work. Both the driver thread and the closing of a
+//! [`Machine::unfinished_work_at`] is the only function that finds this work. Both the driver thread and the closing of a
 //! handle (`closing.rs`) use it, and differ only in how much of the work they wait for. `leftovers.rs` says whether a lock
 //! would stay taken without it.
 
@@ -33,17 +33,17 @@ impl Machine {
     /// only once the replicas have confirmed it too.
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
-        !self.nodes.iter().all(Node::is_idle) && self.finds_unfinished_work()
+        !self.nodes.iter().all(Node::is_idle) && self.has_unfinished_work_slow_path()
     }
 
     // Not inlined: after most calls on a single node, nothing is outstanding.
     #[inline(never)]
-    fn finds_unfinished_work(&self) -> bool {
+    fn has_unfinished_work_slow_path(&self) -> bool {
         let is_unfinished = |node: &Node| {
-            let work = self.unfinished_at(node);
+            let work = self.unfinished_work_at(node);
             work.has_releases_to_send || work.key_parked_mono_ns.is_some() || work.may_need_more
         };
-        self.nodes.iter().any(|node| !node.is_idle() && is_unfinished(node)) || self.may_leave_locks()
+        self.nodes.iter().any(|node| !node.is_idle() && is_unfinished(node)) || self.may_leave_locks_taken()
     }
 
     /// The former name of [`Machine::has_unfinished_work`].
@@ -54,8 +54,8 @@ impl Machine {
     }
 
     /// Finds the releases, acquisitions and extensions that the handle has yet to complete on this node.
-    pub(super) fn unfinished_at(&self, node: &Node) -> Unfinished {
-        let stored = node.releases.pending().len() + node.answered_releases.unfinished();
+    pub(super) fn unfinished_work_at(&self, node: &Node) -> Unfinished {
+        let stored = node.releases.pending().len() + node.answered_releases.unreplicated_count();
         let mut work =
             Unfinished { has_releases_to_send: node.is_reconnecting() && stored > 0, ..Unfinished::default() };
 
@@ -63,13 +63,13 @@ impl Machine {
             work.has_grant_in_flight |= sent.kind.gives_life() && at >= node.connection.judged;
             work.may_need_more |=
                 matches!(sent.reply_to, ReplyTo::Extension { .. } | ReplyTo::Renewal { .. } | ReplyTo::Abandoned(_));
-            work.has_release_in_flight |= sent.reply_to.release().is_some();
+            work.has_release_in_flight |= sent.reply_to.pending_release().is_some();
         }
 
         for parked in &node.parked {
             let kind = parked.request.kind();
             work.has_releases_to_send |= kind == RequestKind::Release;
-            if kind.gives_life() && self.is_still_wanted(&parked.reply_to) {
+            if kind.gives_life() && self.should_still_send(&parked.reply_to) {
                 work.key_parked_mono_ns = work.key_parked_mono_ns.max(Some(parked.since.mono_ns));
             }
         }
@@ -85,7 +85,7 @@ impl Machine {
     /// Called when the owner frees a lease without releasing it. Requests that set or extend its keys may still be
     /// waiting for a connection, and would be discarded once the lease is gone. This detaches them from the lease, so
     /// that they are still sent and those nodes get the keys too.
-    pub(super) fn leave_keys(&mut self, left: LeaseId) {
+    pub(super) fn detach_parked_grants(&mut self, left: LeaseId) {
         for node in 0..self.nodes.len() {
             for at in 0..self.nodes[node].parked.len() {
                 let reply_to = &self.nodes[node].parked[at].reply_to;
@@ -96,7 +96,7 @@ impl Machine {
                     ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
                     _ => false,
                 };
-                if is_its && self.is_still_wanted(reply_to) {
+                if is_its && self.should_still_send(reply_to) {
                     self.nodes[node].parked[at].reply_to = ReplyTo::Nobody;
                 }
             }

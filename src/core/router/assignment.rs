@@ -23,10 +23,10 @@ use crate::core::slot::{HASH_SLOTS, HashSlot};
 pub trait MasterLink {
     /// Creates another link with the same settings. It has no master yet, and does not connect until a lock needs it.
     #[must_use]
-    fn sibling(&self) -> Self;
+    fn new_sibling(&self) -> Self;
     /// Whether the link stays disconnected until a lock needs it.
     fn is_dormant(&self) -> bool;
-    fn sought(&self) -> &SoughtMaster;
+    fn sought_master(&self) -> &SoughtMaster;
     /// Sets the slot by which the link finds its master after a failover.
     fn set_sought_slot(&mut self, slot: HashSlot);
     /// Records the id and the address of the link's master.
@@ -34,7 +34,7 @@ pub trait MasterLink {
     /// The host and port of the link's master, for messages. Empty if they are unknown.
     fn master_address(&self) -> String;
     /// Whether `named`, the address in a `MOVED` reply, is the address of this link's master.
-    fn is_at(&self, named: &ServerAddress) -> bool;
+    fn has_address(&self, named: &ServerAddress) -> bool;
     /// The latest topology of the client's cluster. The link recognises the members of that cluster by the ids in it.
     fn known_topology(&self) -> &Topology;
     fn set_known_topology(&mut self, topology: Arc<Topology>);
@@ -50,7 +50,7 @@ pub enum LinkStep {
     Refresh {
         is_urgent: bool,
     },
-    /// The link's master has no hash slots left. Call [`Router::retire`], and close the link's connection.
+    /// The link's master has no hash slots left. Call [`Router::retire_master`], and close the link's connection.
     Retire,
 }
 
@@ -84,24 +84,24 @@ impl Router {
         topology: &Arc<Topology>,
         info: &ServerInfo,
     ) -> LinkStep {
-        let Some(master) = topology.find(links[link].sought()) else { return LinkStep::Keep };
-        let cluster = self.route_by_slot(cx, links);
+        let Some(master) = topology.find_master(links[link].sought_master()) else { return LinkStep::Keep };
+        let cluster = self.ensure_slot_routing(cx, links);
         let master_info = master.is_myself.then_some(info);
         let has_all_keys = cluster.masters[link].machine.has_all_keys(master_info);
 
-        let master_link = link_to(links, master).unwrap_or(link);
-        cluster.assign(links, master_link, master);
+        let master_link = find_link_to(links, master).unwrap_or(link);
+        cluster.assign_master_to_link(links, master_link, master);
         if master_link != link {
             // Another link already leads to this master, so this link must retire. A slot that is waiting to be retried
             // here would prevent that.
             cluster.backoffs.cut_pauses_short(link);
-            cluster.end_pauses(cx);
+            cluster.retry_paused_slots(cx);
         }
 
-        cluster.apply(cx, links, link, topology, ApplyOptions { has_all_keys, may_add_links: true });
+        cluster.apply_topology(cx, links, link, topology, ApplyOptions { has_all_keys, may_add_links: true });
         if master_link != link {
             // The unassigned slots move too, so that this second link to the master can retire.
-            let rest: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| cluster.owner(slot) == link).collect();
+            let rest: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| cluster.slot_owner(slot) == link).collect();
             cluster.move_by_topology(cx, link, master_link, &rest, has_all_keys);
         }
 
@@ -116,18 +116,18 @@ impl Router {
         link: LinkId,
         topology: &Arc<Topology>,
     ) -> LinkStep {
-        let cluster = self.route_by_slot(cx, links);
+        let cluster = self.ensure_slot_routing(cx, links);
         // A server keeps its connections when it is removed from the cluster, and may have joined another one since.
         let is_member = topology.is_of_cluster(links[link].known_topology(), AddressSource::RememberedMaster);
         if is_member && !cluster.masters[link].is_refresh_stale {
             // If the master has no slots left, an unknown master may have replaced it in a failover. Only a handshake
             // can show that, so no links are added here.
             let may_add_links = topology.masters().any(|master| master.is_myself);
-            cluster.apply(cx, links, link, topology, ApplyOptions { has_all_keys: true, may_add_links });
+            cluster.apply_topology(cx, links, link, topology, ApplyOptions { has_all_keys: true, may_add_links });
         }
 
         let machine = &cluster.masters[link].machine;
-        match cluster.any_slot(link) {
+        match cluster.any_slot_of(link) {
             None if machine.is_idle() => LinkStep::Retire,
             // Replies are still outstanding. The next topology arrives after them, and the link can retire then.
             None if machine.awaited(0).is_some() => LinkStep::Refresh { is_urgent: true },
@@ -144,7 +144,7 @@ impl Router {
         SlotNotServed { moved, text }: SlotNotServed,
         reply: Reply,
     ) -> LinkStep {
-        let slot = moved.as_ref().map(|&(slot, _)| slot).or(self.at(link).0.awaited_slot());
+        let slot = moved.as_ref().map(|&(slot, _)| slot).or(self.machine_of_link(link).0.slot_of_next_reply());
         let (Some(slot), Reply::Refused(_) | Reply::Unclear(_)) = (slot, &reply) else {
             // The redirection is ignored: no call waits for this reply, or an earlier command of the request has
             // already determined the result.
@@ -152,22 +152,22 @@ impl Router {
             return LinkStep::Keep;
         };
 
-        let cluster = self.route_by_slot(cx, links);
-        let to = moved.and_then(|(_, named)| links.iter().position(|other| other.is_at(&named)));
-        cluster.redirected(cx, link, slot, to, text, matches!(reply, Reply::Unclear(_)));
+        let cluster = self.ensure_slot_routing(cx, links);
+        let to = moved.and_then(|(_, named)| links.iter().position(|other| other.has_address(&named)));
+        cluster.on_redirect(cx, link, slot, to, text, matches!(reply, Reply::Unclear(_)));
         if to.is_some() { LinkStep::Refresh { is_urgent: false } } else { LinkStep::Keep }
     }
 
     /// Tells a link by which slot it finds its master after a failover. If it has no slot, it need not connect again.
     pub fn prepare_reconnect<L: MasterLink>(&self, links: &mut [L], link: LinkId) -> LinkStep {
-        let Some(slot) = self.any_slot(link) else { return LinkStep::Retire };
+        let Some(slot) = self.any_slot_of(link) else { return LinkStep::Retire };
         links[link].set_sought_slot(slot);
         LinkStep::Keep
     }
 
     /// Switches to routing by hash slot if that has not happened yet, and returns the cluster's state. The handle's
     /// only link becomes the link to the first master.
-    fn route_by_slot<L: MasterLink>(&mut self, cx: &mut Context<'_>, links: &mut [L]) -> &mut Cluster {
+    fn ensure_slot_routing<L: MasterLink>(&mut self, cx: &mut Context<'_>, links: &mut [L]) -> &mut Cluster {
         let is_new = !self.routes_by_slot();
         self.begin_routing(cx);
         let cluster = self.cluster_mut().expect("it has begun");
@@ -181,7 +181,7 @@ impl Router {
 
 impl Cluster {
     /// Moves the hash slots of `link`, and those of the dormant links, to the masters that `topology` names.
-    fn apply<L: MasterLink>(
+    fn apply_topology<L: MasterLink>(
         &mut self,
         cx: &mut Context<'_>,
         links: &mut Vec<L>,
@@ -193,15 +193,15 @@ impl Cluster {
             each.set_known_topology(Arc::clone(topology));
         }
         for master in topology.masters() {
-            if let Some(dormant) = link_to(links, master).filter(|&known| links[known].is_dormant()) {
-                self.assign(links, dormant, master);
+            if let Some(dormant) = find_link_to(links, master).filter(|&known| links[known].is_dormant()) {
+                self.assign_master_to_link(links, dormant, master);
             }
         }
 
         let mut moves: BTreeMap<(LinkId, usize), Vec<HashSlot>> = BTreeMap::new();
-        let links_of_members: Vec<_> = topology.members().iter().map(|member| link_to(links, member)).collect();
+        let links_of_members: Vec<_> = topology.members().iter().map(|member| find_link_to(links, member)).collect();
         for (slot, master) in topology.slots() {
-            let from = self.owner(slot);
+            let from = self.slot_owner(slot);
             let may_move = from == link || links.get(from).is_some_and(L::is_dormant);
             if may_move && links_of_members[master] != Some(from) {
                 moves.entry((from, master)).or_default().push(slot);
@@ -210,7 +210,7 @@ impl Cluster {
 
         for ((from, master), slots) in moves {
             let master = &topology.members()[master];
-            let to = match link_to(links, master) {
+            let to = match find_link_to(links, master) {
                 None if may_add_links => self.add_link(links, link, topology, master),
                 known => known,
             };
@@ -228,26 +228,27 @@ impl Cluster {
         topology: &Topology,
         master: &Member,
     ) -> Option<LinkId> {
-        let unused = links.iter().position(|link| link.is_dormant() && topology.master(&link.sought().id).is_none());
+        let unused =
+            links.iter().position(|link| link.is_dormant() && topology.master(&link.sought_master().id).is_none());
         let link = match unused {
             Some(link) => link,
             None => {
                 let link = self.add_master()?;
-                links.push(links[like].sibling());
+                links.push(links[like].new_sibling());
                 link
             }
         };
 
-        self.assign(links, link, master);
+        self.assign_master_to_link(links, link, master);
         Some(link)
     }
 
-    fn assign<L: MasterLink>(&mut self, links: &mut [L], link: LinkId, master: &Member) {
+    fn assign_master_to_link<L: MasterLink>(&mut self, links: &mut [L], link: LinkId, master: &Member) {
         links[link].set_master(master);
         self.masters[link].address = links[link].master_address().into();
     }
 }
 
-fn link_to<L: MasterLink>(links: &[L], master: &Member) -> Option<LinkId> {
-    links.iter().position(|link| link.sought().id == master.id)
+fn find_link_to<L: MasterLink>(links: &[L], master: &Member) -> Option<LinkId> {
+    links.iter().position(|link| link.sought_master().id == master.id)
 }

@@ -64,8 +64,14 @@ impl Backoffs {
     }
 
     /// Records a redirection of the hash slot, and decides whether to follow it at once, to pause or to fail.
-    pub(super) fn redirected(&mut self, now: Now, timeouts: &Timeouts, slot: HashSlot, target: &Target) -> Decision {
-        self.answered(now, None);
+    pub(super) fn record_redirect(
+        &mut self,
+        now: Now,
+        timeouts: &Timeouts,
+        slot: HashSlot,
+        target: &Target,
+    ) -> Decision {
+        self.forget_answered_and_expired(now, None);
         let backoff = self.0.entry(slot).or_default();
         backoff.hops = backoff.hops.saturating_add(1);
         // The record must last until the next redirection, which may take a pause, a new connection and a reply.
@@ -78,15 +84,15 @@ impl Backoffs {
 
         let since_mono_ns = *backoff.since_mono_ns.get_or_insert(now.mono_ns);
         match now.mono_ns.saturating_sub(since_mono_ns) {
-            waited_ns if waited_ns >= timeouts.needed_connection_ns() => Decision::Fail,
-            waited_ns if waited_ns >= timeouts.connection_ns() => Decision::FailOverdue,
+            waited_ns if waited_ns >= timeouts.needed_connection_wait_ns() => Decision::Fail,
+            waited_ns if waited_ns >= timeouts.connection_wait_ns() => Decision::FailOverdue,
             _ => Decision::Pause,
         }
     }
 
     /// Resets the backoff of `slot`, for which a master has answered something other than MOVED, and drops expired
     /// backoffs. Slots that are paused keep theirs.
-    pub(super) fn answered(&mut self, now: Now, slot: Option<HashSlot>) {
+    pub(super) fn forget_answered_and_expired(&mut self, now: Now, slot: Option<HashSlot>) {
         self.0.retain(|its, backoff| {
             backoff.pause.is_some() || Some(*its) != slot && now.mono_ns < backoff.expiry_mono_ns
         });
@@ -94,14 +100,19 @@ impl Backoffs {
 
     /// Restarts the time after which a redirection loop fails the slot's calls. Called when a pause ends with no
     /// request to send, so that no reply can show whether the loop is over.
-    pub(super) fn note_no_request(&mut self, slot: HashSlot) {
+    pub(super) fn reset_failure_deadline(&mut self, slot: HashSlot) {
         if let Some(backoff) = self.0.get_mut(&slot) {
             backoff.since_mono_ns = None;
         }
     }
 
     /// Remembers the lock attempts that were in flight on `master` when the slot was paused.
-    pub(super) fn note_abandoned(&mut self, slot: HashSlot, master: LinkId, attempts: Vec<(LeaseId, Bytes)>) {
+    pub(super) fn record_abandoned_attempts(
+        &mut self,
+        slot: HashSlot,
+        master: LinkId,
+        attempts: Vec<(LeaseId, Bytes)>,
+    ) {
         self.0.entry(slot).or_default().attempts = (master, attempts);
     }
 
@@ -115,7 +126,7 @@ impl Backoffs {
     }
 
     /// A slot that the masters keep redirecting.
-    pub(super) fn in_circle(&self) -> Option<HashSlot> {
+    pub(super) fn slot_in_redirect_loop(&self) -> Option<HashSlot> {
         self.0.iter().find(|(_, backoff)| backoff.since_mono_ns.is_some()).map(|(slot, _)| *slot)
     }
 
@@ -140,7 +151,7 @@ impl Backoffs {
     }
 
     /// Removes one backoff pause that has expired. Returns its slot, and the master on which to retry that slot.
-    pub(super) fn end_pause(&mut self, now: Now) -> Option<(HashSlot, Target)> {
+    pub(super) fn pop_expired_pause(&mut self, now: Now) -> Option<(HashSlot, Target)> {
         for (slot, backoff) in &mut self.0 {
             if let Some((_, target)) = backoff.pause.take_if(|(until_mono_ns, _)| *until_mono_ns <= now.mono_ns) {
                 return Some((*slot, target));
@@ -150,7 +161,7 @@ impl Backoffs {
     }
 
     /// A slot that is paused, and will be tried on this master.
-    pub(super) fn paused_for(&self, master: LinkId) -> Option<HashSlot> {
+    pub(super) fn paused_slot_for(&self, master: LinkId) -> Option<HashSlot> {
         let is_bound = |backoff: &Backoff| backoff.pause.as_ref().is_some_and(|(_, target)| target.master == master);
         self.0.iter().find(|(_, backoff)| is_bound(backoff)).map(|(slot, _)| *slot)
     }

@@ -13,7 +13,7 @@ new_key_type! {
     /// Identifies an operation in progress, whichever machine runs it.
     pub struct CallId;
     /// Identifies a lease, whichever machine has it.
-    pub struct HoldId;
+    pub struct RoutedLeaseId;
 }
 
 /// The number of a connection: that of a node or, in a cluster of several masters, that of a master.
@@ -23,13 +23,13 @@ pub type LinkId = usize;
 #[derive(Debug, Clone)]
 pub enum Call {
     Lock(LockParams),
-    Unlock { lease: HoldId },
-    Extend { lease: HoldId, ttl_ms: u64 },
+    Unlock { lease: RoutedLeaseId },
+    Extend { lease: RoutedLeaseId, ttl_ms: u64 },
     UnlockToken { key: Bytes, token: Bytes },
     ExtendToken { key: Bytes, token: Bytes, ttl_ms: u64 },
     Inspect { key: Bytes },
     ForceUnlock { key: Bytes, retry_ms: u64 },
-    WaitLost { lease: HoldId, wait_ms: Option<u64> },
+    WaitLost { lease: RoutedLeaseId, wait_ms: Option<u64> },
     Ready { wait_ms: Option<u64> },
 }
 
@@ -53,11 +53,11 @@ pub enum Action {
         result: Result<Answer, Failure>,
     },
     Extended {
-        lease: HoldId,
+        lease: RoutedLeaseId,
         result: Result<(), Failure>,
     },
     Lease {
-        lease: HoldId,
+        lease: RoutedLeaseId,
         view: LeaseView,
     },
 }
@@ -65,12 +65,12 @@ pub enum Action {
 /// A [`Completion`] of the router.
 #[derive(Debug, Clone)]
 pub enum Answer {
-    Locked { lease: HoldId, key: Bytes, token: Bytes, fence: Option<u64>, view: LeaseView },
+    Locked { lease: RoutedLeaseId, key: Bytes, token: Bytes, fence: Option<u64>, view: LeaseView },
     Done,
     Inspected(Vec<NodeView>),
 }
 
-/// A machine's output on its way to the engine. The engine calls [`Emitted::action`] right where it matches on the
+/// A machine's output on its way to the engine. The engine calls [`Emitted::into_action`] right where it matches on the
 /// result, so that the compiler can convert the output without a copy.
 #[derive(Debug, Clone)]
 pub struct Emitted {
@@ -83,24 +83,26 @@ pub struct Emitted {
 impl Emitted {
     #[inline(always)]
     #[must_use]
-    pub fn action(self) -> Action {
+    pub fn into_action(self) -> Action {
         let first = self.first_link;
         match self.output {
             Output::Send { nodes, request } => Action::Send { first, nodes, request },
             Output::Reset { node } => Action::Reset { link: first + node },
             Output::Dial { node } => Action::Dial { link: first + node },
-            Output::Completed { op, result } => Action::Completed { call: recast(op), result: result.map(answer) },
-            Output::Extended { lease, result } => Action::Extended { lease: recast(lease), result },
-            Output::Lease { lease, view } => Action::Lease { lease: recast(lease), view },
+            Output::Completed { op, result } => {
+                Action::Completed { call: cast_id(op), result: result.map(completion_to_answer) }
+            }
+            Output::Extended { lease, result } => Action::Extended { lease: cast_id(lease), result },
+            Output::Lease { lease, view } => Action::Lease { lease: cast_id(lease), view },
         }
     }
 }
 
 #[inline(always)]
-fn answer(completion: Completion) -> Answer {
+fn completion_to_answer(completion: Completion) -> Answer {
     match completion {
         Completion::Locked { lease, key, token, fence, view } => {
-            Answer::Locked { lease: recast(lease), key, token, fence, view }
+            Answer::Locked { lease: cast_id(lease), key, token, fence, view }
         }
         Completion::Done => Answer::Done,
         Completion::Inspected(views) => Answer::Inspected(views),
@@ -114,7 +116,7 @@ impl Call {
         self,
         machine: &mut Machine,
         cx: &mut Context<'_>,
-        local: impl FnOnce(HoldId) -> LeaseId,
+        local: impl FnOnce(RoutedLeaseId) -> LeaseId,
     ) -> OpId {
         let operation = match self {
             Call::Lock(params) => Operation::Lock(params),
@@ -146,15 +148,15 @@ impl Recast for CallId {
 }
 
 impl Recast for LeaseId {
-    type Other = HoldId;
+    type Other = RoutedLeaseId;
 }
 
-impl Recast for HoldId {
+impl Recast for RoutedLeaseId {
     type Other = LeaseId;
 }
 
 /// Changes only the type of an id. With one machine, the router's ids have the same values as the machine's.
 #[inline(always)]
-pub(super) fn recast<K: Recast>(id: K) -> K::Other {
+pub(super) fn cast_id<K: Recast>(id: K) -> K::Other {
     id.data().into()
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::backoff::Backoffs;
-use super::calls::{Call, CallId, Emitted, HoldId, LinkId, recast};
+use super::calls::{Call, CallId, Emitted, LinkId, RoutedLeaseId, cast_id};
 use super::ids::{Ids, Location};
 use super::links::LinkSet;
 use super::naming;
@@ -64,18 +64,20 @@ impl Cluster {
             out.push_back(Emitted { first_link: 0, output });
         }
 
-        let slot_of = |op| first.key_of(op).map(|key| slot::of(key));
-        let calls = Ids::new(first.largest_index(), first.callers_operations().map(|op| (op, slot_of(op))));
-        let leases =
-            Ids::new(first.largest_index(), first.leases_with_keys().map(|(id, key)| (id, Some(slot::of(key)))));
+        let slot_of = |op| first.key_of_op(op).map(|key| slot::for_key(key));
+        let calls = Ids::new(first.largest_id_index(), first.callers_operations().map(|op| (op, slot_of(op))));
+        let leases = Ids::new(
+            first.largest_id_index(),
+            first.leases_with_keys().map(|(id, key)| (id, Some(slot::for_key(key)))),
+        );
 
         let cross_slot =
-            |op| first.claim_of(op).and_then(|(claim, is_fenced)| slot::cross_slot_reason(claim, is_fenced));
+            |op| first.claim_of_op(op).and_then(|(claim, is_fenced)| slot::cross_slot_reason(claim, is_fenced));
         let impossible: Vec<_> = first.operations().filter_map(|op| Some((op, cross_slot(op)?))).collect();
 
         let mut cluster = Cluster {
-            ready_calls: first.ready_calls().map(recast).collect(),
-            paused: Master::new(first.add_sibling()),
+            ready_calls: first.ready_calls().map(cast_id).collect(),
+            paused: Master::new(first.create_sibling()),
             masters: vec![Master::new(first)],
             owners: vec![0; HASH_SLOTS.into()].into(),
             calls,
@@ -87,8 +89,8 @@ impl Cluster {
         };
 
         for (op, why) in impossible {
-            cluster.refuse(recast(op), why);
-            cluster.machine(0).handle(cx, Input::Cancel { op, status: Status::Config });
+            cluster.fail_with_config_error(cast_id(op), why);
+            cluster.machine_mut(0).handle(cx, Input::Cancel { op, status: Status::Config });
         }
         cluster
     }
@@ -98,20 +100,20 @@ impl Cluster {
     }
 
     /// Returns a master's machine, and marks it to be polled for outputs.
-    pub(super) fn machine(&mut self, number: LinkId) -> &mut Machine {
+    pub(super) fn machine_mut(&mut self, number: LinkId) -> &mut Machine {
         let Some(master) = self.masters.get_mut(number) else { return &mut self.paused.machine };
         self.touched.insert(number);
         &mut master.machine
     }
 
     /// All masters with their numbers, and then the machine of the paused slots.
-    pub(super) fn all(&self) -> impl Iterator<Item = (LinkId, &Master)> {
+    pub(super) fn masters_and_paused(&self) -> impl Iterator<Item = (LinkId, &Master)> {
         self.masters.iter().enumerate().chain([(PAUSED, &self.paused)])
     }
 
     /// Calls `visit` with each master's machine, and finally with the machine of the paused slots.
     #[inline(never)]
-    pub(super) fn each(&mut self, visit: &mut dyn FnMut(&mut Machine)) {
+    pub(super) fn for_each_machine(&mut self, visit: &mut dyn FnMut(&mut Machine)) {
         for (number, master) in self.masters.iter_mut().enumerate() {
             visit(&mut master.machine);
             if master.machine.has_output() {
@@ -122,31 +124,31 @@ impl Cluster {
     }
 
     #[inline(never)]
-    pub(super) fn any(&self, is: &dyn Fn(&Machine) -> bool) -> bool {
-        self.all().any(|(_, master)| is(&master.machine))
+    pub(super) fn any_machine(&self, is: &dyn Fn(&Machine) -> bool) -> bool {
+        self.masters_and_paused().any(|(_, master)| is(&master.machine))
     }
 
     #[inline(never)]
-    pub(super) fn min(&self, time: &dyn Fn(&Machine) -> Option<u64>) -> Option<u64> {
-        self.all().filter_map(|(_, master)| time(&master.machine)).min()
+    pub(super) fn earliest_of_machines(&self, time: &dyn Fn(&Machine) -> Option<u64>) -> Option<u64> {
+        self.masters_and_paused().filter_map(|(_, master)| time(&master.machine)).min()
     }
 
-    pub(super) fn owner(&self, slot: HashSlot) -> LinkId {
+    pub(super) fn slot_owner(&self, slot: HashSlot) -> LinkId {
         self.owners[usize::from(slot)].into()
     }
 
     #[inline(never)]
     pub(super) fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
         let by_key = |key: &[u8]| {
-            let slot = slot::of(key);
-            Location { master: self.owner(slot), local: LeaseId::default(), slot: Some(slot) }
+            let slot = slot::for_key(key);
+            Location { master: self.slot_owner(slot), local: LeaseId::default(), slot: Some(slot) }
         };
         let Location { master, local: lease, slot } = match &call {
             Call::Lock(params) => match slot::cross_slot_reason(&params.claim, params.fence) {
                 None => by_key(params.claim.key()),
                 Some(why) => {
                     let id = self.calls.allocate(Location::default());
-                    self.refuse(id, why);
+                    self.fail_with_config_error(id, why);
                     return id;
                 }
             },
@@ -161,13 +163,13 @@ impl Cluster {
         };
 
         let is_ready_call = matches!(call, Call::Ready { .. });
-        let machine = self.machine(master);
+        let machine = self.machine_mut(master);
         let ttls = machine.longest_ttls();
         let local = call.submit_to(machine, cx, |_| lease);
 
         let longer = machine.longest_ttls();
         if longer != ttls {
-            self.each(&mut |machine| machine.assume_ttls(longer));
+            self.for_each_machine(&mut |machine| machine.raise_longest_ttls(longer));
         }
 
         let id = self.calls.allocate(Location { master, local, slot });
@@ -179,11 +181,11 @@ impl Cluster {
 
     /// Fails a call whose lock cannot work in a cluster. The call's id is removed, so a later result from its machine
     /// is discarded.
-    fn refuse(&mut self, call: CallId, why: String) {
+    fn fail_with_config_error(&mut self, call: CallId, why: String) {
         self.calls.remove(call);
         let outcome = Outcome::Failed(Fault::new(FaultKind::Permanent, why));
         let failure = Failure::of(Status::Config, vec![NodeReport { node: 0, outcome, elapsed_ns: 0 }]);
-        let output = Output::Completed { op: recast(call), result: Err(failure) };
+        let output = Output::Completed { op: cast_id(call), result: Err(failure) };
         self.out.push_back(Emitted { first_link: 0, output });
     }
 
@@ -202,9 +204,9 @@ impl Cluster {
     }
 
     /// A slot that the master owns, or that will be tried there after its pause.
-    pub(super) fn any_slot(&self, master: LinkId) -> Option<HashSlot> {
-        let owned = (0..HASH_SLOTS).rfind(|&slot| self.owner(slot) == master);
-        owned.or_else(|| self.backoffs.paused_for(master))
+    pub(super) fn any_slot_of(&self, master: LinkId) -> Option<HashSlot> {
+        let owned = (0..HASH_SLOTS).rfind(|&slot| self.slot_owner(slot) == master);
+        owned.or_else(|| self.backoffs.paused_slot_for(master))
     }
 
     /// Passes an input to the machine of the master that it concerns. The field `node` of `input` is that master's link
@@ -226,49 +228,49 @@ impl Cluster {
         };
 
         if matches!(input, Input::Reply { .. }) && !self.backoffs.is_empty() {
-            self.backoffs.answered(cx.now, self.masters[master].machine.awaited_slot());
+            self.backoffs.forget_answered_and_expired(cx.now, self.masters[master].machine.slot_of_next_reply());
         }
 
         let is_change = matches!(input, Input::Up { .. } | Input::Down { .. });
-        self.pass(cx, master, input);
+        self.pass_input(cx, master, input);
         if is_change && !self.ready_calls.is_empty() {
-            self.await_any(cx.now);
+            self.complete_ready_calls_or_connect(cx.now);
         }
     }
 
     /// Completes the calls that wait for a connection if any master has one, and otherwise connects to the most
     /// promising master.
-    fn await_any(&mut self, now: Now) {
+    fn complete_ready_calls_or_connect(&mut self, now: Now) {
         let preferred_master = self.preferred_master(now);
         if !self.masters[preferred_master].machine.is_connected(0) {
-            return self.machine(preferred_master).connect(now);
+            return self.machine_mut(preferred_master).connect(now);
         }
 
         for call in std::mem::take(&mut self.ready_calls) {
             let Location { master, local, .. } = self.calls.location(call);
-            self.machine(master).declare_ready(local);
+            self.machine_mut(master).complete_ready_op(local);
         }
     }
 
     /// Passes an input to one master's machine. Never inlined, because each caller would get a copy of
     /// [`Machine::handle`].
     #[inline(never)]
-    pub(super) fn pass(&mut self, cx: &mut Context<'_>, master: LinkId, input: Input) {
-        self.machine(master).handle(cx, input);
+    pub(super) fn pass_input(&mut self, cx: &mut Context<'_>, master: LinkId, input: Input) {
+        self.machine_mut(master).handle(cx, input);
     }
 
     fn tick(&mut self, cx: &mut Context<'_>) {
-        self.end_pauses(cx);
+        self.retry_paused_slots(cx);
         for master in (0..self.masters.len()).chain([PAUSED]) {
             if self.master(master).machine.is_due(cx.now) {
-                self.pass(cx, master, Input::Tick);
+                self.pass_input(cx, master, Input::Tick);
             }
         }
     }
 
-    pub(super) fn forget(&mut self, now: &dyn Fn() -> Now, lease: HoldId) {
+    pub(super) fn forget_lease(&mut self, now: &dyn Fn() -> Now, lease: RoutedLeaseId) {
         let Location { master, local, .. } = self.leases.location(lease);
-        self.machine(master).forget(now, local);
+        self.machine_mut(master).forget(now, local);
         self.leases.remove(lease);
     }
 
@@ -287,7 +289,7 @@ impl Cluster {
     fn next_output(&mut self) -> Option<Emitted> {
         loop {
             let master = self.touched.iter().next().unwrap_or(PAUSED);
-            let Some(output) = self.machine(master).poll_output() else {
+            let Some(output) = self.machine_mut(master).poll_output() else {
                 if master == PAUSED {
                     return None;
                 }
@@ -295,7 +297,7 @@ impl Cluster {
                 continue;
             };
 
-            if let Some(output) = self.translate(master, output) {
+            if let Some(output) = self.translate_output(master, output) {
                 return Some(Emitted { first_link: master, output });
             }
         }
@@ -303,30 +305,30 @@ impl Cluster {
 
     /// Puts the router's ids and the master's address into a machine's output. `None`: the engine has no use for the output,
     /// for example because it is about a lease that its owner has freed.
-    fn translate(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
+    fn translate_output(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
         match &mut output {
             Output::Completed { op, result } => {
                 let call = self.calls.router_id(master, *op)?;
                 let slot = self.calls.remove(call);
-                *op = recast(call);
+                *op = cast_id(call);
                 self.ready_calls.retain(|&other| other != call);
 
                 let address = &self.master(master).address;
                 match result {
                     Ok(Completion::Locked { lease, .. }) => {
-                        *lease = recast(self.leases.allocate(Location { master, local: *lease, slot }));
+                        *lease = cast_id(self.leases.allocate(Location { master, local: *lease, slot }));
                     }
                     Ok(Completion::Done | Completion::Inspected(_)) => {}
-                    Err(failure) => naming::name_in_failure(failure, address),
+                    Err(failure) => naming::add_address_to_failure(failure, address),
                 }
             }
             Output::Extended { lease, result } => {
-                *lease = recast(self.leases.router_id(master, *lease)?);
+                *lease = cast_id(self.leases.router_id(master, *lease)?);
                 if let Err(failure) = result {
-                    naming::name_in_failure(failure, &self.master(master).address);
+                    naming::add_address_to_failure(failure, &self.master(master).address);
                 }
             }
-            Output::Lease { lease, .. } => *lease = recast(self.leases.router_id(master, *lease)?),
+            Output::Lease { lease, .. } => *lease = cast_id(self.leases.router_id(master, *lease)?),
             Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } if master == PAUSED => return None,
             Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } => {}
         }

@@ -1,7 +1,7 @@
 //! The router's methods that combine the results of all machines. To a caller, a cluster is one node: its counters are
 //! the sums of those of its masters, and its state is that of the least healthy master.
 
-use super::calls::{CallId, HoldId, LinkId, recast};
+use super::calls::{CallId, LinkId, RoutedLeaseId, cast_id};
 use super::cluster::{Cluster, Master};
 use super::{Machines, Router, naming};
 use crate::core::claim::Claim;
@@ -19,36 +19,36 @@ use crate::core::time::Now;
 impl Router {
     /// Whether the predicate `is` holds for any of the handle's machines.
     #[inline(always)]
-    pub fn any(&self, is: impl Fn(&Machine) -> bool) -> bool {
+    pub fn any_machine(&self, is: impl Fn(&Machine) -> bool) -> bool {
         match &self.0 {
             Machines::One(machine) => is(machine),
-            Machines::Cluster(cluster) => cluster.any(&is),
+            Machines::Cluster(cluster) => cluster.any_machine(&is),
         }
     }
 
     /// Calls `time` with each machine, and returns the earliest result.
     #[inline(always)]
-    pub fn min(&self, time: impl Fn(&Machine) -> Option<u64>) -> Option<u64> {
+    pub fn earliest_of_machines(&self, time: impl Fn(&Machine) -> Option<u64>) -> Option<u64> {
         match &self.0 {
             Machines::One(machine) => time(machine),
-            Machines::Cluster(cluster) => cluster.min(&time),
+            Machines::Cluster(cluster) => cluster.earliest_of_machines(&time),
         }
     }
 
     /// Calls `visit` with each machine. `visit` must not start an operation, because the router would have no id for
     /// it.
     #[inline(always)]
-    pub fn each(&mut self, mut visit: impl FnMut(&mut Machine)) {
+    pub fn for_each_machine(&mut self, mut visit: impl FnMut(&mut Machine)) {
         match &mut self.0 {
             Machines::One(machine) => visit(machine),
-            Machines::Cluster(cluster) => cluster.each(&mut visit),
+            Machines::Cluster(cluster) => cluster.for_each_machine(&mut visit),
         }
     }
 
     /// Each machine with its number, and with the address to name in messages.
-    fn all(&self) -> impl Iterator<Item = (LinkId, &Machine, &str)> {
-        let one = (!self.routes_by_slot()).then(|| (0, self.at(0).0, ""));
-        let of_masters = self.cluster().into_iter().flat_map(Cluster::all);
+    fn machines(&self) -> impl Iterator<Item = (LinkId, &Machine, &str)> {
+        let one = (!self.routes_by_slot()).then(|| (0, self.machine_of_link(0).0, ""));
+        let of_masters = self.cluster().into_iter().flat_map(Cluster::masters_and_paused);
         one.into_iter().chain(of_masters.map(|(number, Master { machine, address, .. })| (number, machine, &**address)))
     }
 
@@ -57,9 +57,11 @@ impl Router {
     pub fn next_deadline(&self) -> Option<u64> {
         match &self.0 {
             Machines::One(machine) => machine.next_deadline(),
-            Machines::Cluster(cluster) => {
-                cluster.min(&Machine::next_deadline).into_iter().chain(cluster.backoffs.next_deadline()).min()
-            }
+            Machines::Cluster(cluster) => cluster
+                .earliest_of_machines(&Machine::next_deadline)
+                .into_iter()
+                .chain(cluster.backoffs.next_deadline())
+                .min(),
         }
     }
 
@@ -69,7 +71,7 @@ impl Router {
         match &self.0 {
             Machines::One(machine) => machine.is_due(now),
             Machines::Cluster(cluster) => {
-                cluster.any(&|machine| machine.is_due(now))
+                cluster.any_machine(&|machine| machine.is_due(now))
                     || cluster.backoffs.next_deadline().is_some_and(|due| due <= now.mono_ns)
             }
         }
@@ -81,60 +83,63 @@ impl Router {
         match &self.0 {
             Machines::One(machine) => machine.has_unfinished_work(),
             Machines::Cluster(cluster) => {
-                let is_connecting = |master: &Master| master.machine.is_connecting_for_guard();
-                cluster.any(&Machine::has_unfinished_work) || cluster.masters.iter().any(is_connecting)
+                let is_connecting = |master: &Master| master.machine.is_connecting_for_restart_guard();
+                cluster.any_machine(&Machine::has_unfinished_work) || cluster.masters.iter().any(is_connecting)
             }
         }
     }
 
     pub fn has_leases_that_extend(&mut self) -> bool {
         let mut has_any = false;
-        self.each(|machine| has_any = has_any || machine.has_leases_that_extend());
+        self.for_each_machine(|machine| has_any = has_any || machine.has_leases_that_extend());
         has_any
     }
 
     #[inline(always)]
     pub fn take_first_extension(&mut self) -> Option<u64> {
         let mut first = None;
-        self.each(|machine| first = first.into_iter().chain(machine.take_first_extension()).min());
+        self.for_each_machine(|machine| first = first.into_iter().chain(machine.take_first_extension()).min());
         first
     }
 
     fn call_id(&self, master: LinkId, local: OpId) -> Option<CallId> {
-        self.cluster().map_or(Some(recast(local)), |cluster| cluster.calls.router_id(master, local))
+        self.cluster().map_or(Some(cast_id(local)), |cluster| cluster.calls.router_id(master, local))
     }
 
-    fn leases(&self, list: impl Fn(&Machine) -> Vec<LeaseId>) -> Vec<HoldId> {
-        let router_id = |master, id| self.cluster().map_or(Some(recast(id)), |it| it.leases.router_id(master, id));
-        let local =
-            self.all().flat_map(|(master, machine, _)| list(machine).into_iter().map(move |local| (master, local)));
+    fn collect_leases(&self, list: impl Fn(&Machine) -> Vec<LeaseId>) -> Vec<RoutedLeaseId> {
+        let router_id = |master, id| self.cluster().map_or(Some(cast_id(id)), |it| it.leases.router_id(master, id));
+        let local = self
+            .machines()
+            .flat_map(|(master, machine, _)| list(machine).into_iter().map(move |local| (master, local)));
         local.filter_map(|(master, local)| router_id(master, local)).collect()
     }
 
     #[must_use]
-    pub fn held_leases(&self, now: Now) -> Vec<HoldId> {
-        self.leases(|machine| machine.held_leases(now).collect())
+    pub fn held_leases(&self, now: Now) -> Vec<RoutedLeaseId> {
+        self.collect_leases(|machine| machine.held_leases(now).collect())
     }
 
     #[must_use]
-    pub fn leases_cut_short(&self, now: Now) -> Vec<HoldId> {
-        self.leases(|machine| machine.leases_cut_short(now))
+    pub fn leases_cut_short(&self, now: Now) -> Vec<RoutedLeaseId> {
+        self.collect_leases(|machine| machine.leases_cut_short(now))
     }
 
     /// The calls in progress. With one machine, they include its automatic extensions.
-    pub fn calls(&self) -> impl Iterator<Item = CallId> {
-        let local = self.all().flat_map(|(master, machine, _)| machine.operations().map(move |local| (master, local)));
+    pub fn calls_in_progress(&self) -> impl Iterator<Item = CallId> {
+        let local =
+            self.machines().flat_map(|(master, machine, _)| machine.operations().map(move |local| (master, local)));
         local.filter_map(|(master, local)| self.call_id(master, local))
     }
 
-    pub fn waits(&self, until_mono_ns: u64) -> impl Iterator<Item = (CallId, &Claim, u64)> {
-        let local =
-            self.all().flat_map(move |(master, machine, _)| machine.waits(until_mono_ns).map(move |it| (master, it)));
+    pub fn waiting_lock_calls(&self, until_mono_ns: u64) -> impl Iterator<Item = (CallId, &Claim, u64)> {
+        let local = self
+            .machines()
+            .flat_map(move |(master, machine, _)| machine.waits(until_mono_ns).map(move |it| (master, it)));
         local.filter_map(|(master, (local, claim, since))| Some((self.call_id(master, local)?, claim, since)))
     }
 
     /// The only machine, or that of the least healthy master, and the address to name in messages.
-    fn worst_master(&self, now: Now) -> (&Machine, &str) {
+    fn least_healthy_master(&self, now: Now) -> (&Machine, &str) {
         match &self.0 {
             Machines::One(machine) => (machine, ""),
             Machines::Cluster(cluster) => {
@@ -147,25 +152,25 @@ impl Router {
 
     #[must_use]
     pub fn node_count(&self) -> usize {
-        self.at(0).0.node_count()
+        self.machine_of_link(0).0.node_count()
     }
 
     /// Whether the node has a connection. A cluster has one if some master is connected and none has failed.
     #[must_use]
     pub fn is_connected(&self, now: Now, node: NodeId) -> bool {
-        self.worst_master(now).0.is_connected(node)
+        self.least_healthy_master(now).0.is_connected(node)
     }
 
     #[must_use]
-    pub fn flaw(&self, now: Now, node: NodeId) -> Option<Flaw> {
-        self.worst_master(now).0.flaw(now, node)
+    pub fn node_flaw(&self, now: Now, node: NodeId) -> Option<Flaw> {
+        self.least_healthy_master(now).0.flaw(now, node)
     }
 
     #[must_use]
     pub fn node_note(&self, now: Now, node: NodeId) -> Option<Box<str>> {
-        let (machine, address) = self.worst_master(now);
+        let (machine, address) = self.least_healthy_master(now);
         let mut note = machine.node_note(now, node)?;
-        naming::name_in_text(&mut note, address);
+        naming::add_address_to_text(&mut note, address);
         Some(note)
     }
 
@@ -177,36 +182,38 @@ impl Router {
         };
 
         let mut sum = Stats::default();
-        for (_, master) in cluster.all() {
+        for (_, master) in cluster.masters_and_paused() {
             sum.add(&master.machine.stats());
         }
         sum.nodes[0].reconnects += cluster.former_reconnects;
-        sum.nodes[0].is_up = self.worst_master(now).0.stats().nodes[0].is_up;
+        sum.nodes[0].is_up = self.least_healthy_master(now).0.stats().nodes[0].is_up;
         sum
     }
 
     #[must_use]
     pub fn leftovers(&self, now: Now) -> Leftovers {
-        self.all().fold(Leftovers::default(), |sum, (_, machine, _)| plus(sum, machine.leftovers(now)))
+        self.machines()
+            .fold(Leftovers::default(), |sum, (_, machine, _)| sum_leftovers(sum, machine.count_leftover_locks(now)))
     }
 
     pub fn pursue_releases(&mut self, now: Now) -> Leftovers {
         let mut sum = Leftovers::default();
-        self.each(|machine| sum = plus(sum, machine.pursue_releases(now)));
+        self.for_each_machine(|machine| sum = sum_leftovers(sum, machine.redial_for_leftover_locks(now)));
         sum
     }
 
     #[must_use]
     pub fn dropped_releases(&self, now: Now) -> usize {
-        self.all().map(|(_, machine, _)| machine.dropped_releases(now)).sum()
+        self.machines().map(|(_, machine, _)| machine.dropped_release_count(now)).sum()
     }
 
     /// The addresses of the masters on which locks would stay taken if the process exited now.
     #[must_use]
     pub fn masters_with_leftovers(&self, now: Now) -> Vec<&str> {
-        let has_any =
-            |machine: &Machine| machine.leftovers(now) != Leftovers::default() || machine.dropped_releases(now) > 0;
-        let masters = self.all().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
+        let has_any = |machine: &Machine| {
+            machine.count_leftover_locks(now) != Leftovers::default() || machine.dropped_release_count(now) > 0
+        };
+        let masters = self.machines().filter(|(_, machine, address)| !address.is_empty() && has_any(machine));
         let mut addresses: Vec<&str> = masters.map(|(_, _, address)| address).collect();
 
         // The last address may be a duplicate, because the machine of the paused slots borrows the address of a master.
@@ -218,12 +225,12 @@ impl Router {
 
     /// A hash slot that the cluster's masters keep redirecting to each other, if there is one.
     #[must_use]
-    pub fn slot_in_circle(&self) -> Option<HashSlot> {
-        self.cluster()?.backoffs.in_circle()
+    pub fn slot_in_redirect_loop(&self) -> Option<HashSlot> {
+        self.cluster()?.backoffs.slot_in_redirect_loop()
     }
 
     /// Advances the handle's close on every machine. Returns whether the close should keep waiting for any of them.
-    pub fn is_worth_waiting(&mut self, now: Now, closing: &mut Closing) -> bool {
+    pub fn continue_close(&mut self, now: Now, closing: &mut Closing) -> bool {
         let cluster = match &mut self.0 {
             Machines::One(machine) => return machine.is_worth_waiting(now, closing),
             Machines::Cluster(cluster) => cluster,
@@ -235,11 +242,11 @@ impl Router {
         let mut of_masters = closing.of_masters.iter_mut();
         let mut is_worth_it = false;
 
-        cluster.each(&mut |machine| {
+        cluster.for_each_machine(&mut |machine| {
             if let Some(progress) = of_masters.next() {
                 progress.has_timeout = closing.has_timeout;
                 progress.is_last_release_sent = closing.is_last_release_sent;
-                machine.excuse_idle_time(progress);
+                machine.exclude_idle_time_from_silence(progress);
                 is_worth_it |= machine.is_worth_waiting(now, progress);
             }
         });
@@ -262,7 +269,7 @@ impl Router {
     #[must_use]
     pub fn census(&self) -> Census {
         let mut sum = Census::default();
-        for (_, machine, _) in self.all() {
+        for (_, machine, _) in self.machines() {
             let Census { operations, leases, resources, callers_tokens, timers, parked, in_flight, pending_releases } =
                 machine.census();
             sum.operations += operations;
@@ -283,7 +290,7 @@ impl Router {
     }
 }
 
-fn plus(sum: Leftovers, more: Leftovers) -> Leftovers {
+fn sum_leftovers(sum: Leftovers, more: Leftovers) -> Leftovers {
     Leftovers {
         unconfirmed: sum.unconfirmed + more.unconfirmed,
         granted: sum.granted + more.granted,

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use foldhash::fast::RandomState;
 use slotmap::{Key, KeyData, SecondaryMap, SlotMap};
 
-use super::calls::{LinkId, Recast, recast};
+use super::calls::{LinkId, Recast, cast_id};
 use crate::core::slot::HashSlot;
 
 /// The master and the hash slot to which an operation or a lease currently belongs.
@@ -44,12 +44,12 @@ impl<Local: Recast> Ids<Local> {
             by_slot: BTreeSet::new(),
         };
         for (local, slot) in existing {
-            ids.enter(recast(local), Location { master: 0, local, slot });
+            ids.insert(cast_id(local), Location { master: 0, local, slot });
         }
         ids
     }
 
-    fn enter(&mut self, id: Local::Other, location: Location<Local>) {
+    fn insert(&mut self, id: Local::Other, location: Location<Local>) {
         self.locations.insert(id, location);
         self.router_ids.insert((location.master, location.local), id);
         if let Some(slot) = location.slot {
@@ -61,7 +61,7 @@ impl<Local: Recast> Ids<Local> {
     pub(super) fn allocate(&mut self, location: Location<Local>) -> Local::Other {
         let key = self.allocated.insert(());
         let id = KeyData::from_ffi(key.data().as_ffi() + self.offset).into();
-        self.enter(id, location);
+        self.insert(id, location);
         id
     }
 
@@ -75,7 +75,7 @@ impl<Local: Recast> Ids<Local> {
     }
 
     /// The ids in the machine of `master` that belong to one of `slots`.
-    pub(super) fn in_slots(&self, master: LinkId, slots: &[HashSlot]) -> Vec<Local> {
+    pub(super) fn local_ids_in_slots(&self, master: LinkId, slots: &[HashSlot]) -> Vec<Local> {
         let least = KeyData::from_ffi(0).into();
         let in_slot = |&slot| self.by_slot.range((slot, least)..).take_while(move |(its, _)| *its == slot);
         let locations = slots.iter().flat_map(in_slot).map(|&(_, id)| self.location(id));
@@ -84,10 +84,10 @@ impl<Local: Recast> Ids<Local> {
 
     /// Records that operations or leases have moved to the machine of `to`. `renamed` has the old and the new local id
     /// of each.
-    pub(super) fn rename(&mut self, from: LinkId, to: LinkId, renamed: Vec<(Local, Local)>) {
+    pub(super) fn relocate(&mut self, from: LinkId, to: LinkId, renamed: Vec<(Local, Local)>) {
         for (old, new) in renamed {
             if let Some(id) = self.router_ids.remove(&(from, old)) {
-                self.enter(id, Location { master: to, local: new, ..self.location(id) });
+                self.insert(id, Location { master: to, local: new, ..self.location(id) });
             }
         }
     }

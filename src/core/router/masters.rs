@@ -41,15 +41,15 @@ impl Router {
 
     /// The master to which the slot's requests go. `None` while the slot is paused between two tries.
     #[must_use]
-    pub fn owner(&self, slot: HashSlot) -> Option<LinkId> {
-        let owner = self.cluster().map_or(0, |cluster| cluster.owner(slot));
+    pub fn slot_owner(&self, slot: HashSlot) -> Option<LinkId> {
+        let owner = self.cluster().map_or(0, |cluster| cluster.slot_owner(slot));
         (owner != PAUSED).then_some(owner)
     }
 
     /// One of the master's hash slots. `None` if it has none, in which case its link may be closed.
     #[must_use]
-    pub fn any_slot(&self, master: LinkId) -> Option<HashSlot> {
-        self.cluster()?.any_slot(master)
+    pub fn any_slot_of(&self, master: LinkId) -> Option<HashSlot> {
+        self.cluster()?.any_slot_of(master)
     }
 
     /// Moves `slots`, which must be in ascending order, from the master `from` to the master `to`. `from` must be
@@ -64,7 +64,7 @@ impl Router {
         has_all_keys: bool,
     ) {
         if let Some(cluster) = self.cluster_mut() {
-            debug_assert!(slots.is_sorted() && slots.iter().all(|&slot| cluster.owner(slot) == from));
+            debug_assert!(slots.is_sorted() && slots.iter().all(|&slot| cluster.slot_owner(slot) == from));
             cluster.move_by_topology(cx, from, to, slots, has_all_keys);
         }
     }
@@ -78,9 +78,9 @@ impl Router {
 
     /// Forgets the server of a master without slots, whose link the engine has closed. The link's number can then be
     /// used for another master.
-    pub fn retire(&mut self, cx: &mut Context<'_>, master: LinkId) {
+    pub fn retire_master(&mut self, cx: &mut Context<'_>, master: LinkId) {
         if let Some(cluster) = self.cluster_mut() {
-            cluster.retire(cx, master);
+            cluster.retire_master(cx, master);
         }
     }
 
@@ -88,8 +88,8 @@ impl Router {
     #[must_use]
     pub fn are_leases_with_their_slots(&self) -> bool {
         self.cluster().is_none_or(|cluster| {
-            cluster.all().all(|(number, master)| {
-                master.machine.leases_with_keys().all(|(_, key)| cluster.owner(slot::of(key)) == number)
+            cluster.masters_and_paused().all(|(number, master)| {
+                master.machine.leases_with_keys().all(|(_, key)| cluster.slot_owner(slot::for_key(key)) == number)
             })
         })
     }

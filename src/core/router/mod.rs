@@ -8,7 +8,7 @@
 //! the methods that ask all machines. Topologies and redirections are handled in `assignment.rs`.
 #![allow(missing_docs, reason = "the items mirror those of `Machine` and `operation.rs`")]
 
-use self::calls::recast;
+use self::calls::cast_id;
 use self::cluster::Cluster;
 use self::ids::Location;
 use crate::core::invalidation::Invalidation;
@@ -21,7 +21,7 @@ use crate::core::request::{Bytes, NodeId};
 use crate::core::time::Now;
 
 pub use self::assignment::{LinkStep, MasterLink, SlotNotServed};
-pub use self::calls::{Action, Answer, Call, CallId, Emitted, HoldId, LinkId};
+pub use self::calls::{Action, Answer, Call, CallId, Emitted, LinkId, RoutedLeaseId};
 pub use self::links::{LinkSet, MASTERS_MAX};
 pub use self::topology::{AddressSource, Member, ServerAddress, SoughtMaster, Topology};
 
@@ -59,16 +59,21 @@ impl Router {
     #[inline(always)]
     pub fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
         match &mut self.0 {
-            Machines::One(machine) => recast(call.submit_to(machine, cx, recast)),
+            Machines::One(machine) => cast_id(call.submit_to(machine, cx, cast_id)),
             Machines::Cluster(cluster) => cluster.submit(cx, call),
         }
     }
 
-    pub fn submit_lazy_wait_lost(&mut self, cx: &mut Context<'_>, lease: HoldId, wait_ms: Option<u64>) -> CallId {
+    pub fn submit_lazy_wait_lost(
+        &mut self,
+        cx: &mut Context<'_>,
+        lease: RoutedLeaseId,
+        wait_ms: Option<u64>,
+    ) -> CallId {
         let (machine, local) = self.machine_of_lease_mut(lease);
         let local = machine.submit_lazy_wait_lost(cx, local, wait_ms);
 
-        let Machines::Cluster(cluster) = &mut self.0 else { return recast(local) };
+        let Machines::Cluster(cluster) = &mut self.0 else { return cast_id(local) };
         let Location { master, slot, .. } = cluster.leases.location(lease);
         cluster.calls.allocate(Location { master, local, slot })
     }
@@ -84,22 +89,22 @@ impl Router {
     }
 
     pub fn invalidate(&mut self, cx: &mut Context<'_>, link: LinkId, invalidation: Invalidation) {
-        let (machine, node) = self.at_mut(link);
+        let (machine, node) = self.machine_of_link_mut(link);
         machine.invalidate(cx, node, invalidation);
     }
 
     pub fn cancel(&mut self, cx: &mut Context<'_>, call: CallId, status: Status) {
         match &mut self.0 {
-            Machines::One(machine) => machine.handle(cx, Input::Cancel { op: recast(call), status }),
+            Machines::One(machine) => machine.handle(cx, Input::Cancel { op: cast_id(call), status }),
             Machines::Cluster(cluster) => {
                 let Location { master, local, .. } = cluster.calls.location(call);
-                cluster.pass(cx, master, Input::Cancel { op: local, status });
+                cluster.pass_input(cx, master, Input::Cancel { op: local, status });
             }
         }
     }
 
     /// Ends a lease whose owner has seen it expire.
-    pub fn expire(&mut self, cx: &mut Context<'_>, lease: HoldId) {
+    pub fn expire(&mut self, cx: &mut Context<'_>, lease: RoutedLeaseId) {
         let (machine, lease) = self.machine_of_lease_mut(lease);
         machine.handle(cx, Input::Expired { lease });
     }
@@ -115,7 +120,7 @@ impl Router {
     /// The machine that uses this link, and the link's node number within that machine.
     #[inline(always)]
     #[must_use]
-    pub fn at(&self, link: LinkId) -> (&Machine, NodeId) {
+    pub fn machine_of_link(&self, link: LinkId) -> (&Machine, NodeId) {
         match &self.0 {
             Machines::One(machine) => (machine, link),
             Machines::Cluster(cluster) => (&cluster.masters[link].machine, 0),
@@ -123,17 +128,17 @@ impl Router {
     }
 
     #[inline(always)]
-    pub fn at_mut(&mut self, link: LinkId) -> (&mut Machine, NodeId) {
+    pub fn machine_of_link_mut(&mut self, link: LinkId) -> (&mut Machine, NodeId) {
         match &mut self.0 {
             Machines::One(machine) => (machine, link),
-            Machines::Cluster(cluster) => (cluster.machine(link), 0),
+            Machines::Cluster(cluster) => (cluster.machine_mut(link), 0),
         }
     }
 
     /// The machine of a lease, the id that the lease has there, and the address to name in messages.
-    fn machine_of_lease(&self, lease: HoldId) -> (&Machine, LeaseId, &str) {
+    fn machine_of_lease(&self, lease: RoutedLeaseId) -> (&Machine, LeaseId, &str) {
         match &self.0 {
-            Machines::One(machine) => (machine, recast(lease), ""),
+            Machines::One(machine) => (machine, cast_id(lease), ""),
             Machines::Cluster(cluster) => {
                 let Location { master, local, .. } = cluster.leases.location(lease);
                 (&cluster.master(master).machine, local, &cluster.master(master).address)
@@ -141,69 +146,69 @@ impl Router {
         }
     }
 
-    fn machine_of_lease_mut(&mut self, lease: HoldId) -> (&mut Machine, LeaseId) {
+    fn machine_of_lease_mut(&mut self, lease: RoutedLeaseId) -> (&mut Machine, LeaseId) {
         match &mut self.0 {
-            Machines::One(machine) => (machine, recast(lease)),
+            Machines::One(machine) => (machine, cast_id(lease)),
             Machines::Cluster(cluster) => {
                 let Location { master, local, .. } = cluster.leases.location(lease);
-                (cluster.machine(master), local)
+                (cluster.machine_mut(master), local)
             }
         }
     }
 
     #[inline(always)]
-    pub fn forget(&mut self, now: impl Fn() -> Now, lease: HoldId) {
+    pub fn forget_lease(&mut self, now: impl Fn() -> Now, lease: RoutedLeaseId) {
         match &mut self.0 {
-            Machines::One(machine) => machine.forget(now, recast(lease)),
-            Machines::Cluster(cluster) => cluster.forget(&now, lease),
+            Machines::One(machine) => machine.forget(now, cast_id(lease)),
+            Machines::Cluster(cluster) => cluster.forget_lease(&now, lease),
         }
     }
 
-    pub fn void(&mut self, lease: HoldId) {
+    pub fn drop_min_hold(&mut self, lease: RoutedLeaseId) {
         let (machine, local) = self.machine_of_lease_mut(lease);
         machine.void(local);
     }
 
-    pub fn stop_extending(&mut self, now: Now, lease: HoldId) {
+    pub fn stop_extending(&mut self, now: Now, lease: RoutedLeaseId) {
         let (machine, local) = self.machine_of_lease_mut(lease);
         machine.stop_extending(now, local);
     }
 
     #[must_use]
-    pub fn extends_itself(&self, lease: HoldId) -> bool {
+    pub fn extends_itself(&self, lease: RoutedLeaseId) -> bool {
         let (machine, local, _) = self.machine_of_lease(lease);
         machine.extends_itself(local)
     }
 
     #[must_use]
-    pub fn health(&self, now: Now, lease: HoldId) -> Option<Health> {
+    pub fn health(&self, now: Now, lease: RoutedLeaseId) -> Option<Health> {
         let (machine, local, _) = self.machine_of_lease(lease);
         machine.health(now, local)
     }
 
     #[must_use]
-    pub fn explain_health(&self, now: Now, lease: HoldId) -> Option<(&Bytes, u64, Failure)> {
+    pub fn explain_health(&self, now: Now, lease: RoutedLeaseId) -> Option<(&Bytes, u64, Failure)> {
         let (machine, local, address) = self.machine_of_lease(lease);
         let (key, left_ms, why) = machine.explain_health(now, local)?;
-        Some((key, left_ms, named(why, address)))
+        Some((key, left_ms, with_master_address(why, address)))
     }
 
     #[must_use]
-    pub fn why_over(&self, lease: HoldId) -> Failure {
+    pub fn why_lease_ended(&self, lease: RoutedLeaseId) -> Failure {
         let (machine, local, address) = self.machine_of_lease(lease);
-        named(machine.why_over(local), address)
+        with_master_address(machine.why_over(local), address)
     }
 
     #[must_use]
-    pub fn extension_failure(&self, now: Now, lease: HoldId) -> Option<Failure> {
+    pub fn extension_failure(&self, now: Now, lease: RoutedLeaseId) -> Option<Failure> {
         let (machine, local, address) = self.machine_of_lease(lease);
-        Some(named(machine.extension_failure(now, local)?, address))
+        Some(with_master_address(machine.extension_failure(now, local)?, address))
     }
 
     /// The machine of a call, the id that the call has there, and the address to name in messages.
     fn machine_of_call(&self, call: CallId) -> (&Machine, OpId, &str) {
         match &self.0 {
-            Machines::One(machine) => (machine, recast(call), ""),
+            Machines::One(machine) => (machine, cast_id(call), ""),
             Machines::Cluster(cluster) => {
                 let Location { master, local, .. } = cluster.calls.location(call);
                 (&cluster.master(master).machine, local, &cluster.master(master).address)
@@ -212,20 +217,20 @@ impl Router {
     }
 
     pub(crate) fn impatient_wait_ns(&self, call: CallId) -> Option<u64> {
-        self.machine_of_call(call).0.impatient_wait_ns()
+        self.machine_of_call(call).0.unprolonged_timeout_ns()
     }
 
     #[must_use]
     pub fn obstacle(&self, now: Now, call: CallId) -> Option<Obstacle> {
         let (machine, local, address) = self.machine_of_call(call);
         Some(match machine.obstacle(now, local)? {
-            Obstacle::Nodes(failure) => Obstacle::Nodes(named(failure, address)),
+            Obstacle::Nodes(failure) => Obstacle::Nodes(with_master_address(failure, address)),
             other => other,
         })
     }
 }
 
-fn named(mut failure: Failure, address: &str) -> Failure {
-    naming::name_in_failure(&mut failure, address);
+fn with_master_address(mut failure: Failure, address: &str) -> Failure {
+    naming::add_address_to_failure(&mut failure, address);
     failure
 }

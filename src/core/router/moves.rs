@@ -26,14 +26,14 @@ impl Cluster {
             return None;
         }
 
-        self.masters.push(Master::new(self.paused.machine.add_sibling()));
+        self.masters.push(Master::new(self.paused.machine.create_sibling()));
         Some(self.masters.len() - 1)
     }
 
     /// Handles a redirection with which the master `from` has answered its oldest request. `to` is the master that the
     /// redirection names. If that is unknown, `from` reconnects to learn the topology, and the slot's requests wait for
     /// the new connection. `is_partial` means that the request had several commands, and an earlier one was executed.
-    pub(super) fn redirected(
+    pub(super) fn on_redirect(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
@@ -44,29 +44,29 @@ impl Cluster {
     ) {
         let fault = Fault::new(FaultKind::Refused, text).because(Cause::Moved);
         let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
-        self.machine(from).note_moved();
+        self.machine_mut(from).record_moved_redirect();
 
-        if self.owner(slot) != from {
+        if self.slot_owner(slot) != from {
             if !is_partial
-                && let Some(attempt) = self.masters[from].machine.awaited_attempt()
+                && let Some(attempt) = self.masters[from].machine.attempt_of_next_reply()
                 && let Some(token) = self.backoffs.abandoned_token(slot, from, attempt)
             {
                 // The redirected attempt has set no key, so its release is dropped. Otherwise releases would pile up,
                 // one for each retry.
-                self.paused.machine.forget_release(token);
+                self.paused.machine.drop_unsent_releases(token);
             }
             // The slot's state has already moved. Forward the releases that the old master's machine has queued since
             // then.
-            self.forward(cx, from, self.owner(slot), &[slot], Some(&reply));
-        } else if self.masters[from].machine.awaited_slot() == Some(slot) {
+            self.forward_releases(cx, from, self.slot_owner(slot), &[slot], Some(&reply));
+        } else if self.masters[from].machine.slot_of_next_reply() == Some(slot) {
             // MOVED is followed only if something still waits for this reply. Otherwise the reply may be outdated,
             // because the slot may have returned to this master since.
             let unknown_server = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
             let target = Target { master: to.unwrap_or(from), unknown_server };
-            self.follow(cx, from, target, slot, Some(&reply), &fault.text);
+            self.follow_or_pause(cx, from, target, slot, Some(&reply), &fault.text);
         }
 
-        self.pass(cx, from, Input::Reply { node: 0, reply });
+        self.pass_input(cx, from, Input::Reply { node: 0, reply });
     }
 
     /// Moves slots to the master that a topology names. If a handshake moves only a few slots, the redirection backoff
@@ -85,12 +85,12 @@ impl Cluster {
 
         let said = format!("that {} has it", self.masters[to].address);
         for &slot in slots {
-            self.follow(cx, from, Target { master: to, unknown_server: None }, slot, None, &said);
+            self.follow_or_pause(cx, from, Target { master: to, unknown_server: None }, slot, None, &said);
         }
     }
 
     /// Gives a redirected slot to its next master, or pauses it if it has been redirected too often.
-    fn follow(
+    fn follow_or_pause(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
@@ -99,9 +99,9 @@ impl Cluster {
         reply: Option<&Reply>,
         said: &str,
     ) {
-        let decision = self.backoffs.redirected(cx.now, self.paused.machine.timeouts(), slot, &target);
+        let decision = self.backoffs.record_redirect(cx.now, self.paused.machine.timeouts(), slot, &target);
         if decision == Decision::Follow {
-            return self.try_target(cx, from, target, slot, reply);
+            return self.move_slot_to_target(cx, from, target, slot, reply);
         }
 
         // Every error of a paused call names the master that has redirected it, even an error from the restart guard.
@@ -110,23 +110,23 @@ impl Cluster {
         let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
         let fault = Fault::new(FaultKind::Refused, text);
 
-        self.backoffs.note_abandoned(slot, from, self.masters[from].machine.attempts_in_flight(slot));
-        self.paused.machine.hold_requests(fault.clone());
+        self.backoffs.record_abandoned_attempts(slot, from, self.masters[from].machine.attempts_in_flight(slot));
+        self.paused.machine.start_parking_requests(fault.clone());
         self.move_slots(cx, from, PAUSED, &[slot], true, reply);
 
         if decision == Decision::Fail && self.backoffs.is_only_paused_slot(slot) {
             // Marking the paused slots' machine as down also makes new calls fail at once, and ends the wait of a
             // close.
-            self.pass(cx, PAUSED, Input::Down { node: 0, fault });
+            self.pass_input(cx, PAUSED, Input::Down { node: 0, fault });
         } else if decision != Decision::Pause {
-            self.paused.machine.fail_requests(cx, slot, decision == Decision::FailOverdue);
+            self.paused.machine.fail_parked_requests(cx, slot, decision == Decision::FailOverdue);
         }
     }
 
     /// Moves the slot to the target master, and reconnects to that master if it has redirected to an unknown server.
     /// The reconnect must come after the slot's backoff pause, because a handshake moves only the slots that its link
     /// has at that moment.
-    fn try_target(
+    fn move_slot_to_target(
         &mut self,
         cx: &mut Context<'_>,
         from: LinkId,
@@ -135,15 +135,15 @@ impl Cluster {
         reply: Option<&Reply>,
     ) {
         if let Some(why) = target.unknown_server {
-            self.machine(target.master).seek_master(cx, why);
+            self.machine_mut(target.master).reconnect_to_find_master(cx, why);
         }
         self.move_slots(cx, from, target.master, &[slot], true, reply);
     }
 
     /// Retries each slot whose backoff pause is over.
-    pub(super) fn end_pauses(&mut self, cx: &mut Context<'_>) {
-        while let Some((slot, target)) = self.backoffs.end_pause(cx.now) {
-            self.try_target(cx, PAUSED, target, slot, None);
+    pub(super) fn retry_paused_slots(&mut self, cx: &mut Context<'_>) {
+        while let Some((slot, target)) = self.backoffs.pop_expired_pause(cx.now) {
+            self.move_slot_to_target(cx, PAUSED, target, slot, None);
             if self.backoffs.next_deadline().is_none() {
                 self.paused.machine.forget_server();
             }
@@ -168,60 +168,67 @@ impl Cluster {
             master.is_refresh_stale = true;
         }
 
-        let slot_move = SlotMove { has_all_keys, redirection, ..self.slot_move(from, slots) };
-        self.hand_over(cx, from, to, slot_move);
+        let slot_move = SlotMove { has_all_keys, redirection, ..self.prepare_slot_move(from, slots) };
+        self.transfer_slot_state(cx, from, to, slot_move);
     }
 
     /// Transfers leftover releases from `from` to `to`, for slots that have already moved to `to`.
-    fn forward(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slots: &[HashSlot], reply: Option<&Reply>) {
-        let slot_move = SlotMove { is_forwarding: true, redirection: reply, ..self.slot_move(from, slots) };
-        self.hand_over(cx, from, to, slot_move);
+    fn forward_releases(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: LinkId,
+        to: LinkId,
+        slots: &[HashSlot],
+        reply: Option<&Reply>,
+    ) {
+        let slot_move = SlotMove { is_forwarding: true, redirection: reply, ..self.prepare_slot_move(from, slots) };
+        self.transfer_slot_state(cx, from, to, slot_move);
     }
 
     /// Lists the operations and leases that `from` has in these slots, for a move in which no keys were lost.
-    fn slot_move<'a>(&mut self, from: LinkId, slots: &'a [HashSlot]) -> SlotMove<'a> {
+    fn prepare_slot_move<'a>(&mut self, from: LinkId, slots: &'a [HashSlot]) -> SlotMove<'a> {
         self.collect_outputs();
-        let ops = self.calls.in_slots(from, slots);
-        let leases = self.leases.in_slots(from, slots);
+        let ops = self.calls.local_ids_in_slots(from, slots);
+        let leases = self.leases.local_ids_in_slots(from, slots);
         SlotMove { slots, ops, leases, has_all_keys: true, is_forwarding: false, redirection: None }
     }
 
-    fn hand_over(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slot_move: SlotMove<'_>) {
+    fn transfer_slot_state(&mut self, cx: &mut Context<'_>, from: LinkId, to: LinkId, slot_move: SlotMove<'_>) {
         let first_slot = slot_move.slots.first().copied();
-        let state = self.machine(from).take(cx, slot_move);
+        let state = self.machine_mut(from).take_slot_state(cx, slot_move);
         if from == PAUSED
             && !state.has_work()
             && let Some(slot) = first_slot
         {
-            self.backoffs.note_no_request(slot);
+            self.backoffs.reset_failure_deadline(slot);
         }
 
-        let renamed = self.machine(to).adopt(cx, state);
-        self.calls.rename(from, to, renamed.ops);
-        self.leases.rename(from, to, renamed.leases);
+        let renamed = self.machine_mut(to).adopt_slot_state(cx, state);
+        self.calls.relocate(from, to, renamed.ops);
+        self.leases.relocate(from, to, renamed.leases);
     }
 
     /// Forgets the server of a master without slots, whose link the engine has closed. The link's number can then be
     /// used for another master.
-    pub(super) fn retire(&mut self, cx: &mut Context<'_>, retired: LinkId) {
+    pub(super) fn retire_master(&mut self, cx: &mut Context<'_>, retired: LinkId) {
         if self.masters[retired].machine.is_connected(0) {
             let fault = Fault::new(FaultKind::Unreachable, "has no slots any more");
-            self.pass(cx, retired, Input::Down { node: 0, fault });
+            self.pass_input(cx, retired, Input::Down { node: 0, fault });
         }
 
         if !self.masters[retired].machine.is_idle() {
             // The machine may have queued releases after their slots had moved. Forward them to the slots' current
             // masters.
             for to in (0..self.masters.len()).chain([PAUSED]).filter(|&to| to != retired) {
-                let slots: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| self.owner(slot) == to).collect();
+                let slots: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| self.slot_owner(slot) == to).collect();
                 if !slots.is_empty() {
-                    self.forward(cx, retired, to, &slots, None);
+                    self.forward_releases(cx, retired, to, &slots, None);
                 }
             }
         }
 
         self.collect_outputs();
         self.former_reconnects += self.masters[retired].machine.stats().nodes[0].reconnects;
-        self.machine(retired).forget_server();
+        self.machine_mut(retired).forget_server();
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Action, Answer, Call, CallId, Cluster, HoldId, LinkId, Router};
+use super::{Action, Answer, Call, CallId, Cluster, LinkId, RoutedLeaseId, Router};
 use crate::core::claim::Wish;
 use crate::core::config::{Config, Patience};
 use crate::core::entropy::Entropy;
@@ -40,7 +40,7 @@ struct Scripted {
 }
 
 /// A single attempt for a plain lock.
-fn attempt(name: &str) -> LockParams {
+fn attempt_params(name: &str) -> LockParams {
     LockParams {
         claim: name.as_bytes().into(),
         ttl_ms: 5_000,
@@ -55,7 +55,7 @@ fn attempt(name: &str) -> LockParams {
     }
 }
 
-fn process(run_id: &str) -> ServerInfo {
+fn server_info(run_id: &str) -> ServerInfo {
     ServerInfo { run_id: run_id.to_owned(), uptime_s: 86_400, time_us: 1_700_000_000_000_000, ..ServerInfo::default() }
 }
 
@@ -76,16 +76,16 @@ impl Scripted {
         let mut script = Scripted::new(config);
         script.begin_routing();
         for master in 0..MASTERS {
-            script.up(master, process(&master.to_string()));
+            script.up(master, server_info(&master.to_string()));
         }
         script
     }
 
     /// Calls the router, and collects its outputs.
-    fn with<T>(&mut self, call: impl FnOnce(&mut Router, &mut Context<'_>) -> T) -> T {
+    fn with_router<T>(&mut self, call: impl FnOnce(&mut Router, &mut Context<'_>) -> T) -> T {
         let result = call(&mut self.router, &mut Context { now: self.now, entropy: &mut self.tokens });
         while let Some(emitted) = self.router.poll_output() {
-            match emitted.action() {
+            match emitted.into_action() {
                 Action::Send { first, request, .. } => self.asked[first].push_back(request),
                 Action::Completed { call, result } => self.completed.push((call, result)),
                 Action::Reset { .. } | Action::Dial { .. } | Action::Extended { .. } | Action::Lease { .. } => {}
@@ -95,7 +95,7 @@ impl Scripted {
     }
 
     fn begin_routing(&mut self) {
-        self.with(|router, cx| router.begin_routing(cx));
+        self.with_router(|router, cx| router.begin_routing(cx));
         for master in 1..MASTERS {
             assert_eq!(self.router.add_master(), Some(master));
         }
@@ -105,7 +105,7 @@ impl Scripted {
     }
 
     fn handle(&mut self, input: Input) {
-        self.with(|router, cx| router.handle(cx, input));
+        self.with_router(|router, cx| router.handle(cx, input));
     }
 
     fn up(&mut self, node: LinkId, info: ServerInfo) {
@@ -125,13 +125,13 @@ impl Scripted {
 
     /// Gives the slot of this name to another master.
     fn move_slot(&mut self, name: &str, to: LinkId, has_all_keys: bool) {
-        let slot = slot::of(name.as_bytes());
-        let from = self.router.owner(slot).expect("the slot does not wait");
-        self.with(|router, cx| router.move_by_topology(cx, from, to, &[slot], has_all_keys));
+        let slot = slot::for_key(name.as_bytes());
+        let from = self.router.slot_owner(slot).expect("the slot does not wait");
+        self.with_router(|router, cx| router.move_by_topology(cx, from, to, &[slot], has_all_keys));
     }
 
     /// The master grants or confirms its oldest request. Returns that request.
-    fn answer(&mut self, node: LinkId) -> Request {
+    fn grant_oldest(&mut self, node: LinkId) -> Request {
         let request = self.asked[node].pop_front().expect("it was asked");
         let reply = if matches!(request, Request::Confirm { .. }) { Reply::Count(1) } else { Reply::Done };
         self.handle(Input::Reply { node, reply });
@@ -139,10 +139,10 @@ impl Scripted {
     }
 
     /// The master grants or confirms all its requests. Returns those requests.
-    fn oblige(&mut self, node: LinkId) -> Vec<Request> {
+    fn grant_all(&mut self, node: LinkId) -> Vec<Request> {
         let mut answered = Vec::new();
         while !self.asked[node].is_empty() {
-            answered.push(self.answer(node));
+            answered.push(self.grant_oldest(node));
         }
         answered
     }
@@ -151,13 +151,15 @@ impl Scripted {
     fn redirect_in_a_circle(&mut self) {
         while let Some(from) = (0..2).find(|&master| !self.asked[master].is_empty()) {
             let request = self.asked[from].pop_front().expect("it was asked");
-            let slot = slot::of(request.key().expect("it is about a lock"));
-            self.with(|router, cx| cluster(router).redirected(cx, from, slot, Some(1 - from), "MOVED".into(), false));
+            let slot = slot::for_key(request.key().expect("it is about a lock"));
+            self.with_router(|router, cx| {
+                cluster(router).on_redirect(cx, from, slot, Some(1 - from), "MOVED".into(), false)
+            });
         }
     }
 
     fn submit(&mut self, call: Call) -> CallId {
-        self.with(|router, cx| router.submit(cx, call))
+        self.with_router(|router, cx| router.submit(cx, call))
     }
 
     fn result(&mut self, call: CallId) -> Option<Result<Answer, Failure>> {
@@ -170,22 +172,22 @@ impl Scripted {
     }
 
     /// Submits a call, lets this master grant all its requests, and returns the call's result.
-    fn call(&mut self, master: LinkId, call: Call) -> Result<Answer, Failure> {
+    fn run_call(&mut self, master: LinkId, call: Call) -> Result<Answer, Failure> {
         let call = self.submit(call);
-        self.oblige(master);
+        self.grant_all(master);
         self.result(call).expect("it has ended")
     }
 
-    fn lock(&mut self, master: LinkId, params: LockParams) -> (HoldId, Bytes) {
-        match self.call(master, Call::Lock(params)) {
+    fn lock(&mut self, master: LinkId, params: LockParams) -> (RoutedLeaseId, Bytes) {
+        match self.run_call(master, Call::Lock(params)) {
             Ok(Answer::Locked { lease, token, .. }) => (lease, token),
             other => panic!("no lease: {other:?}"),
         }
     }
 
-    fn unlock(&mut self, master: LinkId, lease: HoldId) {
-        self.call(master, Call::Unlock { lease }).expect("it was held");
-        self.router.forget(|| self.now, lease);
+    fn unlock(&mut self, master: LinkId, lease: RoutedLeaseId) {
+        self.run_call(master, Call::Unlock { lease }).expect("it was held");
+        self.router.forget_lease(|| self.now, lease);
     }
 }
 
@@ -196,21 +198,21 @@ fn has_release(requests: &[Request]) -> bool {
 #[test]
 fn ids_from_before_the_cluster_was_recognised_stay_valid() {
     let mut script = Scripted::new(Config::new(1));
-    script.up(0, process("0"));
-    let (freed, _) = script.lock(0, attempt("a"));
-    let (old_lease, _) = script.lock(0, attempt("b"));
+    script.up(0, server_info("0"));
+    let (freed, _) = script.lock(0, attempt_params("a"));
+    let (old_lease, _) = script.lock(0, attempt_params("b"));
     script.unlock(0, freed);
     let old_call = script.submit(Call::WaitLost { lease: old_lease, wait_ms: None });
     script.begin_routing();
-    script.up(1, process("1"));
+    script.up(1, server_info("1"));
     script.move_slot("b", 1, true);
-    assert!(matches!(script.oblige(1)[..], [Request::Grant { how: How::Renew, .. }]));
+    assert!(matches!(script.grant_all(1)[..], [Request::Grant { how: How::Renew, .. }]));
 
-    let new_leases = ["c", "d", "e"].map(|name| script.lock(0, attempt(name)).0);
+    let new_leases = ["c", "d", "e"].map(|name| script.lock(0, attempt_params(name)).0);
     let new_calls = new_leases.map(|lease| script.submit(Call::WaitLost { lease, wait_ms: None }));
     assert!(!new_leases.contains(&old_lease) && !new_leases.contains(&freed) && !new_calls.contains(&old_call));
-    assert_eq!(script.call(0, Call::Unlock { lease: freed }).expect_err("it was freed").status, Status::Closed);
-    script.with(|router, cx| router.cancel(cx, old_call, Status::Cancelled));
+    assert_eq!(script.run_call(0, Call::Unlock { lease: freed }).expect_err("it was freed").status, Status::Closed);
+    script.with_router(|router, cx| router.cancel(cx, old_call, Status::Cancelled));
     assert_eq!(script.failure(old_call).status, Status::Cancelled);
     assert!(script.completed.is_empty(), "no other call has ended");
 
@@ -225,26 +227,26 @@ fn ids_from_before_the_cluster_was_recognised_stay_valid() {
 fn a_lock_that_no_cluster_can_grant_is_refused_once_and_sends_nothing() {
     let wish = |names: &[&str], wish: Wish| {
         let claim = Wish { names: names.iter().map(|name| name.as_bytes().into()).collect(), ..wish }.claim();
-        LockParams { claim: claim.expect("it is valid"), wait_ms: None, ..attempt("") }
+        LockParams { claim: claim.expect("it is valid"), wait_ms: None, ..attempt_params("") }
     };
     let impossible = [
         (wish(&["a", "b"], Wish::default()), "the same hash tag"),
         (wish(&["a}"], Wish { is_shared: true, ..Wish::default() }), "a read lock needs"),
         (wish(&["a}"], Wish { limit: Some(2), ..Wish::default() }), "a semaphore needs"),
-        (LockParams { fence: true, ..attempt("a}") }, "a fencing token needs"),
+        (LockParams { fence: true, ..attempt_params("a}") }, "a fencing token needs"),
     ];
 
     for ((params, cause), is_early) in impossible.iter().flat_map(|case| [(case, true), (case, false)]) {
         let mut script = Scripted::new(Config::new(1));
         let early = is_early.then(|| script.submit(Call::Lock(params.clone())));
         script.begin_routing();
-        script.up(0, process("0"));
+        script.up(0, server_info("0"));
         let call = early.unwrap_or_else(|| script.submit(Call::Lock(params.clone())));
 
         let failure = script.failure(call);
         assert_eq!(failure.status, Status::Config);
         assert!(failure.about(None).to_string().contains(cause), "{failure:?}");
-        assert_eq!((script.oblige(0), script.completed.len()), (Vec::new(), 0), "{cause}, {is_early}");
+        assert_eq!((script.grant_all(0), script.completed.len()), (Vec::new(), 0), "{cause}, {is_early}");
         assert_eq!(script.router.census(), Census::default());
     }
 }
@@ -253,32 +255,32 @@ fn a_lock_that_no_cluster_can_grant_is_refused_once_and_sends_nothing() {
 fn errors_and_notes_name_the_master_that_has_failed() {
     let mut script = Scripted::connected(Config::new(1));
     script.move_slot("a", 1, true);
-    let (lease, _) = script.lock(1, attempt("a"));
+    let (lease, _) = script.lock(1, attempt_params("a"));
     script.down(1);
     script.down(1);
-    for call in [Call::Lock(attempt("{a}b")), Call::Extend { lease, ttl_ms: 5_000 }] {
-        let failure = script.call(1, call).expect_err("its master is gone");
+    for call in [Call::Lock(attempt_params("{a}b")), Call::Extend { lease, ttl_ms: 5_000 }] {
+        let failure = script.run_call(1, call).expect_err("its master is gone");
         assert_eq!(failure.status, Status::NoQuorum);
         assert!(failure.about(None).to_string().contains("master 10.0.0.1:6379: gone"), "{failure:?}");
     }
     assert!(script.router.node_note(script.now, 0).is_some_and(|note| note.contains("10.0.0.1:6379")));
-    script.lock(0, attempt("b"));
+    script.lock(0, attempt_params("b"));
 }
 
 #[test]
 fn the_lag_after_a_promotion_follows_its_slot_and_no_other() {
     let mut script = Scripted::connected(Config::new(1));
     script.move_slot("b", 1, true);
-    let [moved, other] = [(0, "a"), (1, "b")].map(|(master, name)| script.lock(master, attempt(name)).0);
+    let [moved, other] = [(0, "a"), (1, "b")].map(|(master, name)| script.lock(master, attempt_params(name)).0);
 
     script.down(0);
-    script.up(0, ServerInfo { promotion: "1".to_owned(), needs_replicas: true, ..process("replica") });
-    script.oblige(0);
-    let (granted_since, _) = script.lock(0, attempt("{a}c"));
+    script.up(0, ServerInfo { promotion: "1".to_owned(), needs_replicas: true, ..server_info("replica") });
+    script.grant_all(0);
+    let (granted_since, _) = script.lock(0, attempt_params("{a}c"));
 
     script.move_slot("a", 1, true);
-    script.oblige(1);
-    let mut extend = |lease| script.call(1, Call::Extend { lease, ttl_ms: 5_000 });
+    script.grant_all(1);
+    let mut extend = |lease| script.run_call(1, Call::Extend { lease, ttl_ms: 5_000 });
     let failure = extend(moved).expect_err("the replaced master may still grant the lock");
     assert!(failure.about(None).to_string().contains("took over from another master"), "{failure:?}");
     assert!(extend(other).is_ok() && extend(granted_since).is_ok());
@@ -288,11 +290,11 @@ fn the_lag_after_a_promotion_follows_its_slot_and_no_other() {
 fn a_release_that_a_replica_has_confirmed_is_repeated_only_after_a_move_that_is_not_intact() {
     for has_all_keys in [true, false] {
         let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
-        let (lease, _) = script.lock(0, attempt("a"));
+        let (lease, _) = script.lock(0, attempt_params("a"));
         script.unlock(0, lease);
-        script.lock(0, attempt("b"));
+        script.lock(0, attempt_params("b"));
         script.move_slot("a", 1, has_all_keys);
-        assert_eq!(has_release(&script.oblige(1)), !has_all_keys);
+        assert_eq!(has_release(&script.grant_all(1)), !has_all_keys);
     }
 }
 
@@ -300,25 +302,25 @@ fn a_release_that_a_replica_has_confirmed_is_repeated_only_after_a_move_that_is_
 fn an_adopted_release_is_not_repeated_once_a_caller_has_chosen_its_token() {
     for is_chosen in [true, false] {
         let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
-        let (lease, token) = script.lock(0, attempt("a"));
+        let (lease, token) = script.lock(0, attempt_params("a"));
         script.unlock(0, lease);
-        script.lock(0, attempt("b"));
+        script.lock(0, attempt_params("b"));
         script.move_slot("a", 1, true);
-        script.lock(1, LockParams { token: is_chosen.then_some(token), ..attempt("a") });
+        script.lock(1, LockParams { token: is_chosen.then_some(token), ..attempt_params("a") });
         script.down(1);
-        script.up(1, process("replica"));
-        assert_eq!(has_release(&script.oblige(1)), !is_chosen);
+        script.up(1, server_info("replica"));
+        assert_eq!(has_release(&script.grant_all(1)), !is_chosen);
     }
 }
 
 #[test]
 fn a_hopeless_circle_fails_no_call_of_a_slot_that_has_only_just_begun_to_circle() {
     let mut script = Scripted::connected(Config::new(1));
-    let old = script.submit(Call::Lock(attempt("a")));
+    let old = script.submit(Call::Lock(attempt_params("a")));
     let mut new = None;
     for ms in 0..1_000 {
         if ms == 450 {
-            new = Some(script.submit(Call::Lock(attempt("b"))));
+            new = Some(script.submit(Call::Lock(attempt_params("b"))));
         }
         script.redirect_in_a_circle();
         if !script.completed.is_empty() {
@@ -329,26 +331,26 @@ fn a_hopeless_circle_fails_no_call_of_a_slot_that_has_only_just_begun_to_circle(
     assert!(script.failure(old).about(None).to_string().contains("in a circle"));
 
     script.pass_ms(250);
-    script.oblige(0);
-    script.oblige(1);
+    script.grant_all(0);
+    script.grant_all(1);
     assert!(matches!(script.result(new.expect("it has begun")), Some(Ok(Answer::Locked { .. }))));
 }
 
 #[test]
 fn a_release_whose_answer_only_waits_for_the_replicas_does_not_travel() {
     let mut script = Scripted::connected(Config::new(1).with_min_replicas(&[1]));
-    let (lease, _) = script.lock(0, LockParams { token: Some(b"chosen"[..].into()), ..attempt("a") });
+    let (lease, _) = script.lock(0, LockParams { token: Some(b"chosen"[..].into()), ..attempt_params("a") });
     // The second grant shares a later `WAIT` with the release, whose answer is held back behind it.
     for name in ["b", "c"] {
-        script.submit(Call::Lock(attempt(name)));
+        script.submit(Call::Lock(attempt_params(name)));
     }
     let unlock = script.submit(Call::Unlock { lease });
-    while !matches!(script.answer(0), Request::Release { .. }) {}
+    while !matches!(script.grant_oldest(0), Request::Release { .. }) {}
     assert!(script.result(unlock).is_none());
 
     script.move_slot("a", 1, true);
-    assert!(!has_release(&script.oblige(1)), "it would find no key, and report a loss");
-    script.oblige(0);
+    assert!(!has_release(&script.grant_all(1)), "it would find no key, and report a loss");
+    script.grant_all(0);
     assert!(matches!(script.result(unlock), Some(Ok(Answer::Done))));
 }
 
@@ -357,12 +359,12 @@ fn a_close_gives_a_whole_node_timeout_to_a_master_that_gets_a_release_late() {
     let config = Config::new(1);
     let timeout_ms = config.node_timeout_ms;
     let mut script = Scripted::connected(config);
-    script.router.each(|machine| machine.set_patience(Patience::None));
-    let (lease, _) = script.lock(0, attempt("a"));
+    script.router.for_each_machine(|machine| machine.set_patience(Patience::None));
+    let (lease, _) = script.lock(0, attempt_params("a"));
     let mut closing = Closing::with_timeout(script.now);
     let mut waits_after = |script: &mut Scripted, ms| {
         script.pass_ms(ms);
-        script.with(|router, cx| router.is_worth_waiting(cx.now, &mut closing))
+        script.with_router(|router, cx| router.continue_close(cx.now, &mut closing))
     };
 
     script.submit(Call::Unlock { lease });

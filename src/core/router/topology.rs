@@ -151,15 +151,15 @@ impl Topology {
 
     /// The master that has this slot.
     #[must_use]
-    pub fn owner(&self, slot: HashSlot) -> Option<&Member> {
+    pub fn slot_owner(&self, slot: HashSlot) -> Option<&Member> {
         self.slot_map.iter().find(|(range, _)| range.contains(&slot)).map(|&(_, master)| &self.members[master])
     }
 
     /// Finds a link's master by its id, or else by its slot. If neither is listed, returns any reachable master,
     /// preferably the master of the member that has reported this topology.
     #[must_use]
-    pub fn find(&self, sought: &SoughtMaster) -> Option<&Member> {
-        let successor = || self.owner(sought.slot?);
+    pub fn find_master(&self, sought: &SoughtMaster) -> Option<&Member> {
+        let successor = || self.slot_owner(sought.slot?);
         let own = || self.master(&self.myself()?.master_id).filter(|master| !master.is_unreachable);
         let any = || self.masters().find(|master| !master.is_unreachable && master.address.is_some());
         self.master(&sought.id).or_else(successor).or_else(own).or_else(any)
@@ -203,9 +203,9 @@ impl Topology {
     }
 
     /// Returns the address of a link's master, or `None` if that master is the member that has reported this topology.
-    pub fn locate(&self, sought: &SoughtMaster) -> Result<Option<ServerAddress>, Fault> {
+    pub fn locate_master(&self, sought: &SoughtMaster) -> Result<Option<ServerAddress>, Fault> {
         self.check_usable()?;
-        match self.find(sought) {
+        match self.find_master(sought) {
             Some(Member { is_myself: true, .. }) => Ok(None),
             Some(Member { address: Some(address), .. }) => Ok(Some(address.clone())),
             _ => Err(Fault::new(FaultKind::Refused, "does not know the address of the master of the lock's slot")),

@@ -51,14 +51,15 @@ impl AnsweredReleases {
     /// Records that the master has answered a release that was sent at `queued`. If `most` releases already await
     /// confirmation by the replicas, the oldest is dropped. `wait` is the timer of the `WAIT` that will confirm it.
     pub fn add(&mut self, now: Now, release: &Arc<PendingRelease>, queued: Now, most: usize, wait: &mut Due) {
-        if !self.has_uncovered() {
+        if !self.has_unconfirmed() {
             wait.within(now, SHARING_NS);
         }
 
         // A release is remembered until its key would have expired. If the key's SET went unanswered
         // (`is_open_ended`), a paused server may only just have executed it, and the key would expire later on the
         // replicas. So the time that the server took to answer the release is added to the expiry.
-        let release = if release.is_open_ended { release.renewed(queued, now) } else { Arc::clone(release) };
+        let release =
+            if release.is_open_ended { release.with_postponed_expiry(queued, now) } else { Arc::clone(release) };
 
         if self.uncovered.len() >= most {
             self.uncovered.pop_front();
@@ -69,13 +70,13 @@ impl AnsweredReleases {
 
     /// Records that the master has executed a write from the current connection. The next `WAIT` can then confirm all
     /// releases so far: replication is in order, so a replica that has this write also has the earlier releases.
-    pub fn written(&mut self) {
+    pub fn record_write(&mut self) {
         self.coverable = self.uncovered.len();
     }
 
     /// Records that `WAIT` has succeeded: enough replicas have all writes of the current connection, and so also the
     /// releases that came before those writes. Stops the timer `wait` if no release is left to confirm.
-    pub fn confirmed(&mut self, wait: &mut Due) {
+    pub fn on_wait_confirmed(&mut self, wait: &mut Due) {
         if std::mem::take(&mut self.repetition) == Repetition::Postponed {
             return self.repeat_all();
         }
@@ -109,7 +110,7 @@ impl AnsweredReleases {
 
     /// Records that the connection has ended. A `WAIT` on the next connection confirms no release until that connection
     /// has written something.
-    pub fn disconnected(&mut self) {
+    pub fn on_disconnected(&mut self) {
         self.coverable = 0;
     }
 
@@ -125,8 +126,8 @@ impl AnsweredReleases {
     /// Handles a connection to a server that may or may not be a new master. The releases are repeated at once only on the
     /// first such connection. The client may go on reaching the same demoted master, so a later server must first show by
     /// a successful `WAIT` that it can grant locks.
-    pub fn repeat_sparingly(&mut self) {
-        if self.repetition == Repetition::NotYet || self.unfinished() + self.covered.len() == 0 {
+    pub fn repeat_now_or_postpone(&mut self) {
+        if self.repetition == Repetition::NotYet || self.unreplicated_count() + self.covered.len() == 0 {
             self.repeat_all();
         } else {
             self.repetition = Repetition::Postponed;
@@ -135,9 +136,9 @@ impl AnsweredReleases {
 
     /// Removes and returns the next release to repeat on the new master. Releases whose keys have expired by now are
     /// discarded.
-    pub fn next_to_repeat(&mut self, now: Now) -> Option<Arc<PendingRelease>> {
+    pub fn pop_next_to_repeat(&mut self, now: Now) -> Option<Arc<PendingRelease>> {
         while let Some(release) = self.to_repeat.pop_front() {
-            if may_have_key(&release, now) {
+            if may_key_still_exist(&release, now) {
                 return Some(release);
             }
         }
@@ -147,7 +148,7 @@ impl AnsweredReleases {
     /// Forgets the releases whose keys have expired by now. This applies to the releases that the replicas have not
     /// confirmed, and to those that have yet to be repeated on a new master.
     pub fn forget_expired(&mut self, now: Now) {
-        self.retain_unfinished(|release| may_have_key(release, now));
+        self.retain_unreplicated(|release| may_key_still_exist(release, now));
     }
 
     /// Removes and returns the releases whose hash slots have moved to another master (`has_moved`). A `WAIT` on the
@@ -155,7 +156,7 @@ impl AnsweredReleases {
     pub fn split_off(&mut self, has_moved: impl Fn(&PendingRelease) -> bool) -> AnsweredReleases {
         let unconfirmed = self.uncovered.iter().chain(&self.to_repeat).filter(|release| has_moved(release));
         let mut taken = AnsweredReleases { to_repeat: unconfirmed.cloned().collect(), ..AnsweredReleases::default() };
-        self.retain_unfinished(|release| !has_moved(release));
+        self.retain_unreplicated(|release| !has_moved(release));
         (taken.covered, self.covered) = self.covered.drain(..).partition(|release| has_moved(release));
         taken
     }
@@ -173,10 +174,10 @@ impl AnsweredReleases {
     /// Forgets all releases with this token.
     pub fn forget_token(&mut self, token: &Bytes) {
         self.covered.retain(|release| release.token != *token);
-        self.retain_unfinished(|release| release.token != *token);
+        self.retain_unreplicated(|release| release.token != *token);
     }
 
-    fn retain_unfinished(&mut self, is_kept: impl Fn(&PendingRelease) -> bool) {
+    fn retain_unreplicated(&mut self, is_kept: impl Fn(&PendingRelease) -> bool) {
         self.coverable = self.uncovered.range(..self.coverable).filter(|release| is_kept(release)).count();
         self.uncovered.retain(|release| is_kept(release));
         self.to_repeat.retain(|release| is_kept(release));
@@ -186,13 +187,13 @@ impl AnsweredReleases {
     /// none. `WAIT` confirms only the releases up to the last write on the current connection, and a release that found
     /// no key is not a write.
     #[must_use]
-    pub fn needs_write(&self) -> Option<&PendingRelease> {
+    pub fn release_needing_write(&self) -> Option<&PendingRelease> {
         if self.coverable < self.uncovered.len() { self.uncovered.back().map(Arc::as_ref) } else { None }
     }
 
     /// Whether any answered release still awaits confirmation by the replicas.
     #[must_use]
-    pub fn has_uncovered(&self) -> bool {
+    pub fn has_unconfirmed(&self) -> bool {
         !self.uncovered.is_empty()
     }
 
@@ -209,13 +210,13 @@ impl AnsweredReleases {
 
     /// The number of releases that await confirmation by the replicas, or are yet to be repeated on a new master.
     #[must_use]
-    pub fn unfinished(&self) -> usize {
+    pub fn unreplicated_count(&self) -> usize {
         self.uncovered.len() + self.to_repeat.len()
     }
 }
 
 /// Whether the released key may still exist on a replica that missed the release. The key expires there when it would
 /// have expired on the master.
-fn may_have_key(release: &PendingRelease, now: Now) -> bool {
+fn may_key_still_exist(release: &PendingRelease, now: Now) -> bool {
     now.mono_ns < release.expiry_mono_ns
 }

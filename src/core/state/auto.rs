@@ -39,7 +39,7 @@ impl Auto {
     /// The TTL to request in an extension that starts now, shortened so that the lease does not outlast its maximum
     /// hold time. Returns `None` if that time is used up.
     #[must_use]
-    pub fn ttl_now_ms(&self, now: Now) -> Option<u64> {
+    pub fn next_extension_ttl_ms(&self, now: Now) -> Option<u64> {
         let left_ns = self.hold_until_mono_ns.map_or(u64::MAX, |until| until.saturating_sub(now.mono_ns));
         let ttl_ms = self.ttl_ms.min(left_ns / NS_PER_MS);
         (ttl_ms > 0).then_some(ttl_ms)
@@ -54,11 +54,11 @@ mod tests {
     fn no_extension_reaches_beyond_the_longest_hold() {
         let at = |ms| Now { mono_ns: ms * NS_PER_MS, lease_ns: 0 };
         let auto = Auto::new(300, Some(1_000), at(50));
-        assert_eq!(auto.ttl_now_ms(at(50)), Some(300));
-        assert_eq!(auto.ttl_now_ms(at(750)), Some(300));
-        assert_eq!(auto.ttl_now_ms(at(850)), Some(200));
-        assert_eq!(auto.ttl_now_ms(at(1_049)), Some(1));
-        assert_eq!(auto.ttl_now_ms(at(1_050)), None);
-        assert_eq!(Auto::new(300, None, at(50)).ttl_now_ms(at(1 << 40)), Some(300));
+        assert_eq!(auto.next_extension_ttl_ms(at(50)), Some(300));
+        assert_eq!(auto.next_extension_ttl_ms(at(750)), Some(300));
+        assert_eq!(auto.next_extension_ttl_ms(at(850)), Some(200));
+        assert_eq!(auto.next_extension_ttl_ms(at(1_049)), Some(1));
+        assert_eq!(auto.next_extension_ttl_ms(at(1_050)), None);
+        assert_eq!(Auto::new(300, None, at(50)).next_extension_ttl_ms(at(1 << 40)), Some(300));
     }
 }

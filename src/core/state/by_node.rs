@@ -25,7 +25,7 @@ impl<T> ByNode<T> {
     }
 
     /// Returns a mutable reference to the node's value. If the node has no value, the default is inserted first.
-    pub fn of(&mut self, node: NodeId) -> &mut T
+    pub fn get_or_insert_default(&mut self, node: NodeId) -> &mut T
     where
         T: Default,
     {
@@ -63,8 +63,8 @@ mod tests {
         }
 
         assert_eq!(values.0, [(1, 'b'), (3, 'd')]);
-        *values.of(3) = 'e';
-        assert_eq!(*values.of(2), char::default());
+        *values.get_or_insert_default(3) = 'e';
+        assert_eq!(*values.get_or_insert_default(2), char::default());
         assert_eq!((values.get(1), values.get(2), values.get(3)), (Some(&'b'), Some(&'\0'), Some(&'e')));
     }
 }

@@ -44,7 +44,7 @@ impl CallersTokens {
 
     /// Returns the leases and attempts that use `token` for any lock key of `claim`. A lease that shares several keys
     /// with the claim is returned once for each of them.
-    pub fn of(&self, claim: &Claim, token: &Bytes) -> impl Iterator<Item = LeaseId> {
+    pub fn leases_using(&self, claim: &Claim, token: &Bytes) -> impl Iterator<Item = LeaseId> {
         claim.names().filter_map(|key| self.users.get(&(key.clone(), token.clone()))).flatten().copied()
     }
 

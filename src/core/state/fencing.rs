@@ -44,7 +44,7 @@ impl Fencing {
     }
 
     /// Records that the node has granted the lock and reported this value of its fencing counter.
-    pub fn granted(&mut self, node: NodeId, counter: u64) {
+    pub fn record_grant(&mut self, node: NodeId, counter: u64) {
         self.counters[node] = counter;
         self.credible.remove(node);
     }
@@ -56,7 +56,7 @@ impl Fencing {
 
     /// Records that the node has the lease's key and has raised its fencing counter as last requested. The counter may
     /// still be too low, because the attempt may have chosen a higher fencing token since that request.
-    pub fn raised(&mut self, node: NodeId) {
+    pub fn record_counter_raised(&mut self, node: NodeId) {
         self.counters[node] = self.counters[node].max(self.wanted[node]);
     }
 }

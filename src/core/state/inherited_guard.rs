@@ -28,7 +28,7 @@ pub struct Restart {
 impl InheritedGuard {
     /// Combines two guards into one that is as strict as both.
     #[must_use]
-    pub fn and(self, other: InheritedGuard) -> InheritedGuard {
+    pub fn strictest_with(self, other: InheritedGuard) -> InheritedGuard {
         let both = |one: Restart, two: Restart| Restart {
             since_mono_ns: one.since_mono_ns.max(two.since_mono_ns),
             is_short_wait_over: one.is_short_wait_over && two.is_short_wait_over,
@@ -52,15 +52,15 @@ impl InheritedGuards {
 
     /// The inherited restart guard of this key's hash slot, if it has one.
     #[must_use]
-    pub fn of(&self, key: &[u8]) -> Option<&InheritedGuard> {
-        if self.0.is_empty() { None } else { self.0.get(&slot::of(key)) }
+    pub fn for_key(&self, key: &[u8]) -> Option<&InheritedGuard> {
+        if self.0.is_empty() { None } else { self.0.get(&slot::for_key(key)) }
     }
 
     /// Removes and returns the restart guards of `slots`, each combined with the additional guard `more`.
     pub fn split_off(&mut self, slots: &[HashSlot], more: InheritedGuard) -> InheritedGuards {
         let mut taken = InheritedGuards::default();
         for &slot in slots {
-            let guard = self.0.remove(&slot).unwrap_or_default().and(more);
+            let guard = self.0.remove(&slot).unwrap_or_default().strictest_with(more);
             if guard != InheritedGuard::default() {
                 taken.0.insert(slot, guard);
             }
@@ -72,7 +72,7 @@ impl InheritedGuards {
     pub fn append(&mut self, arrived: InheritedGuards) {
         for (slot, guard) in arrived.0 {
             let known = self.0.entry(slot).or_default();
-            *known = known.and(guard);
+            *known = known.strictest_with(guard);
         }
     }
 }

@@ -8,45 +8,46 @@ impl Node {
     /// Returns why the node gets no new requests at the moment even if it is connected: a request has timed out, or too
     /// many are unanswered. `None` if neither is the case.
     #[must_use]
-    pub fn refusal(&self, now: Now) -> Option<Fault> {
+    pub fn overload_fault(&self, now: Now) -> Option<Fault> {
         if self.is_suspect() {
-            return Some(self.silence(now));
+            return Some(self.no_answer_fault(now));
         }
-        self.is_full().then(Node::too_many)
+        self.is_full().then(Node::too_many_requests_fault)
     }
 
     #[cold]
-    fn silence(&self, now: Now) -> Fault {
-        let silent_ms = self.silent_since().map_or(0, |since| now.mono_ns.saturating_sub(since) / NS_PER_MS);
+    fn no_answer_fault(&self, now: Now) -> Fault {
+        let silent_ms =
+            self.oldest_request_sent_mono_ns().map_or(0, |since| now.mono_ns.saturating_sub(since) / NS_PER_MS);
         Fault::new(FaultKind::Timeout, format!("no answer for {silent_ms} ms (see node_timeout)"))
     }
 
     /// Returns the fault with which this request must fail at once. `None` if the request can be sent now, or can wait
     /// for the next connection.
     #[must_use]
-    pub fn refusal_of(&self, now: Now, request: &Request) -> Option<Fault> {
-        if let Some(fault) = self.unaccounted_release(now, request) {
+    pub fn fault_preventing_send(&self, now: Now, request: &Request) -> Option<Fault> {
+        if let Some(fault) = self.stale_release_fault(now, request) {
             return Some(fault);
         }
 
-        match self.link() {
-            LinkState::Up => self.refusal(now),
-            LinkState::Connecting | LinkState::Leaving => self.is_full().then(Node::too_many),
-            LinkState::Down | LinkState::BackingOff => Some(self.why_down()),
+        match self.link_state() {
+            LinkState::Up => self.overload_fault(now),
+            LinkState::Connecting | LinkState::Leaving => self.is_full().then(Node::too_many_requests_fault),
+            LinkState::Down | LinkState::BackingOff => Some(self.disconnection_fault()),
         }
     }
 
     /// The fault for a request that was not answered within `waited_ns`.
     #[cold]
     #[must_use]
-    pub fn timeout(waited_ns: u64) -> Fault {
+    pub fn reply_timeout_fault(waited_ns: u64) -> Fault {
         Fault::new(FaultKind::Timeout, format!("timeout after {} ms (see node_timeout)", waited_ns / NS_PER_MS))
     }
 
     /// The fault for a request that has waited `waited_ns` for a connection: the last error, if there is one.
     #[cold]
     #[must_use]
-    pub fn connect_timeout(&self, waited_ns: u64) -> Fault {
+    pub fn connect_timeout_fault(&self, waited_ns: u64) -> Fault {
         let text = || format!("not connected within {} ms (see connect_timeout)", waited_ns / NS_PER_MS);
         self.last_fault.clone().unwrap_or_else(|| Fault::new(FaultKind::Unreachable, text()))
     }
@@ -54,24 +55,24 @@ impl Node {
     /// The fault for a request that is refused because the node has too many requests in flight.
     #[cold]
     #[must_use]
-    pub fn too_many() -> Fault {
+    pub fn too_many_requests_fault() -> Fault {
         Fault::new(FaultKind::Refused, "too many unanswered requests")
     }
 
     /// Returns a fault if `request` would set or extend a key that an earlier release with the same token could still
     /// delete. That release was sent on a connection that has been lost, so the server may execute it after `request`.
-    fn unaccounted_release(&self, now: Now, request: &Request) -> Option<Fault> {
-        if self.releases.are_accounted_for() {
+    fn stale_release_fault(&self, now: Now, request: &Request) -> Option<Fault> {
+        if self.releases.has_none_lost_in_flight() {
             return None;
         }
         let Request::Grant { claim, token, .. } = request else { return None };
         let why = "may still execute an earlier release with this token, from a connection that was lost";
-        self.releases.may_delete(now, claim, token).then(|| Fault::new(FaultKind::Refused, why))
+        self.releases.may_lost_release_delete(now, claim, token).then(|| Fault::new(FaultKind::Refused, why))
     }
 
     /// Returns why there is no connection.
     #[must_use]
-    pub fn why_down(&self) -> Fault {
+    pub fn disconnection_fault(&self) -> Fault {
         self.last_fault.clone().unwrap_or_else(|| Fault::new(FaultKind::Unreachable, "not connected yet"))
     }
 }

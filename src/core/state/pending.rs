@@ -52,7 +52,7 @@ impl ReplyTo {
     /// If the request is a release, returns that release. If it is the SET of a failed attempt (`Abandoned`), returns
     /// the release that will delete the key in case the SET succeeds. Otherwise returns `None`.
     #[must_use]
-    pub fn release(&self) -> Option<&PendingRelease> {
+    pub fn pending_release(&self) -> Option<&PendingRelease> {
         match self {
             ReplyTo::Release { release, .. } | ReplyTo::Abandoned(release) => Some(release),
             _ => None,

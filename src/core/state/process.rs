@@ -64,7 +64,7 @@ pub struct Process {
 impl Process {
     /// Creates the state of a server process to which the handle has just connected for the first time.
     #[must_use]
-    pub fn met(now: Now, info: &ServerInfo, past: Past) -> Process {
+    pub fn from_handshake(now: Now, info: &ServerInfo, past: Past) -> Process {
         // A promoted replica may lack the last writes of its old master, however long the replica has been running. Its
         // age therefore counts from the promotion.
         let has_taken_over = !info.promotion.is_empty();
@@ -90,8 +90,12 @@ impl Process {
             has_handed_over: false,
             shortfall: None,
             member_id: info.member_id.clone(),
-            nameless: why_nameless(info),
-            eviction: if is_evicting(&info.maxmemory_policy) { info.maxmemory_policy.clone() } else { String::new() },
+            nameless: missing_run_id_reason(info),
+            eviction: if is_evicting_policy(&info.maxmemory_policy) {
+                info.maxmemory_policy.clone()
+            } else {
+                String::new()
+            },
         }
     }
 
@@ -100,14 +104,14 @@ impl Process {
     /// still lists it among the masters that have slots. The second sign rules out a failover, after which the old
     /// master would have no slots.
     #[must_use]
-    pub fn has_given_way_to(&self, successor: &ServerInfo) -> bool {
+    pub fn has_handed_slot_to(&self, successor: &ServerInfo) -> bool {
         self.has_handed_over || successor.other_masters.contains(&self.member_id)
     }
 
     /// Whether `info` shows that the server has been promoted to master since the handle first connected to it. If so,
     /// the server was a replica in between, and may have lost every key that it had confirmed before.
     #[must_use]
-    pub fn was_replica_since(&self, info: &ServerInfo) -> bool {
+    pub fn was_promoted_since_first_contact(&self, info: &ServerInfo) -> bool {
         !info.promotion.is_empty() && info.promotion != self.promotion
     }
 
@@ -123,7 +127,7 @@ impl Process {
 
 /// Returns why `info` lacks the server's `run_id`, as a text for messages; `None` if it has the `run_id`.
 #[must_use]
-pub fn why_nameless(info: &ServerInfo) -> Option<&'static str> {
+pub fn missing_run_id_reason(info: &ServerInfo) -> Option<&'static str> {
     match (info.run_id.is_empty(), info.has_no_run_id) {
         (false, _) => None,
         (true, false) => Some("does not permit INFO (+info)"),
@@ -133,6 +137,6 @@ pub fn why_nameless(info: &ServerInfo) -> Option<&'static str> {
 
 /// Whether this policy makes a server evict keys when its memory is full.
 #[must_use]
-pub fn is_evicting(policy: &str) -> bool {
+pub fn is_evicting_policy(policy: &str) -> bool {
     !matches!(policy, "" | "noeviction")
 }

@@ -48,7 +48,7 @@ impl Renewals {
     /// Takes the next request to send to the node off the queues. Renewals come before checks, except during the pause
     /// after a failed renewal, when only checks are sent. Returns `None` if no request is ready, or if `batch_max`
     /// requests have been sent and the node has not yet answered them all.
-    pub fn next(&mut self, batch_max: usize, is_paused: bool) -> Option<Question> {
+    pub fn pop_next_request(&mut self, batch_max: usize, is_paused: bool) -> Option<Question> {
         if self.batch >= batch_max {
             return None;
         }
@@ -68,7 +68,7 @@ impl Renewals {
 
     /// Removes this lease from the leases that wait for a renewal, so that the caller can renew it at once. Returns
     /// false if it was not waiting for one.
-    pub fn take(&mut self, lease: LeaseId) -> bool {
+    pub fn remove_renewal(&mut self, lease: LeaseId) -> bool {
         let was_queued = self.to_renew.remove(&lease);
         let had_failed = self.failed.remove(&lease);
         was_queued || had_failed
@@ -77,13 +77,13 @@ impl Renewals {
     /// Adds a renewal or check that was just sent to the current batch. `in_flight` is the number of unanswered
     /// requests on the connection, including this one. The node answers in order, so the whole batch has been answered
     /// after that many more answers.
-    pub fn sent(&mut self, in_flight: usize) {
+    pub fn record_sent(&mut self, in_flight: usize) {
         self.batch += 1;
         self.unanswered = in_flight;
     }
 
     /// Counts an answer of the node, which may complete the current batch.
-    pub fn answered(&mut self) {
+    pub fn record_reply(&mut self) {
         self.unanswered = self.unanswered.saturating_sub(1);
         if self.unanswered == 0 {
             self.batch = 0;
@@ -91,7 +91,7 @@ impl Renewals {
     }
 
     /// Records that the renewal of this lease has failed, so that it is repeated after the others.
-    pub fn retry(&mut self, lease: LeaseId) {
+    pub fn queue_for_retry(&mut self, lease: LeaseId) {
         self.failed.insert(lease);
     }
 }

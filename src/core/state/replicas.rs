@@ -51,24 +51,24 @@ pub struct Confirmations {
 impl Confirmations {
     /// Whether a `WAIT` has been sent and not answered yet.
     #[must_use]
-    pub fn is_asked(&self) -> bool {
+    pub fn is_wait_in_flight(&self) -> bool {
         self.wait != Wait::None
     }
 
     /// Records that the writes so far need a `WAIT`. Returns true if it must be sent now, and false if it follows the
     /// one in flight.
-    pub fn ask(&mut self) -> bool {
-        self.wait = if self.is_asked() { Wait::NeededAgain } else { Wait::Sent };
+    pub fn request_wait(&mut self) -> bool {
+        self.wait = if self.is_wait_in_flight() { Wait::NeededAgain } else { Wait::Sent };
         self.wait == Wait::Sent
     }
 
     /// Records that the `WAIT` was answered. Returns true if another one is needed.
-    pub fn answered(&mut self) -> bool {
+    pub fn finish_wait(&mut self) -> bool {
         std::mem::take(&mut self.wait) == Wait::NeededAgain
     }
 
     /// Adds a node's message to those that are not processed until the replicas have confirmed a granted lock.
-    pub fn hold(&mut self, heard: Heard) {
+    pub fn hold_back(&mut self, heard: Heard) {
         if !matches!(heard, Heard::Push(_)) {
             self.answers += 1;
         }
@@ -76,7 +76,7 @@ impl Confirmations {
     }
 
     /// Removes the oldest message that was held back.
-    pub fn take(&mut self) -> Option<Heard> {
+    pub fn pop_held(&mut self) -> Option<Heard> {
         let heard = self.held.pop_front()?;
         if !matches!(heard, Heard::Push(_)) {
             self.answers -= 1;
@@ -88,7 +88,7 @@ impl Confirmations {
     }
 
     /// The answers that are held back, oldest first. `None` stands for a command that the node has refused.
-    pub fn replies(&self) -> impl Iterator<Item = Option<&Reply>> {
+    pub fn held_replies(&self) -> impl Iterator<Item = Option<&Reply>> {
         self.held.iter().filter_map(|heard| match heard {
             Heard::Reply(reply) => Some(Some(reply)),
             Heard::Retry(_) => Some(None),
@@ -99,13 +99,13 @@ impl Confirmations {
     /// The number of answers that have arrived, but are held back until the replicas confirm a granted lock. The
     /// requests that they answer still count as in flight, and are the oldest such requests.
     #[must_use]
-    pub fn answers(&self) -> usize {
+    pub fn held_reply_count(&self) -> usize {
         self.answers
     }
 
     /// The number of invalidation messages that are held back until the replicas confirm a granted lock.
     #[must_use]
-    pub fn pushes(&self) -> usize {
+    pub fn held_push_count(&self) -> usize {
         self.held.len() - self.answers
     }
 }

@@ -19,7 +19,7 @@ pub enum Topic<'a> {
     Vote(LeaseId),
     /// A query of this operation.
     Question(OpId),
-    /// A request for which [`ReplyTo::release`] has this lock key and token.
+    /// A request for which [`ReplyTo::pending_release`] has this lock key and token.
     Release { key: &'a Bytes, token: &'a Bytes },
     /// A release with this token, which the library has generated.
     GeneratedRelease(&'a Bytes),
@@ -61,14 +61,14 @@ impl RequestIndex {
         if missing.len() > scanned_max {
             self.end = oldest + count;
             for at in missing {
-                self.enter(at, &in_flight[at].reply_to);
+                self.insert(at, &in_flight[at].reply_to);
             }
         }
     }
 
     /// Indexes the request that had position `at` among those in flight at the last [`RequestIndex::update`]. Call this
     /// again if the request's `reply_to` changes.
-    pub fn enter(&mut self, at: usize, reply_to: &ReplyTo) {
+    pub fn insert(&mut self, at: usize, reply_to: &ReplyTo) {
         let number = self.oldest + at as u64;
         if number >= self.end {
             return;
@@ -94,7 +94,11 @@ impl RequestIndex {
 
     /// The positions of the requests in flight that may match one of the lookup keys in `topics`, newest first for each
     /// key. `count` is the number of requests in flight.
-    pub fn candidates<'a>(&self, count: usize, topics: impl Iterator<Item = Topic<'a>>) -> impl Iterator<Item = usize> {
+    pub fn candidate_positions<'a>(
+        &self,
+        count: usize,
+        topics: impl Iterator<Item = Topic<'a>>,
+    ) -> impl Iterator<Item = usize> {
         let with_digest = |digest| self.entries.range((digest, self.oldest)..(digest, self.end)).rev();
         let indexed = topics.map(Topic::digest).flat_map(with_digest).map(|&(_, number)| self.position(number));
         (self.position(self.end)..count).rev().chain(indexed)
@@ -138,7 +142,7 @@ mod tests {
 
             let at = step * 13 % in_flight.len();
             let ReplyTo::Question(op) = in_flight[at].reply_to else { unreachable!() };
-            let found = Vec::from_iter(index.candidates(in_flight.len(), [Topic::Question(op)].into_iter()));
+            let found = Vec::from_iter(index.candidate_positions(in_flight.len(), [Topic::Question(op)].into_iter()));
             assert!(found.contains(&at) && found.len() <= SCANNED_MAX + 1, "{at} in {found:?}");
             assert!(index.entries.len() <= 2 * in_flight.len());
         }

@@ -32,7 +32,7 @@ pub struct MasterSearch {
 impl MasterSearch {
     /// Returns whether a search for the master may begin now. If so, further calls return false until the minimum
     /// interval between searches has passed.
-    pub fn take_turn(&mut self, now: Now) -> bool {
+    pub fn try_begin(&mut self, now: Now) -> bool {
         let is_due = now.mono_ns >= self.next_mono_ns;
         if is_due {
             self.next_mono_ns = now.mono_ns.saturating_add(SEARCH_INTERVAL_NS);
@@ -41,32 +41,32 @@ impl MasterSearch {
     }
 
     /// Records that the connection is being closed gracefully: its requests in flight have `within_ns` to finish.
-    pub fn leave(&mut self, now: Now, within_ns: u64) {
+    pub fn begin_graceful_close(&mut self, now: Now, within_ns: u64) {
         self.left_mono_ns = now.mono_ns.saturating_add(within_ns);
     }
 
     /// Records that the connection has ended, which also ends a graceful close that was in progress.
-    pub fn disconnected(&mut self, now: Now) {
+    pub fn on_disconnected(&mut self, now: Now) {
         self.left_mono_ns = self.left_mono_ns.min(now.mono_ns);
     }
 
     /// For the next `for_ns`, lets requests keep waiting for a connection even if a connection attempt fails. Used when
     /// the server has become a replica: another server must then be the master, so a later connection attempt is likely
     /// to reach it.
-    pub fn insist(&mut self, now: Now, for_ns: u64) {
+    pub fn keep_retrying_for(&mut self, now: Now, for_ns: u64) {
         self.insists_until_mono_ns = now.mono_ns.saturating_add(for_ns);
     }
 
     /// Until when requests keep waiting for a connection although attempts fail. `None` if that time is over.
     #[must_use]
-    pub fn insists_until(&self, now: Now) -> Option<u64> {
+    pub fn retry_deadline_mono_ns(&self, now: Now) -> Option<u64> {
         (now.mono_ns < self.insists_until_mono_ns).then_some(self.insists_until_mono_ns)
     }
 
     /// The time from which the connect timeout counts for a request that began to wait for a connection at `since`.
     /// This is `since`, or the end of the old connection's graceful close if that is later.
     #[must_use]
-    pub fn waits_from_ns(&self, since: Now) -> u64 {
+    pub fn connect_timeout_start_ns(&self, since: Now) -> u64 {
         since.mono_ns.max(self.left_mono_ns)
     }
 }

@@ -28,7 +28,7 @@ impl ServerTime {
 
     /// The estimated current time of the node, in microseconds since 1970. `None` if its clock was never read.
     #[must_use]
-    pub fn at(self, now: Now) -> Option<u64> {
+    pub fn estimate_us(self, now: Now) -> Option<u64> {
         let passed_us = now.mono_ns.saturating_sub(self.read_mono_ns) / 1_000;
         (self.time_us != 0).then(|| self.time_us.saturating_add(passed_us))
     }
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn a_servers_time_goes_on_from_its_reading() {
         let now = Now { mono_ns: 7_000_000, lease_ns: 0 };
-        assert_eq!(ServerTime::new(1_000_000, 4_000_000).at(now), Some(1_003_000));
-        assert_eq!(ServerTime::new(0, 4_000_000).at(now), None, "never read");
+        assert_eq!(ServerTime::new(1_000_000, 4_000_000).estimate_us(now), Some(1_003_000));
+        assert_eq!(ServerTime::new(0, 4_000_000).estimate_us(now), None, "never read");
     }
 }

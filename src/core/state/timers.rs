@@ -27,7 +27,7 @@ pub enum Sleeper {
 impl Sleeper {
     /// Where this owner's due time is stored. [`Timers::due`] has one map for each kind of owner, and the result is the
     /// index of the map and the key within it.
-    fn place(self) -> (usize, DefaultKey) {
+    fn map_index_and_key(self) -> (usize, DefaultKey) {
         match self {
             Sleeper::Op(op) => (0, op.data().into()),
             Sleeper::Lease(lease) => (1, lease.data().into()),
@@ -56,15 +56,15 @@ impl Timers {
     // Inlined: most calls change nothing.
     #[inline(always)]
     pub fn set(&mut self, sleeper: Sleeper, due_mono_ns: Option<u64>) {
-        let before = self.of(sleeper);
+        let before = self.due_mono_ns(sleeper);
         if before != due_mono_ns {
-            self.change(sleeper, before, due_mono_ns);
+            self.reschedule(sleeper, before, due_mono_ns);
         }
     }
 
     #[inline(never)]
-    fn change(&mut self, sleeper: Sleeper, before: Option<u64>, due_mono_ns: Option<u64>) {
-        self.note(sleeper, due_mono_ns);
+    fn reschedule(&mut self, sleeper: Sleeper, before: Option<u64>, due_mono_ns: Option<u64>) {
+        self.store_due_time(sleeper, due_mono_ns);
         if let Some(due) = due_mono_ns {
             if self.line.back().is_none_or(|(last, _)| *last <= due) {
                 self.line.push_back((due, sleeper));
@@ -74,26 +74,26 @@ impl Timers {
         }
 
         if before.is_some() {
-            self.tidy();
+            self.remove_cancelled();
         }
     }
 
     /// The time on the wait clock at which the timer of `sleeper` expires; `None` if it has no timer.
     #[must_use]
-    pub fn of(&self, sleeper: Sleeper) -> Option<u64> {
-        let (kind, key) = sleeper.place();
+    pub fn due_mono_ns(&self, sleeper: Sleeper) -> Option<u64> {
+        let (kind, key) = sleeper.map_index_and_key();
         self.due[kind].get(key).copied()
     }
 
     /// Removes the next timer that has expired at `mono_ns`, and returns its owner.
     pub fn pop_due(&mut self, mono_ns: u64) -> Option<Sleeper> {
-        let (due, sleeper) = self.first()?;
+        let (due, sleeper) = self.earliest()?;
         if due > mono_ns {
             return None;
         }
 
-        self.note(sleeper, None);
-        self.tidy();
+        self.store_due_time(sleeper, None);
+        self.remove_cancelled();
         Some(sleeper)
     }
 
@@ -105,43 +105,43 @@ impl Timers {
 
     /// The time on the wait clock at which the earliest timer expires; `None` if there are no timers.
     #[must_use]
-    pub fn next(&self) -> Option<u64> {
-        self.first().map(|(due, _)| due)
+    pub fn next_due_mono_ns(&self) -> Option<u64> {
+        self.earliest().map(|(due, _)| due)
     }
 
-    /// Returns the earliest wake-up. It is never a cancelled one, because [`Timers::tidy`] removes those from the
+    /// Returns the earliest wake-up. It is never a cancelled one, because [`Timers::remove_cancelled`] removes those from the
     /// front.
-    fn first(&self) -> Option<WakeUp> {
+    fn earliest(&self) -> Option<WakeUp> {
         let of_heap = self.heap.peek().map(|Reverse(wake_up)| *wake_up);
         self.line.front().copied().into_iter().chain(of_heap).min()
     }
 
     /// Removes cancelled wake-ups from the front of the queue and the top of the heap. If they clearly outnumber the
     /// valid wake-ups, removes all of them.
-    fn tidy(&mut self) {
-        while self.line.front().is_some_and(|wake_up| !self.counts(wake_up)) {
+    fn remove_cancelled(&mut self) {
+        while self.line.front().is_some_and(|wake_up| !self.is_scheduled(wake_up)) {
             self.line.pop_front();
         }
-        while self.heap.peek().is_some_and(|Reverse(wake_up)| !self.counts(wake_up)) {
+        while self.heap.peek().is_some_and(|Reverse(wake_up)| !self.is_scheduled(wake_up)) {
             self.heap.pop();
         }
 
         if self.line.len() + self.heap.len() > 2 * self.len() + STALE_MIN {
             let mut line = std::mem::take(&mut self.line);
             let mut heap = std::mem::take(&mut self.heap);
-            line.retain(|wake_up| self.counts(wake_up));
-            heap.retain(|Reverse(wake_up)| self.counts(wake_up));
+            line.retain(|wake_up| self.is_scheduled(wake_up));
+            heap.retain(|Reverse(wake_up)| self.is_scheduled(wake_up));
             self.line = line;
             self.heap = heap;
         }
     }
 
-    fn counts(&self, &(due, sleeper): &WakeUp) -> bool {
-        self.of(sleeper) == Some(due)
+    fn is_scheduled(&self, &(due, sleeper): &WakeUp) -> bool {
+        self.due_mono_ns(sleeper) == Some(due)
     }
 
-    fn note(&mut self, sleeper: Sleeper, due_mono_ns: Option<u64>) {
-        let (kind, key) = sleeper.place();
+    fn store_due_time(&mut self, sleeper: Sleeper, due_mono_ns: Option<u64>) {
+        let (kind, key) = sleeper.map_index_and_key();
         match due_mono_ns {
             Some(due) => self.due[kind].insert(key, due),
             None => self.due[kind].remove(key),
@@ -179,7 +179,7 @@ mod tests {
             let due = (random >> 50) % 100;
             expected[which] = (due > 20).then_some(due);
             timers.set(sleepers[which], expected[which]);
-            assert_eq!(timers.next(), expected.iter().flatten().min().copied());
+            assert_eq!(timers.next_due_mono_ns(), expected.iter().flatten().min().copied());
         }
 
         assert_eq!(timers.len(), expected.iter().flatten().count());
@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(timers.pop_due(20), None);
 
         let mut woken: Vec<WakeUp> = Vec::new();
-        while let Some(next) = timers.next() {
+        while let Some(next) = timers.next_due_mono_ns() {
             woken.push((next, timers.pop_due(next).unwrap()));
         }
 

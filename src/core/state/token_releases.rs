@@ -35,7 +35,7 @@ pub struct TokenReleases(VecDeque<TokenRelease>);
 
 impl TokenReleases {
     /// Records that a call sends this release. It continues the record of an earlier call, if there is one.
-    pub fn begin(&mut self, now: Now, claim: &Claim, token: &Bytes) {
+    pub fn record_call(&mut self, now: Now, claim: &Claim, token: &Bytes) {
         self.0.retain(|release| now.mono_ns < release.until_mono_ns);
 
         let until_mono_ns = now.mono_after_ms(LIFE_MS);
@@ -60,7 +60,7 @@ impl TokenReleases {
     }
 
     /// Returns the record of this release if a call for it has failed.
-    pub fn failed(&self, claim: &Claim, token: &Bytes) -> Option<&TokenRelease> {
+    pub fn find_failed(&self, claim: &Claim, token: &Bytes) -> Option<&TokenRelease> {
         self.0.get(self.position(claim, token)?).filter(|release| release.has_failed)
     }
 
@@ -69,7 +69,7 @@ impl TokenReleases {
     }
 
     /// Returns the record to which the answer to `request` belongs. A request from before the first call has none.
-    pub fn of_request(&mut self, request: &PendingRelease) -> Option<&mut TokenRelease> {
+    pub fn find_for_request(&mut self, request: &PendingRelease) -> Option<&mut TokenRelease> {
         self.find_mut(&request.claim, &request.token).filter(|release| release.since_mono_ns <= request.since_mono_ns)
     }
 

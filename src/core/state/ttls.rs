@@ -65,7 +65,7 @@ impl Ttls {
     /// Records for the restart guard that the keys of `claim` get the TTL `ttl_ms`. `asked_ms` is the TTL or minimum
     /// hold time that the caller asked for. If `asked_ms` exceeds `ordinary_max_ms`, the TTL is recorded only for the
     /// names of the claim. Otherwise it is recorded for all lock names.
-    pub fn note(&mut self, claim: &Claim, asked_ms: u64, ttl_ms: u64) {
+    pub fn record(&mut self, claim: &Claim, asked_ms: u64, ttl_ms: u64) {
         if asked_ms <= self.ordinary_max_ms {
             self.of_all_ms = self.of_all_ms.max(ttl_ms);
             return;
@@ -73,12 +73,12 @@ impl Ttls {
 
         for name in claim.names() {
             self.uses += 1;
-            let long = self.of_names.entry(hash(name)).or_default();
+            let long = self.of_names.entry(hash_name(name)).or_default();
             *long = LongTtl { ttl_ms: long.ttl_ms.max(ttl_ms), last_use: self.uses };
         }
 
         if self.of_names.len() > NAMES_MAX {
-            self.forget_some();
+            self.evict_shortest();
         }
     }
 
@@ -89,14 +89,14 @@ impl Ttls {
             long.ttl_ms = long.ttl_ms.max(arrived.ttl_ms);
         }
         if self.of_names.len() > NAMES_MAX {
-            self.forget_some();
+            self.evict_shortest();
         }
     }
 
     /// Forgets the quarter of the recorded names that have the shortest TTLs. Finding them takes a pass over all names,
     /// so many are forgotten at once to make that pass rare.
     #[cold]
-    fn forget_some(&mut self) {
+    fn evict_shortest(&mut self) {
         let mut all: Vec<LongTtl> = self.of_names.values().copied().collect();
         let (_, &mut least_kept, _) = all.select_nth_unstable(NAMES_MAX / 4);
         self.of_names.retain(|_, long| *long >= least_kept);
@@ -104,7 +104,7 @@ impl Ttls {
 
     /// Whether any name has been used with a TTL so long that the restart guard applies it only to that name.
     #[must_use]
-    pub fn has_long(&self) -> bool {
+    pub fn has_long_ttls(&self) -> bool {
         !self.of_names.is_empty()
     }
 
@@ -117,17 +117,17 @@ impl Ttls {
     /// The longest TTL that has been used for any name of `claim`, including the current request's `ttl_ms`, or 0 if
     /// none exceeds `ordinary_max_ms`. The restart guard applies such a long TTL only to these names, not to all locks.
     #[must_use]
-    pub fn long_ms(&self, claim: &Claim, ttl_ms: u64) -> u64 {
-        if !self.has_long() {
+    pub fn long_ttl_ms(&self, claim: &Claim, ttl_ms: u64) -> u64 {
+        if !self.has_long_ttls() {
             return 0;
         }
         let own_ms = if ttl_ms > self.ordinary_max_ms { ttl_ms } else { 0 };
-        let of_names = claim.names().filter_map(|name| self.of_names.get(&hash(name)));
+        let of_names = claim.names().filter_map(|name| self.of_names.get(&hash_name(name)));
         of_names.map(|long| long.ttl_ms).fold(own_ms, u64::max)
     }
 }
 
-fn hash(name: &[u8]) -> u64 {
+fn hash_name(name: &[u8]) -> u64 {
     FixedState::default().hash_one(name)
 }
 
@@ -145,13 +145,13 @@ mod tests {
     fn of_too_many_names_the_longest_and_the_latest_are_remembered() {
         let mut ttls = Ttls::new(&Config::new(3), ORDINARY_MAX_MS);
         let last = 3 * NAMES_MAX;
-        ttls.note(&claim(0), DAY_MS, DAY_MS);
+        ttls.record(&claim(0), DAY_MS, DAY_MS);
         for number in 1..=last {
-            ttls.note(&claim(number), 300_000, 300_000);
+            ttls.record(&claim(number), 300_000, 300_000);
             assert!(ttls.of_names.len() <= NAMES_MAX);
         }
-        assert_eq!([0, 1, last].map(|number| ttls.long_ms(&claim(number), 1)), [DAY_MS, 0, 300_000]);
-        assert_eq!((ttls.long_ms(&claim(1), 300_000), ttls.of_all_ms), (300_000, 0));
+        assert_eq!([0, 1, last].map(|number| ttls.long_ttl_ms(&claim(number), 1)), [DAY_MS, 0, 300_000]);
+        assert_eq!((ttls.long_ttl_ms(&claim(1), 300_000), ttls.of_all_ms), (300_000, 0));
     }
 
     #[test]
@@ -159,8 +159,8 @@ mod tests {
         let off = Config { restart_guard: RestartGuard::Off, ..Config::new(3) };
         for config in [off, Config::new(1), Config { max_ttl_ms: Some(DAY_MS), ..Config::new(3) }] {
             let mut ttls = Ttls::new(&config, ORDINARY_MAX_MS);
-            ttls.note(&claim(0), DAY_MS, DAY_MS);
-            assert!(!ttls.has_long(), "{config:?}");
+            ttls.record(&claim(0), DAY_MS, DAY_MS);
+            assert!(!ttls.has_long_ttls(), "{config:?}");
         }
     }
 }

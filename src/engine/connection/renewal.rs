@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::core::request::{Fault, FaultKind, shortened};
+use crate::core::request::{Fault, FaultKind, truncate_fault_text};
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::sys::Notifier;
 use crate::redis::handshake::Login;
@@ -172,7 +172,10 @@ impl Renewal {
     /// Appends the credential provider's error message to `fault`, if the provider's last answer was a failure.
     pub(super) fn with_failure(&self, fault: Fault) -> Fault {
         let Some(reason) = self.provider.as_ref().and_then(|provider| provider.failure.as_ref()) else { return fault };
-        Fault { text: shortened(format!("{}; the credential provider failed: {reason}", fault.text)), ..fault }
+        Fault {
+            text: truncate_fault_text(format!("{}; the credential provider failed: {reason}", fault.text)),
+            ..fault
+        }
     }
 }
 

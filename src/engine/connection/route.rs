@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::core::request::{Fault, FaultKind, ServerInfo, shortened};
+use crate::core::request::{Fault, FaultKind, ServerInfo, truncate_fault_text};
 use crate::core::router::Topology;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::net::stream::Endpoint;
@@ -386,7 +386,7 @@ impl Route {
         let text = if is_named { format!("{intro}{}", fault.text) } else { format!("{intro}{place}: {}", fault.text) };
         Fault::new(
             if self.cluster.source.is_remembered() { temporary(fault.kind) } else { fault.kind },
-            shortened(text),
+            truncate_fault_text(text),
         )
     }
 }

@@ -66,7 +66,7 @@ impl State {
                 }
             }
             LinkStep::Retire => {
-                self.router.retire(&mut self.entropy.context(now), link);
+                self.router.retire_master(&mut self.entropy.context(now), link);
                 self.perform_actions(now);
                 self.links[link].retire(now);
                 self.queue.nodes.record_link_change(0);

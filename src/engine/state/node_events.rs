@@ -94,7 +94,7 @@ impl NodeEvents {
         let was_stale = std::mem::take(&mut self.is_stale);
         if was_stale && self.up.len() >= quorum(router.node_count()) {
             for node in 0..router.node_count() {
-                let flaw = router.flaw(now, node);
+                let flaw = router.node_flaw(now, node);
                 if flaw != self.flaws[node] {
                     self.flaws[node] = flaw;
                     self.is_stale = true;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::core::operation::NodeView;
 use crate::core::report::Failure;
 use crate::core::request::Bytes;
-use crate::core::router::HoldId;
+use crate::core::router::RoutedLeaseId;
 
 use super::cell::LeaseCell;
 
@@ -26,7 +26,7 @@ pub(crate) struct Returned {
 #[derive(Debug)]
 pub(crate) enum Success {
     /// A lock was acquired.
-    Locked { lease: HoldId, key: Bytes, token: Bytes, fence: Option<u64>, cell: Arc<LeaseCell> },
+    Locked { lease: RoutedLeaseId, key: Bytes, token: Bytes, fence: Option<u64>, cell: Arc<LeaseCell> },
     /// An operation that returns no value, such as a release, has succeeded.
     Done,
     /// An inspection (a read-only query for the holders of a lock) has ended, with this reply from each node.

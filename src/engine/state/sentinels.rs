@@ -10,7 +10,7 @@ impl State {
     pub(super) fn follow_sentinels(&mut self, now: Now) {
         for link in 0..self.links.len() {
             if self.links[link].poll_subscription(now) {
-                let (machine, node) = self.router.at_mut(link);
+                let (machine, node) = self.router.machine_of_link_mut(link);
                 machine.leave_replaced_master(&mut self.entropy.context(now), node);
                 self.perform_actions(now);
             }

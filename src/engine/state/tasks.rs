@@ -7,7 +7,7 @@ use std::task::Waker;
 use slotmap::SecondaryMap;
 
 use crate::core::report::{Failure, Status};
-use crate::core::router::HoldId;
+use crate::core::router::RoutedLeaseId;
 use crate::core::time::{NS_PER_MS, Now};
 
 use super::State;
@@ -71,7 +71,7 @@ impl Promise {
 
     /// If the promise holds a granted lease that the future has not fetched, removes and returns the lease, so that the
     /// caller can release it. The future's result becomes the error that the handle is closed.
-    pub(crate) fn withdraw_lease(&self) -> Option<HoldId> {
+    pub(crate) fn withdraw_lease(&self) -> Option<RoutedLeaseId> {
         let mut kept = self.lock();
         let Some(Ok(Success::Locked { lease, .. })) = kept.finished else { return None };
         kept.finished = Some(Err(Failure::of(Status::Closed, Vec::new())));
@@ -115,7 +115,7 @@ pub(crate) struct Tasks {
     joined: Option<usize>,
     /// The promise through which each lease was delivered, so that closing the handle can release the leases that no
     /// future has fetched.
-    granted: SecondaryMap<HoldId, Weak<Promise>>,
+    granted: SecondaryMap<RoutedLeaseId, Weak<Promise>>,
     /// The wakers of the tasks whose results have arrived. They are called only after the state mutex has been
     /// released, because a waker may run any code.
     woken: Vec<Waker>,
@@ -218,7 +218,7 @@ impl Tasks {
 
     /// Takes back the leases that were granted to futures but not fetched by them, and returns these leases so that
     /// they can be released. Called when the handle is being closed.
-    pub(crate) fn withdraw_leases(&mut self) -> Vec<HoldId> {
+    pub(crate) fn withdraw_leases(&mut self) -> Vec<RoutedLeaseId> {
         self.granted.values().filter_map(|promise| promise.upgrade()?.withdraw_lease()).collect()
     }
 }

@@ -125,7 +125,7 @@ impl State {
         let wait = |(op, claim, since_ns): (CallId, &Claim, u64)| {
             Some((op, claim.clone(), self.router.obstacle(now, op)?, now.mono_ns - since_ns >= after_ns))
         };
-        self.router.waits(until_ns).filter_map(wait).collect()
+        self.router.waiting_lock_calls(until_ns).filter_map(wait).collect()
     }
 
     /// Builds the report for a waiting call. `None`: the nodes have not said yet who holds the lock.

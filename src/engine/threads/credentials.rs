@@ -47,7 +47,7 @@ impl Shared {
         for node in links {
             let will_reconnect = answer(&mut state.links[node], now);
             if will_reconnect && !state.links[node].is_dormant() {
-                let (machine, own) = state.router.at_mut(node);
+                let (machine, own) = state.router.machine_of_link_mut(node);
                 machine.forget_login_failure(own);
             }
             state.advance_link(now, node);
@@ -120,7 +120,7 @@ impl State {
         let mut nodes = 0;
         for (id, link) in self.links.iter().enumerate() {
             if link.wants_credentials_mono_ns() <= now.mono_ns {
-                let (_, node) = self.router.at(id);
+                let (_, node) = self.router.machine_of_link(id);
                 nodes |= 1 << node;
             }
         }

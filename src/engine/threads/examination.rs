@@ -14,7 +14,8 @@ impl Shared {
         let state = self.lock_state_unannounced()?;
         let mut contacts: Vec<Contacts> = state.links.iter().map(Link::contacts).collect();
         if state.router.routes_by_slot() {
-            let with_slots = state.links.iter().enumerate().filter(|(link, _)| state.router.any_slot(*link).is_some());
+            let with_slots =
+                state.links.iter().enumerate().filter(|(link, _)| state.router.any_slot_of(*link).is_some());
             let can_be_listed = !state.links.iter().any(Link::uses_cluster_slots);
             let masters = if can_be_listed {
                 with_slots.filter_map(|(_, link)| link.master_contact()).collect()
@@ -24,7 +25,7 @@ impl Shared {
             let connected = state.links.iter().position(Link::is_ready).unwrap_or(0);
             contacts = vec![Contacts { masters, ..contacts.swap_remove(connected) }];
         } else {
-            contacts[0].is_lone_master = !state.links[0].sought().id.is_empty();
+            contacts[0].is_lone_master = !state.links[0].sought_master().id.is_empty();
         }
         self.flush_and_unlock(state);
         Ok(contacts)
@@ -41,7 +42,7 @@ impl Shared {
         let state = self.lock_state_unannounced()?;
         // A temporary link that never connects. It only chooses between each member's host name and IP address, by the
         // same rule as a real link.
-        let link = state.links[0].sibling();
+        let link = state.links[0].new_sibling();
         self.flush_and_unlock(state);
         // Behind a proxy, the handle knows no member to compare with.
         let known = link.known_topology();

@@ -117,7 +117,7 @@ impl Shared {
 
         let unseen = started.promise.withdraw_lease();
         if let Some(lease) = unseen {
-            state.router.void(lease);
+            state.router.drop_min_hold(lease);
             state.submit_for_future(now, Call::Unlock { lease }, 0);
             state.forget_lease(lease, || now);
         }

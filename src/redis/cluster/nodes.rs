@@ -59,13 +59,14 @@ mod tests {
         e 10.0.0.5:5@15 slave b 0 0 2 connected\n";
 
     fn port(text: &str, id: &str, slot: Option<HashSlot>) -> Result<Option<u16>, Fault> {
-        Ok(parse(text).locate(&SoughtMaster { id: id.to_owned(), slot })?.map(|address| address.port))
+        Ok(parse(text).locate_master(&SoughtMaster { id: id.to_owned(), slot })?.map(|address| address.port))
     }
 
     #[test]
     fn each_slot_has_the_master_that_lists_it() {
         let topology = parse(NODES);
-        let owners = [0, 99, 100, 200, 201, 16_382, 16_383].map(|slot| topology.owner(slot).map_or("", |it| &it.id));
+        let owners =
+            [0, 99, 100, 200, 201, 16_382, 16_383].map(|slot| topology.slot_owner(slot).map_or("", |it| &it.id));
         assert_eq!(owners, ["a", "a", "b", "a", "c", "c", ""]);
         assert_eq!(Vec::from_iter(topology.own_replicas().map(|address| address.port)), [4, 5]);
         assert_eq!(topology.members()[0].open_slots, [(100, "b".to_owned())]);

@@ -73,7 +73,7 @@ mod tests {
         let ranges = [(20, 29, "a"), (10, 19, "b"), (0, 9, "a"), (40, 30, "b"), (-1, 5, "b"), (50, 16_384, "b")];
         let ranges = ranges.map(|(first, last, id)| range(first, last, &[server(Some("h"), id)]));
         let topology = parse(&ranges, |member| member.id == "b");
-        let owners = [0, 10, 29, 35, 50].map(|slot| topology.owner(slot).map_or("", |owner| &owner.id));
+        let owners = [0, 10, 29, 35, 50].map(|slot| topology.slot_owner(slot).map_or("", |owner| &owner.id));
         assert_eq!(owners, ["a", "b", "a", "", ""]);
         assert_eq!((topology.masters().count(), &*topology.myself().expect("it is listed").id), (2, "b"));
     }

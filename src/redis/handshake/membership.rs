@@ -130,7 +130,7 @@ impl Handshake {
         let has_several_masters = topology.masters().count() > 1;
         self.server.elsewhere = match &self.search {
             Some(MasterSearch { sought, .. }) if sought.routes_by_slot() || has_several_masters => {
-                topology.locate(sought)?
+                topology.locate_master(sought)?
             }
             None if has_several_masters => {
                 return Err(Fault::new(FaultKind::Permanent, format!("belongs to {}", error::CLUSTER)));

@@ -58,7 +58,7 @@ fn client_with(url: &str, options: &Options) -> Redlock {
 }
 
 fn slot_of(name: &str) -> HashSlot {
-    slot::of(name.as_bytes())
+    slot::for_key(name.as_bytes())
 }
 
 /// Names whose slots this master has now.
@@ -104,7 +104,7 @@ fn hold(handle: &Redlock, name: &str) -> Lease {
 #[track_caller]
 fn assert_held(lease: &Lease) {
     assert_eq!(lease.state(), LeaseState::Held, "{:?}", lease.check());
-    let master = cluster::owner(slot::of(lease.resource()));
+    let master = cluster::owner(slot::for_key(lease.resource()));
     assert!(servers::has_key(master, lease.resource()), "{} lacks the key", address(master));
 }
 

@@ -120,7 +120,7 @@ pub fn migrate_key(slot: HashSlot, to: usize) -> bool {
 
 /// Like [`migrate_key`], for a chosen key. A real migration moves the keys in any order.
 pub fn migrate_chosen_key(key: &[u8], to: usize) -> bool {
-    with(|network| network.migrate_one_of(slot::of(key), to, |other| other == key))
+    with(|network| network.migrate_one_of(slot::for_key(key), to, |other| other == key))
 }
 
 /// The keys that the slot's master has in it, sorted.
@@ -128,7 +128,7 @@ pub fn migrate_chosen_key(key: &[u8], to: usize) -> bool {
 pub fn keys_in(slot: HashSlot) -> BTreeSet<Bytes> {
     with(|network| {
         let keys = network.nodes[network.cluster.owner(slot)].data.entries().map(|(key, _)| Bytes::clone(key));
-        keys.filter(|key| slot::of(key) == slot).collect()
+        keys.filter(|key| slot::for_key(key) == slot).collect()
     })
 }
 
@@ -233,7 +233,7 @@ impl Network {
             [b"CLUSTER", b"SLOTS"] => self.cluster.list_slots(server, proxy),
             [b"CLUSTER", b"NODES"] => Answer::Text(self.cluster.describe(server, proxy).into()),
             _ => {
-                let slot = slot::of(keys(&words).first()?);
+                let slot = slot::for_key(keys(&words).first()?);
                 self.note_use(slot);
                 let mut refusal = self.refusal(server, proxy, &words, is_asking)?;
                 // An importer answers ASK if it has got the slot and begun to pass it on, all within one round trip.
@@ -255,7 +255,7 @@ impl Network {
     /// The error with which a server refuses a command that has keys. `None`: it executes the command.
     fn refusal(&mut self, server: usize, proxy: Option<usize>, words: &[&[u8]], is_asking: bool) -> Option<String> {
         let (keys, node) = (keys(words), &mut self.nodes[server]);
-        let slot = slot::of(keys[0]);
+        let slot = slot::for_key(keys[0]);
         let addresses = Some(&self.cluster.addresses).filter(|it| !it.foreign.contains_key(&server))?;
         let Some(member) = self.cluster.members.get(&server) else {
             return Some("CLUSTERDOWN Hash slot not served".to_owned());
@@ -263,7 +263,7 @@ impl Network {
         if addresses.is_cut_off(server) {
             return Some("CLUSTERDOWN The cluster is down".to_owned());
         }
-        if keys.iter().any(|key| slot::of(key) != slot) {
+        if keys.iter().any(|key| slot::for_key(key) != slot) {
             return Some("CROSSSLOT Keys in request don't hash to the same slot".to_owned());
         }
         let missing = keys.iter().filter(|key| !node.has(key)).count();
@@ -287,7 +287,7 @@ impl Network {
         let (from, now_us) = (self.cluster.owner(slot), realtime_ns() / 1_000);
         let source = &mut self.nodes[from].data;
         source.expire(now_us / 1_000);
-        let found = source.entries().find(|(key, _)| from != to && slot::of(key) == slot && is_meant(key));
+        let found = source.entries().find(|(key, _)| from != to && slot::for_key(key) == slot && is_meant(key));
         let Some((key, entry)) = found.map(|(key, entry)| (Bytes::clone(key), entry.clone())) else { return false };
         source.remove(&key);
         let target = &mut self.nodes[to].data;

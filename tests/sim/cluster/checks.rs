@@ -6,7 +6,7 @@ use redlock::core::config::RestartGuard;
 use redlock::core::machine::census::Census;
 use redlock::core::operation::{LeaseState, LeaseView};
 use redlock::core::request::{How, Push, Remaining, Reply, Request, ServerInfo, TICKET_BYTES};
-use redlock::core::router::{HoldId, LinkId, ServerAddress, Topology};
+use redlock::core::router::{LinkId, RoutedLeaseId, ServerAddress, Topology};
 use redlock::core::time::NS_PER_MS;
 
 use super::changes::FAULT_MAX_NS;
@@ -39,7 +39,7 @@ const AUDIT_INTERVAL_NS: u64 = 100 * NS_PER_MS;
 pub struct Holder {
     pub client: usize,
     pub slot: usize,
-    pub lease: HoldId,
+    pub lease: RoutedLeaseId,
     pub claim: Claim,
     pub token: TokenId,
     /// When the server has granted it.
@@ -151,7 +151,7 @@ impl World {
     pub(super) fn note_link_changes(&mut self, client: usize, is_current: bool) {
         for slot in 0..self.slots.len() {
             let of = &mut self.clients[client];
-            let (link, known) = (of.router.owner(self.slots[slot].number), &mut of.slots[slot]);
+            let (link, known) = (of.router.slot_owner(self.slots[slot].number), &mut of.slots[slot]);
             if link == known.link {
                 continue;
             }
@@ -177,7 +177,7 @@ impl World {
         let its = &self.clients[client].links[link];
         let Some(met) = its.met else { return };
         self.masters[met].has_failed |= topology.master(&its.sought.id).is_none();
-        let is_successor = master != met && topology.locate(&its.sought) == Ok(None);
+        let is_successor = master != met && topology.locate_master(&its.sought) == Ok(None);
         self.masters[master].has_failed |= is_successor;
         // If that master was once promoted, it passes for the replica that has confirmed every lease.
         if is_successor && !info.promotion.is_empty() && self.knobs.confirms && self.knobs.guard == RestartGuard::Auto {
@@ -226,7 +226,7 @@ impl World {
         let of = &self.clients[client];
         let has_arrived =
             |slot: &usize| of.slots[*slot].link == Some(link) && of.slots[*slot].link_changes != link_changes[*slot];
-        let has_left = |slot: &usize| of.router.owner(self.slots[*slot].number) != Some(link);
+        let has_left = |slot: &usize| of.router.slot_owner(self.slots[*slot].number) != Some(link);
         if let Some(slot) = (0..self.slots.len()).filter(has_arrived).find(has_left) {
             // The master may have the slot by now, and execute the requests that were sent since.
             self.fail("an old topology is ignored", format!("c{client} moves s{slot} because of one"));
@@ -235,7 +235,7 @@ impl World {
 
     /// A link is about to retire. Its master may still execute a request in flight, and nobody would learn of that.
     pub(super) fn check_retirement(&mut self, client: usize, link: LinkId) {
-        if let Some(kind) = self.clients[client].router.at(link).0.awaited(0) {
+        if let Some(kind) = self.clients[client].router.machine_of_link(link).0.awaited(0) {
             self.fail("a link retires after its last reply", format!("link {link} of c{client} awaits {kind:?}"));
         }
     }
@@ -244,13 +244,14 @@ impl World {
     pub(super) fn check_redirection(&mut self, client: usize, slot: usize, link_changes: Option<u64>) {
         let (its, of) = (&self.slots[slot], &mut self.clients[client]);
         let known = &mut of.slots[slot];
-        if link_changes.is_some_and(|then| then != known.link_changes) && of.router.owner(its.number) != known.link {
+        if link_changes.is_some_and(|then| then != known.link_changes) && of.router.slot_owner(its.number) != known.link
+        {
             // The master may have the slot again, and execute the requests that were sent since.
             return self.fail("an old MOVED is ignored", format!("c{client} moves s{slot} because of one"));
         }
         let Some(since_ns) = its.long_circle_ns.filter(|_| self.now < its.circles_until_ns) else { return };
         // Only the first MOVED of a round counts. How many follow depends on the releases that the client has to repeat.
-        known.redirections += u64::from(of.router.owner(its.number) != known.link);
+        known.redirections += u64::from(of.router.slot_owner(its.number) != known.link);
         if known.redirections > 150 + (self.now - since_ns) / (10 * NS_PER_MS) {
             let detail = format!("c{client} was redirected {} times", known.redirections);
             self.fail("a circle causes little traffic", detail);
@@ -355,7 +356,7 @@ impl World {
         &mut self,
         client: usize,
         call: &Pending,
-        lease: HoldId,
+        lease: RoutedLeaseId,
         token: &[u8],
         view: LeaseView,
     ) -> usize {
@@ -422,7 +423,7 @@ impl World {
         }
     }
 
-    pub(super) fn lease_changed(&mut self, client: usize, lease: HoldId, view: LeaseView) {
+    pub(super) fn lease_changed(&mut self, client: usize, lease: RoutedLeaseId, view: LeaseView) {
         tell!(self, "c{client} sees {lease:?}: {view:?}");
         let found = self.holders.iter().rposition(|its| (its.client, its.lease) == (client, lease));
         let Some(holder) = found.filter(|&holder| !self.holders[holder].is_let_go) else { return };

@@ -66,7 +66,7 @@ impl Link {
 }
 
 impl MasterLink for Link {
-    fn sibling(&self) -> Link {
+    fn new_sibling(&self) -> Link {
         Link { known: Arc::clone(&self.known), route: self.route.sibling(), ..Link::default() }
     }
 
@@ -74,7 +74,7 @@ impl MasterLink for Link {
         self.phase == Phase::Dormant
     }
 
-    fn sought(&self) -> &SoughtMaster {
+    fn sought_master(&self) -> &SoughtMaster {
         &self.sought
     }
 
@@ -90,7 +90,7 @@ impl MasterLink for Link {
         self.last_address.map(|member| format!("{}:6379", address(member).host)).unwrap_or_default()
     }
 
-    fn is_at(&self, named: &ServerAddress) -> bool {
+    fn has_address(&self, named: &ServerAddress) -> bool {
         self.last_address.is_some_and(|member| address(member).is_named_by(named))
     }
 

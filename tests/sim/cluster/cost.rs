@@ -18,7 +18,7 @@ const LEASES_IN_SLOT: usize = 10;
 fn grant_all(router: &mut Router, cx: &mut Context<'_>) -> usize {
     let mut requests = 0;
     while let Some(emitted) = router.poll_output() {
-        if let Action::Send { first, .. } = emitted.action() {
+        if let Action::Send { first, .. } = emitted.into_action() {
             router.handle(cx, Input::Reply { node: first, reply: Reply::Done });
             requests += 1;
         }
@@ -55,7 +55,7 @@ fn quickest_move(others: usize) -> Duration {
     let there_and_back = |_| {
         let began = Instant::now();
         for (from, to) in [(0, 1), (1, 0)] {
-            router.move_by_topology(cx, from, to, &[slot::of(b"moves")], true);
+            router.move_by_topology(cx, from, to, &[slot::for_key(b"moves")], true);
             assert_eq!(grant_all(&mut router, cx), LEASES_IN_SLOT, "each lease of the slot is renewed");
         }
         began.elapsed()

@@ -175,7 +175,7 @@ impl World {
             return self.link_failed(conn, Fault::new(FaultKind::Refused, "does not belong to the client's cluster"));
         }
         its.known = Arc::clone(topology);
-        let elsewhere = topology.locate(&its.sought).expect("simulated servers know where all masters are");
+        let elsewhere = topology.locate_master(&its.sought).expect("simulated servers know where all masters are");
         let is_loop = elsewhere.is_some() && its.route.hops >= HOPS_MAX;
         if elsewhere.is_none() || its.route.members.is_empty() {
             its.route.remember(topology);

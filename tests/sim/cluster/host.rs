@@ -44,7 +44,7 @@ impl World {
     pub(super) fn settle(&mut self, client: usize) {
         self.note_link_changes(client, true);
         while let Some(emitted) = self.clients[client].router.poll_output() {
-            match emitted.action() {
+            match emitted.into_action() {
                 Action::Send { first, nodes, request } => {
                     nodes.iter().for_each(|node| self.send(client, first + node, request.clone()));
                 }
@@ -128,7 +128,7 @@ impl World {
             Message::Topology(topology) => self.refreshed(conn, &topology),
             Message::Reply(request, reply) => {
                 tell!(self, "c{client} <- m{master} {}: {}", describe(&request), short(&reply));
-                let awaited = self.clients[client].router.at(link).0.awaited(0);
+                let awaited = self.clients[client].router.machine_of_link(link).0.awaited(0);
                 if awaited != Some(request.kind()) {
                     return self.fail("replies match their requests", format!("{request:?} answers {awaited:?}"));
                 }
@@ -195,10 +195,10 @@ impl World {
             (LinkStep::Retire, _) => {
                 tell!(self, "c{client} retires link {link}");
                 self.check_retirement(client, link);
-                self.with(client, |router, cx| router.retire(cx, link));
+                self.with(client, |router, cx| router.retire_master(cx, link));
                 self.settle(client);
                 self.give_up(client, link);
-                self.clients[client].links[link] = self.clients[client].links[link].sibling();
+                self.clients[client].links[link] = self.clients[client].links[link].new_sibling();
             }
             _ => {}
         }

@@ -91,7 +91,14 @@ impl Slot {
         };
         let names: Vec<Bytes> = names.iter().map(|name| name.as_bytes().into()).collect();
         let master = knobs.master;
-        Slot { number: slot::of(&names[0]), names, master, former: master, visited: 1 << master, ..Slot::default() }
+        Slot {
+            number: slot::for_key(&names[0]),
+            names,
+            master,
+            former: master,
+            visited: 1 << master,
+            ..Slot::default()
+        }
     }
 }
 
@@ -194,13 +201,13 @@ impl World {
     }
 
     pub(super) fn slot_of(&self, key: &[u8]) -> usize {
-        let at = self.slots.iter().position(|its| its.number == slot::of(key));
+        let at = self.slots.iter().position(|its| its.number == slot::for_key(key));
         at.unwrap_or_else(|| panic!("{} is not in the slot of its lock", key.escape_ascii()))
     }
 
     /// The slot that a request is about. A dummy write is in its lock's slot only if the client knows of several masters.
     pub(super) fn slot_for(&self, request: &Request) -> Option<usize> {
-        let is_modelled = |key: &[u8]| self.slots.iter().any(|its| its.number == slot::of(key));
+        let is_modelled = |key: &[u8]| self.slots.iter().any(|its| its.number == slot::for_key(key));
         key_of(request).filter(|key| !is_dummy_write(request) || is_modelled(key)).map(|key| self.slot_of(key))
     }
 
@@ -364,7 +371,7 @@ impl World {
         tell!(self, "    s{slot} executes c{}'s {}: {}", self.conns[conn].client, describe(request), short(&reply));
         self.note_execution(conn, slot, request, &reply);
         let changed = self.slots[slot].data.take_changed();
-        if let Some(key) = changed.iter().find(|key| slot::of(key) != self.slots[slot].number) {
+        if let Some(key) = changed.iter().find(|key| slot::for_key(key) != self.slots[slot].number) {
             self.fail("a request stays in its slot", format!("{} changes {}", describe(request), key.escape_ascii()));
         }
         self.announce(self.slots[slot].importer.unwrap_or(self.slots[slot].master), &changed);

@@ -209,7 +209,7 @@ impl World {
         let (now, its) = (self.clocks(), &mut self.holders[holder]);
         let (client, lease) = (its.client, its.lease);
         if !std::mem::replace(&mut its.is_freed, true) && !self.clients[client].has_ended {
-            self.clients[client].router.forget(|| now, lease);
+            self.clients[client].router.forget_lease(|| now, lease);
             self.settle(client);
         }
     }
@@ -267,7 +267,7 @@ impl World {
         }
         let of = &mut self.clients[client];
         let (closing, until_ns) = of.close.as_mut().expect("it has begun");
-        let goes_on = of.router.is_worth_waiting(now, closing) && self.now < *until_ns;
+        let goes_on = of.router.continue_close(now, closing) && self.now < *until_ns;
         self.settle(client);
         if goes_on {
             return self.at(self.now + CLOSE_POLL_NS, Event::Close(client));

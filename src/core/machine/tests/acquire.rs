@@ -13,7 +13,7 @@ fn is_set(request: &Request) -> bool {
     matches!(request, Request::Grant { how: How::Lock, .. })
 }
 
-fn token(request: &Request) -> &[u8] {
+fn token_of(request: &Request) -> &[u8] {
     match request {
         Request::Grant { token, how: How::Lock, .. } | Request::Release { token, .. } => token,
         other => panic!("{other:?}"),
@@ -21,10 +21,10 @@ fn token(request: &Request) -> &[u8] {
 }
 
 /// Three nodes receive the requests of a single attempt; then the connections to `nodes` end.
-fn cut_off(nodes: &[usize]) -> (Scripted, OpId, Vec<u8>) {
+fn attempt_cut_off_at(nodes: &[usize]) -> (Scripted, OpId, Vec<u8>) {
     let mut script = Scripted::connected(Config { wake: false, ..Config::new(3) });
     let op = script.lock(TTL_MS);
-    let first = token(&script.asked[0][0]).to_vec();
+    let first = token_of(&script.asked[0][0]).to_vec();
     for &node in nodes {
         script.down(node);
     }
@@ -33,23 +33,23 @@ fn cut_off(nodes: &[usize]) -> (Scripted, OpId, Vec<u8>) {
 
 #[test]
 fn an_attempt_that_was_cut_off_is_made_again_with_another_token() {
-    let (mut script, op, first) = cut_off(&[0, 1]);
+    let (mut script, op, first) = attempt_cut_off_at(&[0, 1]);
     script.pass_ms(0);
     assert!(script.completed.is_empty(), "new connections are being made");
 
     for node in [0, 1] {
         script.up(node, &format!("process {node}"), 86_400, 0);
         let release = script.reply(node, Reply::Not);
-        assert!(!is_set(&release) && token(&release) == first, "what may have been executed is undone first");
+        assert!(!is_set(&release) && token_of(&release) == first, "what may have been executed is undone first");
         let set = script.reply(node, Reply::Done);
-        assert!(is_set(&set) && token(&set) != first, "a SET is never sent twice");
+        assert!(is_set(&set) && token_of(&set) != first, "a SET is never sent twice");
     }
     script.lease(op);
 }
 
 #[test]
 fn an_attempt_that_is_cut_off_again_fails() {
-    let (mut script, op, _) = cut_off(&[0, 1]);
+    let (mut script, op, _) = attempt_cut_off_at(&[0, 1]);
     script.pass_ms(0);
     for node in [0, 1] {
         script.up(node, &format!("process {node}"), 86_400, 0);
@@ -62,7 +62,7 @@ fn an_attempt_that_is_cut_off_again_fails() {
 
 #[test]
 fn a_lock_that_is_held_is_not_asked_for_again() {
-    let (mut script, op, _) = cut_off(&[0]);
+    let (mut script, op, _) = attempt_cut_off_at(&[0]);
     script.reply(1, Reply::Not);
     script.reply(2, Reply::Not);
     assert_eq!(script.failure(op).status, Status::NotAcquired);
@@ -110,7 +110,7 @@ fn a_connected_node_that_does_not_vote_is_reported_as_late() {
 
 #[test]
 fn an_attempt_that_lacks_only_a_connection_is_made_again() {
-    let (mut script, op, _) = cut_off(&[0]);
+    let (mut script, op, _) = attempt_cut_off_at(&[0]);
     script.reply(1, Reply::Done);
     script.reply(2, Reply::Refused(Fault::new(FaultKind::Refused, "LOADING")));
     script.pass_ms(0);
@@ -208,7 +208,7 @@ fn a_caller_that_waits_behind_others_is_told_that_the_nodes_failed() {
     let wait = |wait_ms| Operation::Lock(LockParams { wait_ms, ..one_attempt(TTL_MS) });
     script.submit(wait(None));
     let second = script.submit(wait(Some(900)));
-    script.attend_for_ms(1_000, |_| {});
+    script.run_for_ms(1_000, |_| {});
     assert_eq!(script.failure(second).status, Status::NoQuorum);
 }
 
@@ -240,7 +240,7 @@ fn a_grant_that_came_too_late_is_reported_with_the_time_that_it_took() {
     script.pass_ms(60);
     script.reply_each(0..2, &Reply::Done);
 
-    script.attend_for_ms(1_100, |script| {
+    script.run_for_ms(1_100, |script| {
         for node in 0..3 {
             while !script.asked[node].is_empty() {
                 script.reply(node, Reply::Not);
@@ -255,7 +255,7 @@ fn a_grant_that_came_too_late_is_reported_with_the_time_that_it_took() {
 #[test]
 fn a_grant_that_is_too_late_for_its_minimum_says_so() {
     let mut script = Scripted::connected(Config::new(1));
-    let params = LockParams { claim: super::claims::job(1_000), retries: Some(0), ..one_attempt(30_000) };
+    let params = LockParams { claim: super::claims::min_hold_claim(1_000), retries: Some(0), ..one_attempt(30_000) };
     let op = script.submit(Operation::Lock(params));
     script.now.mono_ns += 900_000_000;
     script.now.lease_ns += 900_000_000;

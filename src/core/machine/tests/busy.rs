@@ -13,7 +13,7 @@ fn lock(script: &mut Scripted, wait_ms: Option<u64>, retries: Option<u64>) -> Op
 }
 
 /// The node answers all requests as if `holder` had the lock there. An empty `holder` means that the lock is free.
-fn serve(script: &mut Scripted, node: NodeId, holder: &str) {
+fn answer_as_held_by(script: &mut Scripted, node: NodeId, holder: &str) {
     while let Some(request) = script.asked[node].front() {
         let reply = match request {
             Request::Grant { how: How::Lock, .. } if !holder.is_empty() => Reply::Not,
@@ -27,12 +27,12 @@ fn serve(script: &mut Scripted, node: NodeId, holder: &str) {
 
 /// Answers for each node as if its entry in `holders` had the lock there, until the operation ends. Returns the elapsed
 /// milliseconds.
-fn serve_until_end(script: &mut Scripted, holders: &[&str]) -> u64 {
+fn answer_until_completed(script: &mut Scripted, holders: &[&str]) -> u64 {
     let mut took_ms = 0;
     loop {
         while script.asked[..holders.len()].iter().any(|asked| !asked.is_empty()) {
             for (node, holder) in holders.iter().enumerate() {
-                serve(script, node, holder);
+                answer_as_held_by(script, node, holder);
             }
         }
         if !script.completed.is_empty() {
@@ -48,7 +48,7 @@ fn split_votes_are_tried_again_three_times_unless_the_caller_allows_fewer() {
     for (retries, attempts) in [(None, 4), (Some(u64::MAX), 4), (Some(1), 2), (Some(0), 1)] {
         let mut script = Scripted::connected(Config::new(3)).with_high_jitter();
         let op = lock(&mut script, Some(0), retries);
-        let took_ms = serve_until_end(&mut script, &["", "b", "c"]);
+        let took_ms = answer_until_completed(&mut script, &["", "b", "c"]);
         assert_eq!(script.failure(op).status, Status::NotAcquired);
         assert_eq!(script.machine.stats().attempts, attempts, "{retries:?}");
         assert_eq!(took_ms, [0, 4, 4 + 8, 4 + 8 + 16][attempts as usize - 1]);
@@ -56,7 +56,7 @@ fn split_votes_are_tried_again_three_times_unless_the_caller_allows_fewer() {
 
     let mut script = Scripted::connected(Config { retry_count: Some(0), ..Config::new(3) });
     lock(&mut script, Some(0), None);
-    serve_until_end(&mut script, &["", "b", "c"]);
+    answer_until_completed(&mut script, &["", "b", "c"]);
     assert_eq!(script.machine.stats().attempts, 1, "the limit of the handle");
 }
 
@@ -68,7 +68,7 @@ fn the_retry_gets_a_lock_that_the_others_have_given_up() {
     script.reply(1, Reply::Not);
     script.reply(2, Reply::Not);
     assert!(matches!(script.asked[0].front(), Some(Request::Release { .. })), "before the pause");
-    serve_until_end(&mut script, &["", "", ""]);
+    answer_until_completed(&mut script, &["", "", ""]);
     script.lease(op);
 }
 
@@ -77,7 +77,7 @@ fn a_holder_with_a_quorum_causes_no_retry() {
     for holders in [["", "b", "b"], ["b", "b", ""]] {
         let mut script = Scripted::connected(Config::new(3));
         let op = lock(&mut script, Some(0), None);
-        assert_eq!(serve_until_end(&mut script, &holders), 0);
+        assert_eq!(answer_until_completed(&mut script, &holders), 0);
         assert_eq!(script.failure(op).status, Status::NotAcquired);
         assert_eq!(script.machine.stats().attempts, 1);
     }
@@ -87,12 +87,12 @@ fn a_holder_with_a_quorum_causes_no_retry() {
 fn an_own_lease_causes_no_retry_although_one_of_its_nodes_is_down() {
     let mut script = Scripted::connected(Config::new(3));
     let own = script.lock(TTL_MS);
-    serve_until_end(&mut script, &["b", "", ""]);
+    answer_until_completed(&mut script, &["b", "", ""]);
     script.lease(own);
     script.down(2);
     script.down(2);
     lock(&mut script, Some(0), None);
-    serve_until_end(&mut script, &["", "own"]);
+    answer_until_completed(&mut script, &["", "own"]);
     assert_eq!(script.machine.stats().attempts, 2);
 }
 
@@ -114,7 +114,7 @@ fn a_node_that_is_down_or_silent_prevents_no_retry_and_is_awaited_only_once() {
         trouble(&mut script);
 
         let op = lock(&mut script, Some(0), None);
-        let took_ms = serve_until_end(&mut script, &["", "b"]);
+        let took_ms = answer_until_completed(&mut script, &["", "b"]);
         assert_eq!(script.failure(op).status, Status::NotAcquired);
         assert_eq!(script.machine.stats().attempts, 4);
         assert!((awaited_ms..awaited_ms + 10).contains(&took_ms), "{took_ms} ms");
@@ -132,7 +132,7 @@ fn calls_behind_an_unanswered_attempt_get_no_quorum_within_their_wait_and_a_node
     for wait_ms in [20, 500] {
         let mut script = single_node();
         let ops = [(); 8].map(|()| lock(&mut script, Some(wait_ms), None));
-        script.attend_for_ms(wait_ms + NODE_TIMEOUT_MS, |_| {});
+        script.run_for_ms(wait_ms + NODE_TIMEOUT_MS, |_| {});
         assert_eq!(ops.map(|op| script.failure(op).status), [Status::NoQuorum; 8]);
     }
 }
@@ -142,7 +142,7 @@ fn a_call_behind_a_slow_attempt_that_wins_is_told_that_the_lock_is_busy() {
     let mut script = single_node();
     let first = lock(&mut script, None, None);
     let second = lock(&mut script, Some(20), None);
-    script.attend_for_ms(30, |_| {});
+    script.run_for_ms(30, |_| {});
     script.reply(0, Reply::Done);
     script.reply(0, Reply::Not);
     script.lease(first);
@@ -162,7 +162,7 @@ fn calls_behind_a_known_holder_end_without_an_attempt() {
 
         lock(&mut script, None, None);
         let behind = lock(&mut script, Some(50), None);
-        serve(&mut script, 0, "b");
+        answer_as_held_by(&mut script, 0, "b");
         script.pass_ms(49);
         if is_released && let Some(lease) = own {
             script.submit(Operation::Unlock { lease });

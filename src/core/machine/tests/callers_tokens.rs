@@ -1,6 +1,6 @@
 //! Locks of all kinds whose token is chosen by the caller, and used again.
 
-use super::claims::{TTL_MS, claim, job, one};
+use super::claims::{TTL_MS, claim, min_hold_claim, single_name_claim};
 use super::scripted::{Scripted, one_attempt};
 use crate::core::claim::{Claim, Wish};
 use crate::core::config::Config;
@@ -32,11 +32,11 @@ fn is_release(request: &Request) -> bool {
 }
 
 /// The nodes that have a release to answer.
-fn releasing(script: &Scripted) -> Vec<usize> {
+fn nodes_with_release(script: &Scripted) -> Vec<usize> {
     (0..script.asked.len()).filter(|&node| script.asked[node].iter().any(is_release)).collect()
 }
 
-fn busy() -> Reply {
+fn busy_reply() -> Reply {
     Reply::Refused(Fault::new(FaultKind::Refused, "BUSY"))
 }
 
@@ -48,16 +48,16 @@ fn a_failed_attempt_is_cleaned_up_only_after_a_node_has_granted_it() {
     script.reply(0, Reply::Done);
     script.reply(1, partly.clone());
     cancel(&mut script, op);
-    assert_eq!(releasing(&script), [0, 1]);
+    assert_eq!(nodes_with_release(&script), [0, 1]);
     assert!(script.machine.has_unfinished_work(), "somebody has to read the other votes");
 
     script.pass_ms(500);
-    for (node, late) in [(2, Reply::Done), (3, partly), (4, Reply::Not), (5, busy())] {
+    for (node, late) in [(2, Reply::Done), (3, partly), (4, Reply::Not), (5, busy_reply())] {
         script.reply(node, late);
     }
     script.down(6);
     script.up(6, "process 6", 86_400, 0);
-    assert_eq!(releasing(&script), [0, 1, 2, 3]);
+    assert_eq!(nodes_with_release(&script), [0, 1, 2, 3]);
 }
 
 /// The release of a plain lock does not match the keys of other kinds, and the other way round.
@@ -90,14 +90,14 @@ fn a_cancelled_attempt_to_share_names_spares_only_a_lock_with_the_same_entries()
         script.submit(lock_with_token(&shared(other)));
         cancel(&mut script, op);
         script.reply(0, Reply::Done);
-        assert_eq!(releasing(&script).is_empty(), spares, "{other:?}");
+        assert_eq!(nodes_with_release(&script).is_empty(), spares, "{other:?}");
     }
 }
 
 #[test]
 fn a_token_gets_another_slot_only_after_the_release_of_its_first() {
     let mut script = Scripted::connected(Config::new(1));
-    let slots = one(|wish| wish.limit = Some(4));
+    let slots = single_name_claim(|wish| wish.limit = Some(4));
     let first = script.submit(lock_with_token(&slots));
     script.reply(0, Reply::Done);
     let lease = script.lease(first);
@@ -115,7 +115,7 @@ fn a_token_gets_another_slot_only_after_the_release_of_its_first() {
 }
 
 /// Returns a script in which a lock is requested again while the only node has not answered its release.
-fn asked_again(first: &Claim, second: &Claim) -> (Scripted, OpId) {
+fn relock_before_release_reply(first: &Claim, second: &Claim) -> (Scripted, OpId) {
     let mut script = Scripted::connected(Config::new(1));
     let op = script.submit(lock_with_token(first));
     script.reply(0, Reply::Done);
@@ -127,8 +127,8 @@ fn asked_again(first: &Claim, second: &Claim) -> (Scripted, OpId) {
 
 #[test]
 fn no_key_is_set_until_the_node_has_confirmed_the_release_of_its_token() {
-    for second in [job(1_000), claim(&["job", "other"])] {
-        let (mut script, op) = asked_again(&job(8_000), &second);
+    for second in [min_hold_claim(1_000), claim(&["job", "other"])] {
+        let (mut script, op) = relock_before_release_reply(&min_hold_claim(8_000), &second);
         script.asked[0].pop_front();
         script.handle(Input::Rephrase { node: 0, fault: Fault::new(FaultKind::Refused, "NOSCRIPT") });
         assert_eq!(script.asked[0].len(), 1);
@@ -143,16 +143,16 @@ fn no_key_is_set_until_the_node_has_confirmed_the_release_of_its_token() {
 fn a_request_for_other_keys_does_not_wait_for_the_release_of_its_token() {
     let other_kind = Wish { names: vec![b"job"[..].into()], is_shared: true, ..Wish::default() }.claim().unwrap();
     for second in [claim(&["a", "b"]), other_kind] {
-        assert_eq!(asked_again(&job(8_000), &second).0.asked[0].len(), 2, "{second:?}");
+        assert_eq!(relock_before_release_reply(&min_hold_claim(8_000), &second).0.asked[0].len(), 2, "{second:?}");
     }
 }
 
 #[test]
 fn an_attempt_fails_with_the_release_that_it_waits_for_which_is_then_repeated() {
     for fate in ["refused", "unanswered", "cut off"] {
-        let (mut script, op) = asked_again(&claim(&["a"]), &claim(&["a"]));
+        let (mut script, op) = relock_before_release_reply(&claim(&["a"]), &claim(&["a"]));
         match fate {
-            "refused" => drop(script.reply(0, busy())),
+            "refused" => drop(script.reply(0, busy_reply())),
             "unanswered" => script.pass_ms(100),
             _ => {
                 script.down(0);
@@ -194,7 +194,7 @@ fn an_attempt_deletes_no_keys_that_were_left_with_its_token() {
     script.reply(0, Reply::Done);
     cancel(&mut script, op);
     script.reply_each(1..3, &Reply::Not);
-    assert_eq!(releasing(&script), [0]);
+    assert_eq!(nodes_with_release(&script), [0]);
 }
 
 /// The holder of the lost lease may still be running, and relies on the keys.
@@ -209,9 +209,9 @@ fn an_attempt_deletes_no_keys_of_a_lost_lease_with_its_token() {
     let op = script.submit(lock_with_token(&claim(&["a"])));
     cancel(&mut script, op);
     script.reply(0, Reply::Not);
-    assert_eq!(releasing(&script), []);
+    assert_eq!(nodes_with_release(&script), []);
     script.forget(lease);
-    assert_eq!(releasing(&script), [0]);
+    assert_eq!(nodes_with_release(&script), [0]);
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn an_ended_lease_deletes_no_keys_of_a_newer_lease_or_attempt_with_its_token() {
             script.reply(0, Reply::Done);
         }
         script.submit(Operation::Unlock { lease: ended });
-        assert_eq!(releasing(&script), []);
+        assert_eq!(nodes_with_release(&script), []);
     }
 }
 

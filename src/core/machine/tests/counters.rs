@@ -13,7 +13,7 @@ const TTL_MS: u64 = 10_000;
 const LATENCY_MS: u64 = 3;
 
 /// Every node answers everything that it is asked, in time.
-fn answer(script: &mut Scripted, set: &Reply) {
+fn answer_all_requests(script: &mut Scripted, set: &Reply) {
     while script.asked.iter().any(|asked| !asked.is_empty()) {
         script.pass_ms(LATENCY_MS);
         for node in 0..3 {
@@ -30,24 +30,24 @@ fn answer(script: &mut Scripted, set: &Reply) {
 fn each_end_of_an_operation_is_counted_and_nothing_is_remembered() {
     let mut script = Scripted::connected(Config { wake: false, ..Config::new(3) });
     let op = script.lock(TTL_MS);
-    answer(&mut script, &Reply::Done);
+    answer_all_requests(&mut script, &Reply::Done);
     let lease = script.lease(op);
     assert_eq!(script.machine.census().resources, 1);
 
     let op = script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
-    answer(&mut script, &Reply::Done);
+    answer_all_requests(&mut script, &Reply::Done);
     assert!(script.result(op).unwrap().is_ok());
 
     let op = script.submit(Operation::Unlock { lease });
-    answer(&mut script, &Reply::Done);
+    answer_all_requests(&mut script, &Reply::Done);
     assert!(script.result(op).unwrap().is_ok());
     script.forget(lease);
 
     let op = script.lock(TTL_MS);
-    answer(&mut script, &Reply::Not);
+    answer_all_requests(&mut script, &Reply::Not);
     assert_eq!(script.failure(op).status, Status::NotAcquired);
     let op = script.lock(TTL_MS);
-    answer(&mut script, &Reply::Refused(Fault::new(FaultKind::Refused, "LOADING")));
+    answer_all_requests(&mut script, &Reply::Refused(Fault::new(FaultKind::Refused, "LOADING")));
     assert_eq!(script.failure(op).status, Status::NoQuorum);
 
     assert_eq!(script.machine.census(), Census::default());

@@ -11,20 +11,20 @@ const TTL_MS: u64 = 60_000;
 const CONFIRMED: Reply = Reply::Count(1);
 const UNCONFIRMED: Reply = Reply::Count(0);
 
-fn read_only() -> Reply {
+fn read_only_reply() -> Reply {
     Reply::Refused(Fault::new(FaultKind::Refused, "READONLY").because(Cause::ReadOnly))
 }
 
-fn replicated() -> Scripted {
+fn script_with_replica() -> Scripted {
     Scripted::connected(Config::new(1).with_min_replicas(&[1]))
 }
 
 impl Scripted {
-    fn kinds(&self) -> Vec<RequestKind> {
+    fn unanswered_kinds(&self) -> Vec<RequestKind> {
         self.asked[0].iter().map(Request::kind).collect()
     }
 
-    fn confirmed_lock(&mut self, params: LockParams) -> LeaseId {
+    fn acquire_with_confirmation(&mut self, params: LockParams) -> LeaseId {
         let op = self.submit(Operation::Lock(params));
         self.reply(0, Reply::Done);
         self.reply(0, CONFIRMED);
@@ -33,7 +33,7 @@ impl Scripted {
 
     /// Locks "r" and releases it. The master has answered the release.
     fn lock_and_release(&mut self) {
-        let lease = self.confirmed_lock(one_attempt(TTL_MS));
+        let lease = self.acquire_with_confirmation(one_attempt(TTL_MS));
         let unlock = self.submit(Operation::Unlock { lease });
         self.reply(0, Reply::Done);
         assert!(matches!(self.result(unlock), Some(Ok(_))), "the caller does not wait for the replicas");
@@ -42,7 +42,7 @@ impl Scripted {
 
     /// The master answers every `WAIT` with `confirmation`, and all other requests with `reply`.
     fn answer_all(&mut self, reply: &Reply, confirmation: &Reply) {
-        while let Some(kind) = self.kinds().first() {
+        while let Some(kind) = self.unanswered_kinds().first() {
             self.reply(0, if *kind == RequestKind::Confirm { confirmation } else { reply }.clone());
         }
     }
@@ -55,19 +55,19 @@ impl Scripted {
         self.up_with(0, ServerInfo { run_id: "process 0".to_owned(), can_track: true, ..ServerInfo::default() });
     }
 
-    fn address_leads_to_replica(&mut self) {
+    fn fail_connect_as_replica(&mut self) {
         self.handle(Input::Dialing { node: 0 });
         self.handle(Input::Down { node: 0, fault: Fault::new(FaultKind::Refused, "is a replica") });
     }
 
-    fn closes(&mut self, closing: &mut Closing) -> bool {
+    fn poll_close_done(&mut self, closing: &mut Closing) -> bool {
         let waits = self.machine.is_worth_waiting(self.now, closing);
-        self.collect();
+        self.collect_outputs();
         !waits
     }
 }
 
-fn named(name: &str) -> LockParams {
+fn attempt_for_name(name: &str) -> LockParams {
     LockParams { claim: name.as_bytes().into(), ..one_attempt(TTL_MS) }
 }
 
@@ -80,9 +80,9 @@ fn a_release_that_a_replica_refuses_looks_for_the_master_for_one_connect_timeout
         let lease = script.lease(op);
 
         let unlock = script.submit(Operation::Unlock { lease });
-        script.reply(0, read_only());
+        script.reply(0, read_only_reply());
         script.pass_ms(499);
-        script.address_leads_to_replica();
+        script.fail_connect_as_replica();
         assert!(script.result(unlock).is_none());
         if !is_found {
             script.pass_ms(1);
@@ -99,9 +99,9 @@ fn a_release_that_a_replica_refuses_looks_for_the_master_for_one_connect_timeout
 fn the_second_attempt_of_a_lock_call_ends_with_the_search() {
     let mut script = Scripted::connected(Config::new(1));
     let op = script.lock(TTL_MS);
-    script.reply(0, read_only());
+    script.reply(0, read_only_reply());
     script.pass_ms(400);
-    script.address_leads_to_replica();
+    script.fail_connect_as_replica();
     script.pass_ms(99);
     assert!(script.result(op).is_none());
     script.pass_ms(1);
@@ -114,21 +114,21 @@ fn a_server_that_refuses_a_release_on_every_connection_is_left_only_once_a_secon
     let op = script.lock(TTL_MS);
     script.handle(Input::Cancel { op, status: Status::Cancelled });
     script.reply(0, Reply::Done);
-    script.reply(0, read_only());
+    script.reply(0, read_only_reply());
     script.up(0, "process 0", 86_400, 0);
-    script.reply(0, read_only());
+    script.reply(0, read_only_reply());
     assert!(script.machine.is_connected(0) && script.asked[0].is_empty());
     script.pass_ms(1_000);
-    script.reply(0, read_only());
+    script.reply(0, read_only_reply());
     assert!(!script.machine.is_connected(0));
 }
 
 #[test]
 fn after_a_refused_wait_the_attempt_is_released_and_a_new_one_is_made() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     let op = script.lock(TTL_MS);
     let Request::Grant { token: first, .. } = script.reply(0, Reply::Done) else { panic!("no grant") };
-    script.reply(0, read_only());
+    script.reply(0, read_only_reply());
     script.pass_ms(0);
     script.up(0, "promoted", 86_400, 0);
     assert!(matches!(script.reply(0, Reply::Done), Request::Release { token, .. } if token == first));
@@ -139,16 +139,16 @@ fn after_a_refused_wait_the_attempt_is_released_and_a_new_one_is_made() {
 
 #[test]
 fn requests_in_flight_are_answered_before_a_lonely_master_is_left() {
-    let mut script = replicated();
-    let lease = script.confirmed_lock(named("held"));
+    let mut script = script_with_replica();
+    let lease = script.acquire_with_confirmation(attempt_for_name("held"));
     let failing = script.lock(TTL_MS);
     let unlock = script.submit(Operation::Unlock { lease });
     script.reply(0, Reply::Done);
     script.reply(0, UNCONFIRMED);
     assert_eq!(script.failure(failing).status, Status::NoQuorum);
 
-    script.submit(Operation::Lock(named("later")));
-    assert_eq!(script.kinds(), [RequestKind::Release; 2], "that of the call, and that of the attempt");
+    script.submit(Operation::Lock(attempt_for_name("later")));
+    assert_eq!(script.unanswered_kinds(), [RequestKind::Release; 2], "that of the call, and that of the attempt");
     script.reply(0, Reply::Done);
     assert!(matches!(script.result(unlock), Some(Ok(_))) && script.machine.is_connected(0));
     script.reply(0, Reply::Done);
@@ -160,7 +160,7 @@ fn requests_in_flight_are_answered_before_a_lonely_master_is_left() {
 
 #[test]
 fn a_connection_that_is_being_left_is_dropped_when_a_request_times_out() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     script.lock(TTL_MS);
     script.reply(0, Reply::Done);
     script.reply(0, UNCONFIRMED);
@@ -168,13 +168,13 @@ fn a_connection_that_is_being_left_is_dropped_when_a_request_times_out() {
     assert!(script.machine.is_connected(0));
     script.pass_ms(1);
     script.up(0, "process 0", 86_400, 0);
-    assert_eq!(script.kinds(), [RequestKind::Release]);
+    assert_eq!(script.unanswered_kinds(), [RequestKind::Release]);
 }
 
 #[test]
 fn the_timeout_of_a_confirmation_counts_from_its_wait() {
-    let mut script = replicated();
-    let [_, second] = ["a", "b"].map(|name| script.submit(Operation::Lock(named(name))));
+    let mut script = script_with_replica();
+    let [_, second] = ["a", "b"].map(|name| script.submit(Operation::Lock(attempt_for_name(name))));
     // The client's process is busy, and reads the replies a second late.
     script.now.mono_ns += 1_000_000_000;
     script.now.lease_ns += 1_000_000_000;
@@ -188,14 +188,14 @@ fn the_timeout_of_a_confirmation_counts_from_its_wait() {
 
 #[test]
 fn a_release_shares_the_wait_of_the_next_grant_or_gets_its_own() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     script.lock_and_release();
     assert!(script.machine.has_unfinished_work());
     script.lock_and_release();
     script.pass_ms(19);
     assert!(script.asked[0].is_empty());
     script.pass_ms(1);
-    assert_eq!(script.kinds(), [RequestKind::Confirm]);
+    assert_eq!(script.unanswered_kinds(), [RequestKind::Confirm]);
     script.reply(0, CONFIRMED);
     assert!(!script.machine.has_unfinished_work());
     assert_eq!(script.machine.next_deadline(), None);
@@ -203,7 +203,7 @@ fn a_release_shares_the_wait_of_the_next_grant_or_gets_its_own() {
 
 #[test]
 fn an_uncovered_release_needs_a_write_on_a_new_connection_and_is_repeated_on_a_new_master() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     script.lock_and_release();
     script.pass_ms(20);
     script.reply(0, UNCONFIRMED);
@@ -215,23 +215,23 @@ fn an_uncovered_release_needs_a_write_on_a_new_connection_and_is_repeated_on_a_n
     assert_eq!(&**claim.key(), b"r:redlock-queue:replicas-checked");
     script.reply(0, UNCONFIRMED);
     script.up(0, "promoted", 86_400, 0);
-    assert_eq!(script.kinds(), [RequestKind::Release]);
+    assert_eq!(script.unanswered_kinds(), [RequestKind::Release]);
 }
 
 #[test]
 fn nobody_works_for_an_uncovered_release_after_its_key_has_expired() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     script.lock_and_release();
     script.down(0);
-    script.attend_for_ms(TTL_MS, |script| assert!(script.machine.has_unfinished_work()));
-    script.attend_for_ms(2_000, |_| {});
+    script.run_for_ms(TTL_MS, |script| assert!(script.machine.has_unfinished_work()));
+    script.run_for_ms(2_000, |_| {});
     assert!(!script.machine.has_unfinished_work());
     assert_eq!(script.machine.next_deadline(), None);
 }
 
 #[test]
 fn a_new_master_gets_a_limited_number_of_covered_releases_in_batches() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     for _ in 0..5_000 {
         script.lock_and_release();
     }
@@ -249,8 +249,8 @@ fn a_new_master_gets_a_limited_number_of_covered_releases_in_batches() {
 
 #[test]
 fn a_release_with_a_callers_token_is_never_repeated() {
-    let mut script = replicated();
-    let lease = script.confirmed_lock(LockParams { token: Some(b"mine"[..].into()), ..one_attempt(TTL_MS) });
+    let mut script = script_with_replica();
+    let lease = script.acquire_with_confirmation(LockParams { token: Some(b"mine"[..].into()), ..one_attempt(TTL_MS) });
     script.submit(Operation::Unlock { lease });
     script.submit(Operation::UnlockToken { key: b"other"[..].into(), token: b"theirs"[..].into() });
     script.reply(0, Reply::Done);
@@ -265,22 +265,22 @@ fn a_release_with_a_callers_token_is_never_repeated() {
 fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
     for (answer, next_master) in [(CONFIRMED, None), (UNCONFIRMED, Some("process 0")), (UNCONFIRMED, Some("promoted"))]
     {
-        let mut script = replicated();
+        let mut script = script_with_replica();
         script.lock_and_release();
         let mut closing = Closing::new(script.now);
-        assert!(!script.closes(&mut closing));
+        assert!(!script.poll_close_done(&mut closing));
         assert_eq!(script.reply(0, answer).kind(), RequestKind::Confirm);
 
         if let Some(run_id) = next_master {
-            assert!(!script.closes(&mut closing));
+            assert!(!script.poll_close_done(&mut closing));
             script.up(0, run_id, 86_400, 0);
         }
         if next_master == Some("promoted") {
-            assert!(!script.closes(&mut closing));
+            assert!(!script.poll_close_done(&mut closing));
             assert_eq!(script.reply(0, Reply::Done).kind(), RequestKind::Release);
         }
 
-        assert!(script.closes(&mut closing) && script.asked[0].is_empty());
+        assert!(script.poll_close_done(&mut closing) && script.asked[0].is_empty());
         assert_eq!(script.machine.locks_left(script.now), 0);
     }
 }
@@ -289,8 +289,8 @@ fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
 fn a_release_is_not_repeated_once_its_generated_token_is_used_again() {
     // The release is in flight, answered, or confirmed by the replica.
     for answers in 0..=2 {
-        let mut script = replicated();
-        let lease = script.confirmed_lock(one_attempt(TTL_MS));
+        let mut script = script_with_replica();
+        let lease = script.acquire_with_confirmation(one_attempt(TTL_MS));
         script.submit(Operation::Unlock { lease });
         let Some(Request::Release { token, .. }) = script.asked[0].front().cloned() else { panic!("no release") };
         for reply in [Reply::Done, CONFIRMED].into_iter().take(answers) {
@@ -304,29 +304,29 @@ fn a_release_is_not_repeated_once_its_generated_token_is_used_again() {
 
         script.down(0);
         script.up(0, "promoted", 86_400, 0);
-        assert!(!script.kinds().contains(&RequestKind::Release), "after {answers} answers");
+        assert!(!script.unanswered_kinds().contains(&RequestKind::Release), "after {answers} answers");
     }
 }
 
 #[test]
 fn a_failed_extension_is_repeated_within_a_second() {
-    let mut script = replicated();
-    script.confirmed_lock(LockParams { auto_extend: true, ..one_attempt(TTL_MS) });
+    let mut script = script_with_replica();
+    script.acquire_with_confirmation(LockParams { auto_extend: true, ..one_attempt(TTL_MS) });
     script.pass_ms(TTL_MS / 3);
     script.answer_all(&Reply::Done, &UNCONFIRMED);
     script.up(0, "process 0", 86_400, 0);
     script.pass_ms(1_000);
     script.answer_all(&Reply::Done, &CONFIRMED);
     assert!(matches!(script.extensions[..], [Err(_), Ok(())]));
-    script.attend_for_ms(TTL_MS / 4, |script| assert!(script.asked[0].is_empty()));
+    script.run_for_ms(TTL_MS / 4, |script| assert!(script.asked[0].is_empty()));
 }
 
 #[test]
 fn only_a_master_with_replicas_ends_a_lease_by_refusing_to_restore_or_extend_it() {
     for confirmation in [CONFIRMED, UNCONFIRMED] {
         for is_other_server in [true, false] {
-            let mut script = replicated();
-            let lease = script.confirmed_lock(one_attempt(TTL_MS));
+            let mut script = script_with_replica();
+            let lease = script.acquire_with_confirmation(one_attempt(TTL_MS));
 
             if is_other_server {
                 script.down(0);
@@ -347,10 +347,10 @@ fn only_a_master_with_replicas_ends_a_lease_by_refusing_to_restore_or_extend_it(
 
 #[test]
 fn a_missing_key_is_checked_again_until_the_master_has_its_replicas() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     script.down(0);
     script.up_with_tracking();
-    script.confirmed_lock(LockParams { notice: Notice::AtOnce, ..one_attempt(TTL_MS) });
+    script.acquire_with_confirmation(LockParams { notice: Notice::AtOnce, ..one_attempt(TTL_MS) });
     script.pass_ms(75);
     script.answer_all(&Reply::Not, &UNCONFIRMED);
     script.up_with_tracking();
@@ -368,7 +368,7 @@ fn a_waiter_leaves_a_master_whose_writes_no_replica_confirms() {
         script.submit(Operation::Lock(LockParams { wait_ms: None, ..one_attempt(TTL_MS) }));
 
         let mut writes = 0;
-        script.attend_for_ms(7_000, |script| {
+        script.run_for_ms(7_000, |script| {
             while let Some(request) = script.asked[0].front() {
                 let reply = match request {
                     Request::Grant { ttl_ms: 1, .. } => {
@@ -389,7 +389,7 @@ fn a_waiter_leaves_a_master_whose_writes_no_replica_confirms() {
 
 #[test]
 fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     script.lock_and_release();
     script.down(0);
     script.up(0, "", 0, 0);
@@ -397,7 +397,7 @@ fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas()
 
     for _ in 0..3 {
         script.pass_ms(1_000);
-        script.answer_all(&read_only(), &read_only());
+        script.answer_all(&read_only_reply(), &read_only_reply());
         script.up(0, "", 0, 0);
         assert!(script.asked[0].is_empty());
     }
@@ -405,7 +405,7 @@ fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas()
     script.pass_ms(1_000);
     script.reply(0, Reply::Done);
     script.reply(0, CONFIRMED);
-    assert_eq!(script.kinds(), [RequestKind::Release]);
+    assert_eq!(script.unanswered_kinds(), [RequestKind::Release]);
 }
 
 #[test]
@@ -433,19 +433,19 @@ fn a_release_stays_unfinished_while_its_key_and_a_node_that_is_down_prevent_a_qu
 
 #[test]
 fn the_note_of_a_node_says_that_it_lacks_its_replicas() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     script.lock(TTL_MS);
     script.answer_all(&Reply::Done, &UNCONFIRMED);
     script.up(0, "process 0", 86_400, 0);
     assert!(script.machine.node_note(script.now, 0).is_some_and(|note| note.contains("0 of 1 replicas")));
-    script.confirmed_lock(one_attempt(TTL_MS));
+    script.acquire_with_confirmation(one_attempt(TTL_MS));
     assert_eq!(script.machine.node_note(script.now, 0), None);
 }
 
 #[test]
 fn a_restarted_replica_is_trusted_after_its_promotion_only_if_it_has_followed_the_old_master() {
     for (old_id, followed, is_trusted) in [("a", "a", true), ("a", "b", false), ("a", "", false), ("", "", false)] {
-        let mut script = replicated();
+        let mut script = script_with_replica();
         script.machine.note_lineage(&ServerInfo::default(), Lineage { id: old_id.into(), followed: String::new() });
         script.lock(TTL_MS);
         script.answer_all(&Reply::Not, &CONFIRMED);
@@ -463,13 +463,13 @@ fn a_restarted_replica_is_trusted_after_its_promotion_only_if_it_has_followed_th
 #[test]
 fn an_unlock_overtakes_the_confirmation_of_another_lock_but_not_that_of_an_extension() {
     for extends in [false, true] {
-        let mut script = replicated();
-        let lease = script.confirmed_lock(one_attempt(TTL_MS));
-        script.submit(Operation::Lock(named("first")));
+        let mut script = script_with_replica();
+        let lease = script.acquire_with_confirmation(one_attempt(TTL_MS));
+        script.submit(Operation::Lock(attempt_for_name("first")));
         script.submit(if extends {
             Operation::Extend { lease, ttl_ms: TTL_MS }
         } else {
-            Operation::Lock(named("second"))
+            Operation::Lock(attempt_for_name("second"))
         });
 
         let unlock = script.submit(Operation::Unlock { lease });
@@ -489,24 +489,24 @@ fn an_unlock_overtakes_the_confirmation_of_another_lock_but_not_that_of_an_exten
 
 #[test]
 fn the_extension_of_a_released_lease_is_not_repeated_on_the_new_master() {
-    let mut script = replicated();
-    let lease = script.confirmed_lock(one_attempt(TTL_MS));
+    let mut script = script_with_replica();
+    let lease = script.acquire_with_confirmation(one_attempt(TTL_MS));
     let extension = script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
     script.submit(Operation::Unlock { lease });
-    script.answer_all(&Reply::Done, &read_only());
+    script.answer_all(&Reply::Done, &read_only_reply());
     assert_eq!(script.failure(extension).status, Status::Lost);
 }
 
 #[test]
 fn refused_attempts_check_every_two_seconds_that_the_master_has_replicas() {
-    let mut script = replicated();
+    let mut script = script_with_replica();
     for (later_ms, is_probed) in [(1_999, false), (1, true), (1_000, false), (1_000, true)] {
         script.pass_ms(later_ms);
         let op = script.lock(TTL_MS);
         script.reply(0, Reply::Not);
         assert_eq!(script.failure(op).status, Status::NotAcquired, "the caller does not wait for the check");
         script.reply(0, CONFIRMED);
-        assert_eq!(!script.kinds().is_empty(), is_probed);
+        assert_eq!(!script.unanswered_kinds().is_empty(), is_probed);
         script.answer_all(&Reply::Done, &CONFIRMED);
     }
 
@@ -521,8 +521,8 @@ fn refused_attempts_check_every_two_seconds_that_the_master_has_replicas() {
 #[test]
 fn a_release_reports_a_loss_only_if_replicas_follow_the_master_that_denies_it() {
     for (confirmation, status) in [(CONFIRMED, Status::Lost), (UNCONFIRMED, Status::NoQuorum)] {
-        let mut script = replicated();
-        let lease = script.confirmed_lock(one_attempt(TTL_MS));
+        let mut script = script_with_replica();
+        let lease = script.acquire_with_confirmation(one_attempt(TTL_MS));
         script.down(0);
         let unlock = script.submit(Operation::Unlock { lease });
         script.up(0, "another master", 86_400, 0);
@@ -534,15 +534,15 @@ fn a_release_reports_a_loss_only_if_replicas_follow_the_master_that_denies_it() 
         assert_eq!(script.failure(unlock).status, status);
         if status == Status::NoQuorum {
             script.up(0, "process 0", 86_400, 0);
-            assert_eq!(script.kinds(), [RequestKind::Release], "the real master still has the key");
+            assert_eq!(script.unanswered_kinds(), [RequestKind::Release], "the real master still has the key");
         }
     }
 }
 
 #[test]
 fn after_the_deadline_a_denied_release_is_a_loss_without_any_replica() {
-    let mut script = replicated();
-    let lease = script.confirmed_lock(one_attempt(TTL_MS));
+    let mut script = script_with_replica();
+    let lease = script.acquire_with_confirmation(one_attempt(TTL_MS));
     script.now.lease_ns += 2 * TTL_MS * 1_000_000;
     let unlock = script.submit(Operation::Unlock { lease });
     script.answer_all(&Reply::Not, &UNCONFIRMED);

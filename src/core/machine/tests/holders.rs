@@ -10,18 +10,18 @@ const TTL_MS: u64 = 10_000;
 const LEFT_MS: u64 = 7_000;
 const ANOTHER: &[u8] = b"0123456789abcdef0123456789abcdef@web-3:812";
 
-fn refused(cause: Cause, kind: FaultKind) -> Reply {
+fn refused_reply(cause: Cause, kind: FaultKind) -> Reply {
     Reply::Refused(Fault::new(kind, "no").because(cause))
 }
 
 /// Three nodes on which another client holds the resource; `Remaining` is answered by `remaining`.
-fn answer(script: &mut Scripted, remaining: &Reply) {
+fn answer_as_held(script: &mut Scripted, remaining: &Reply) {
     while let Some(node) = script.asked.iter().position(|asked| !asked.is_empty()) {
         let reply = match script.asked[node][0] {
             Request::Grant { how: How::Lock, .. } => Reply::Not,
             Request::Holder { .. } => Reply::Holder(ANOTHER.into()),
             Request::Remaining { .. } => remaining.clone(),
-            Request::Holders { .. } => refused(Cause::Other, FaultKind::Permanent),
+            Request::Holders { .. } => refused_reply(Cause::Other, FaultKind::Permanent),
             _ => Reply::Done,
         };
         script.reply(node, reply);
@@ -36,7 +36,7 @@ fn outcomes(failure: Failure) -> Vec<Outcome> {
 fn an_inspection_tells_token_and_time_of_each_node() {
     let mut script = Scripted::connected(Config::new(3));
     let op = script.submit(Operation::Inspect { key: Bytes::from(&b"r"[..]) });
-    answer(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
+    answer_as_held(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
     let Some(Ok(Completion::Inspected(views))) = script.result(op) else { panic!("it was answered") };
     assert_eq!(views.len(), 3);
     for view in views {
@@ -50,7 +50,7 @@ fn an_inspection_tells_token_and_time_of_each_node() {
 fn a_key_that_ends_between_the_two_queries_has_no_holder() {
     let mut script = Scripted::connected(Config::new(3));
     let op = script.submit(Operation::Inspect { key: Bytes::from(&b"r"[..]) });
-    answer(&mut script, &Reply::Remaining(Remaining::Absent));
+    answer_as_held(&mut script, &Reply::Remaining(Remaining::Absent));
     let Some(Ok(Completion::Inspected(views))) = script.result(op) else { panic!("it was answered") };
     assert!(views.iter().all(|view| view.token.is_none()));
 }
@@ -60,7 +60,7 @@ fn a_failed_attempt_tells_who_holds_the_lock_and_how_long_where_that_is_wanted()
     for (explain, left_ms) in [(true, Some(LEFT_MS)), (false, None)] {
         let mut script = Scripted::connected(Config::new(3));
         let op = script.submit(Operation::Lock(LockParams { explain, ..one_attempt(TTL_MS) }));
-        answer(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
+        answer_as_held(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
         let failure = script.failure(op);
         assert_eq!(failure.status, Status::NotAcquired);
         let holder = HeldBy { left_ms, label: left_ms.map(|_| "web-3:812".into()), ..HeldBy::default() };
@@ -70,7 +70,7 @@ fn a_failed_attempt_tells_who_holds_the_lock_and_how_long_where_that_is_wanted()
 }
 
 /// Waits for a lock that others hold, on nodes that announce changes and keep no queue.
-fn waiting() -> (Scripted, OpId) {
+fn script_with_waiter() -> (Scripted, OpId) {
     let mut script = Scripted::new(Config { queue: false, ..Config::new(3) });
     for node in 0..3 {
         let run_id = format!("process {node}");
@@ -82,30 +82,30 @@ fn waiting() -> (Scripted, OpId) {
 
 #[test]
 fn a_waiter_gives_up_over_a_key_of_another_type_and_not_over_a_server_that_is_loading() {
-    let (mut script, op) = waiting();
-    answer(&mut script, &refused(Cause::Busy, FaultKind::Refused));
+    let (mut script, op) = script_with_waiter();
+    answer_as_held(&mut script, &refused_reply(Cause::Busy, FaultKind::Refused));
     assert!(script.result(op).is_none(), "it waits");
-    script.attend_for_ms(1_000, |_| {});
+    script.run_for_ms(1_000, |_| {});
     assert!(
         script.asked.iter().flatten().any(|request| matches!(request, Request::Grant { how: How::Lock, .. })),
         "it tries again"
     );
 
-    let (mut script, op) = waiting();
-    answer(&mut script, &refused(Cause::WrongType, FaultKind::Permanent));
+    let (mut script, op) = script_with_waiter();
+    answer_as_held(&mut script, &refused_reply(Cause::WrongType, FaultKind::Permanent));
     assert_eq!(script.failure(op).status, Status::Config);
 }
 
 #[test]
 fn a_question_about_the_holder_that_is_refused_ends_the_attempt_all_the_same() {
     for (reply, status) in [
-        (refused(Cause::Busy, FaultKind::Refused), Status::NotAcquired),
-        (refused(Cause::Other, FaultKind::Permanent), Status::NotAcquired),
-        (refused(Cause::WrongType, FaultKind::Permanent), Status::Config),
+        (refused_reply(Cause::Busy, FaultKind::Refused), Status::NotAcquired),
+        (refused_reply(Cause::Other, FaultKind::Permanent), Status::NotAcquired),
+        (refused_reply(Cause::WrongType, FaultKind::Permanent), Status::Config),
     ] {
         let mut script = Scripted::connected(Config::new(3));
         let op = script.submit(Operation::Lock(LockParams { explain: true, ..one_attempt(TTL_MS) }));
-        answer(&mut script, &reply);
+        answer_as_held(&mut script, &reply);
         assert_eq!(script.failure(op).status, status, "{reply:?}");
     }
 }
@@ -124,6 +124,6 @@ fn an_attempt_is_not_repeated_while_the_holder_is_asked_for() {
 
     script.pass_ms(NODE_TIMEOUT_MS / 2);
     assert_eq!(script.machine.stats().attempts, 1);
-    answer(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
+    answer_as_held(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
     assert_eq!(script.failure(op).status, Status::NotAcquired);
 }

@@ -9,7 +9,7 @@ use crate::core::request::{How, Reply, Request};
 const TTL_MS: u64 = 3_600_000;
 
 /// Acquires a lock on one node, and then does nothing for this time.
-fn idle_for(idle_ms: u64, patience: Patience) -> (Scripted, LeaseId) {
+fn lock_then_idle_for(idle_ms: u64, patience: Patience) -> (Scripted, LeaseId) {
     let mut script = Scripted::connected(Config::new(1));
     script.machine.set_patience(patience);
     let op = script.lock(TTL_MS);
@@ -20,14 +20,14 @@ fn idle_for(idle_ms: u64, patience: Patience) -> (Scripted, LeaseId) {
 }
 
 fn reconnect_after_silence(script: &mut Scripted) {
-    script.attend_for_ms(PATIENT_REPLY_MS + 1, |_| {});
+    script.run_for_ms(PATIENT_REPLY_MS + 1, |_| {});
     assert!(!script.machine.is_connected(0) && script.completed.is_empty());
     script.up(0, "process 0", 86_400, 0);
 }
 
 #[test]
 fn a_single_attempt_replaces_a_forgotten_connection() {
-    let (mut script, _) = idle_for(600_000, Patience::Full);
+    let (mut script, _) = lock_then_idle_for(600_000, Patience::Full);
     let op = script.lock(TTL_MS);
     reconnect_after_silence(&mut script);
     assert!(matches!(script.reply(0, Reply::Not), Request::Release { .. }), "the first SET may have arrived");
@@ -37,7 +37,7 @@ fn a_single_attempt_replaces_a_forgotten_connection() {
 
 #[test]
 fn an_extension_replaces_a_forgotten_connection() {
-    let (mut script, lease) = idle_for(600_000, Patience::Full);
+    let (mut script, lease) = lock_then_idle_for(600_000, Patience::Full);
     let op = script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
     reconnect_after_silence(&mut script);
     assert!(matches!(script.reply(0, Reply::Done), Request::Grant { how: How::Extend, .. }));
@@ -47,9 +47,9 @@ fn an_extension_replaces_a_forgotten_connection() {
 #[test]
 fn a_connection_is_kept_if_it_was_used_recently_or_the_timeout_is_exact() {
     for (idle_ms, patience) in [(10_000, Patience::Full), (600_000, Patience::None)] {
-        let (mut script, _) = idle_for(idle_ms, patience);
+        let (mut script, _) = lock_then_idle_for(idle_ms, patience);
         let op = script.lock(TTL_MS);
-        script.attend_for_ms(PATIENT_REPLY_MS, |_| {});
+        script.run_for_ms(PATIENT_REPLY_MS, |_| {});
         assert_eq!(script.failure(op).status, Status::NoQuorum);
         assert!(script.machine.is_connected(0));
     }
@@ -75,13 +75,13 @@ fn an_old_refusal_fails_no_call_whether_it_is_read_before_the_call_or_in_it() {
     }
 }
 
-fn with_token(wait_ms: Option<u64>) -> Operation {
+fn lock_with_chosen_token(wait_ms: Option<u64>) -> Operation {
     Operation::Lock(LockParams { wait_ms, token: Some(b"chosen"[..].into()), ..one_attempt(TTL_MS) })
 }
 
 #[test]
 fn a_server_that_has_only_stalled_finds_a_release_behind_the_attempt() {
-    let (mut script, _) = idle_for(600_000, Patience::Full);
+    let (mut script, _) = lock_then_idle_for(600_000, Patience::Full);
     script.lock(TTL_MS);
     reconnect_after_silence(&mut script);
     let [Request::Grant { token: set, .. }, Request::Release { token: deleted, .. }] = &script.abandoned[..] else {
@@ -93,15 +93,15 @@ fn a_server_that_has_only_stalled_finds_a_release_behind_the_attempt() {
 #[test]
 fn an_attempt_with_a_chosen_token_keeps_its_connection_and_leaves_no_key() {
     for wait_ms in [50, 5_000] {
-        let (mut script, lease) = idle_for(600_000, Patience::Full);
+        let (mut script, lease) = lock_then_idle_for(600_000, Patience::Full);
         script.forget(lease);
-        let op = script.submit(with_token(Some(wait_ms)));
-        script.attend_for_ms(PATIENT_REPLY_MS + 500, |_| {});
+        let op = script.submit(lock_with_chosen_token(Some(wait_ms)));
+        script.run_for_ms(PATIENT_REPLY_MS + 500, |_| {});
         assert!(script.machine.is_connected(0));
 
         script.reply(0, Reply::Done);
         assert!(matches!(script.reply(0, Reply::Done), Request::Release { .. }));
-        script.attend_for_ms(500, |script| {
+        script.run_for_ms(500, |script| {
             while !script.asked[0].is_empty() {
                 script.reply(0, Reply::Done);
             }
@@ -121,7 +121,7 @@ fn an_attempt_that_wins_on_the_other_nodes_sets_no_key_where_its_release_may_fol
     script.reply(1, Reply::Done);
     script.pass_ms(50);
     script.machine.flushed(script.now, 2);
-    script.attend_for_ms(PATIENT_REPLY_MS - 40, |_| {});
+    script.run_for_ms(PATIENT_REPLY_MS - 40, |_| {});
     assert!(!script.machine.is_connected(0));
 
     script.reply(2, Reply::Done);

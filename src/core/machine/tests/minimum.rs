@@ -1,6 +1,6 @@
 //! Locks with a minimum hold time.
 
-use super::claims::{TTL_MS, all, claim, job, lock};
+use super::claims::{TTL_MS, claim, lock, min_hold_claim, reply_on_all_nodes};
 use super::scripted::{Scripted, one_attempt};
 use crate::core::claim::Granted;
 use crate::core::config::Config;
@@ -15,7 +15,7 @@ fn the_keys_of_a_lock_with_a_minimum_outlast_it_from_the_start_and_a_late_grant_
         [(190, true, 1_000), (300, false, 1_000), (190, true, 90_000), (300, false, 90_000)]
     {
         let mut script = Scripted::connected(Config { node_timeout_ms: 200, ..Config::new(1) });
-        let short = LockParams { claim: job(50_000), ..one_attempt(ttl_ms) };
+        let short = LockParams { claim: min_hold_claim(50_000), ..one_attempt(ttl_ms) };
         let op = script.submit(Operation::Lock(short));
         let Some(Request::Grant { ttl_ms, claim, how: How::Lock, .. }) = script.asked[0].front() else { panic!() };
         let min_life_ms = claim.min_hold_ms();
@@ -38,7 +38,7 @@ fn the_keys_of_a_lock_with_a_minimum_outlast_it_from_the_start_and_a_late_grant_
 #[test]
 fn a_lock_that_was_not_used_is_free_when_it_is_released() {
     let mut script = Scripted::connected(Config::new(1));
-    let op = lock(&mut script, job(5_000), Some(0));
+    let op = lock(&mut script, min_hold_claim(5_000), Some(0));
     script.reply(0, Reply::Done);
     let lease = script.lease(op);
     script.machine.void(lease);
@@ -52,7 +52,7 @@ fn a_lock_that_was_not_used_is_free_when_it_is_released() {
 #[test]
 fn each_repetition_of_a_release_says_what_is_left_of_the_minimum_now() {
     let mut script = Scripted::connected(Config::new(1));
-    let op = lock(&mut script, job(20_000), Some(0));
+    let op = lock(&mut script, min_hold_claim(20_000), Some(0));
     script.reply(0, Reply::Done);
     let lease = script.lease(op);
     script.pass_ms(3_000);
@@ -74,7 +74,8 @@ fn each_repetition_of_a_release_says_what_is_left_of_the_minimum_now() {
 fn a_release_by_token_leaves_the_minimum_to_the_node_unless_the_lease_is_known() {
     for (token, left_s) in [(&b"mine"[..], Some(17)), (b"another's", None)] {
         let mut script = Scripted::connected(Config::new(1));
-        let params = LockParams { claim: job(20_000), token: Some(b"mine"[..].into()), ..one_attempt(TTL_MS) };
+        let params =
+            LockParams { claim: min_hold_claim(20_000), token: Some(b"mine"[..].into()), ..one_attempt(TTL_MS) };
         let op = script.submit(Operation::Lock(params));
         script.reply(0, Reply::Done);
         script.lease(op);
@@ -99,8 +100,8 @@ fn the_restart_guard_covers_the_minimum_for_those_who_ask_for_one() {
         script.up(node, &format!("another {node}"), 0, 0);
     }
     script.pass_ms(2 * TTL_MS);
-    let op = lock(&mut script, job(60_000), Some(0));
-    all(&mut script, &Reply::Done);
+    let op = lock(&mut script, min_hold_claim(60_000), Some(0));
+    reply_on_all_nodes(&mut script, &Reply::Done);
     assert_eq!(script.failure(op).status, Status::NoQuorum);
     for asked in &mut script.asked {
         asked.clear();
@@ -128,7 +129,7 @@ fn a_lock_with_a_minimum_is_not_lost_when_an_older_node_votes_late() {
     }
     script.handle(Input::Dialing { node: 2 });
 
-    let op = lock(&mut script, job(1_000), Some(0));
+    let op = lock(&mut script, min_hold_claim(1_000), Some(0));
     script.reply_each(0..2, &Reply::Done);
     script.lease(op);
     script.up(2, "process 2", 8, 0);
@@ -138,7 +139,7 @@ fn a_lock_with_a_minimum_is_not_lost_when_an_older_node_votes_late() {
 
 /// Acquires a lock with this minimum hold time on nodes 0 and 1, while node 2 refuses.
 fn job_on_two_nodes(script: &mut Scripted, min_hold_ms: u64) -> LeaseId {
-    let op = lock(script, job(min_hold_ms), Some(0));
+    let op = lock(script, min_hold_claim(min_hold_ms), Some(0));
     script.reply_each(0..2, &Reply::Done);
     script.reply(2, Reply::Refused(Fault::new(FaultKind::Refused, "LOADING")));
     script.lease(op)

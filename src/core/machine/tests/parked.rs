@@ -7,17 +7,17 @@ use crate::core::report::{Outcome, Status};
 use crate::core::request::{Bytes, FaultKind, Reply, Request};
 
 /// Submits one request.
-fn ask(script: &mut Scripted) -> OpId {
+fn submit_token_extension(script: &mut Scripted) -> OpId {
     let key = Bytes::from(&b"r"[..]);
     let token = Bytes::from(&b"another's"[..]);
     script.submit(Operation::ExtendToken { key, token, ttl_ms: 10_000 })
 }
 
 /// One node with the maximum number of requests waiting for its connection.
-fn crowded(mut script: Scripted) -> Scripted {
+fn fill_parked_requests(mut script: Scripted) -> Scripted {
     let before = script.completed.len();
     for _ in 0..limits().in_flight {
-        ask(&mut script);
+        submit_token_extension(&mut script);
     }
     assert_eq!(script.completed.len(), before, "all of them wait");
     script
@@ -36,8 +36,8 @@ fn config(node_count: usize) -> Config {
 fn what_is_too_much_is_refused_at_once() {
     let mut script = Scripted::new(config(1));
     script.handle(Input::Dialing { node: 0 });
-    let mut script = crowded(script);
-    let op = ask(&mut script);
+    let mut script = fill_parked_requests(script);
+    let op = submit_token_extension(&mut script);
     let failure = script.failure(op);
     assert_eq!(failure.status, Status::NoQuorum);
     assert!(
@@ -56,7 +56,7 @@ fn a_release_that_may_not_wait_with_the_others_is_owed_and_goes_first() {
     let lease = script.lease(op);
 
     script.down(0);
-    let mut script = crowded(script);
+    let mut script = fill_parked_requests(script);
     let op = script.submit(Operation::Unlock { lease });
     assert_eq!(script.failure(op).status, Status::NoQuorum);
     assert_eq!(script.machine.stats().nodes[0].pending_releases, 1);
@@ -99,7 +99,7 @@ fn no_more_releases_are_owed_than_the_limit_says() {
 fn a_request_waits_for_its_connection_until_the_timeout() {
     let mut script = Scripted::new(Config { connect_timeout_ms: 300, ..Config::new(1) });
     script.handle(Input::Dialing { node: 0 });
-    let op = ask(&mut script);
+    let op = submit_token_extension(&mut script);
     script.pass_ms(299);
     assert!(script.completed.is_empty());
     script.pass_ms(1);

@@ -8,43 +8,43 @@ use crate::core::request::Reply;
 const TTL_MS: u64 = 30_000;
 
 /// Begins a lock of the event loop.
-fn begin(script: &mut Scripted, resource: &[u8], wait_ms: u64) -> OpId {
+fn submit_loop_lock(script: &mut Scripted, resource: &[u8], wait_ms: u64) -> OpId {
     let claim = resource.into();
     let wait_ms = Some(wait_ms);
     let params = LockParams { claim, wait_ms, notice: Notice::AtOnce, auto_extend: true, ..one_attempt(TTL_MS) };
     script.submit(Operation::Lock(params))
 }
 
-fn grant(script: &mut Scripted) {
+fn grant_on_all_nodes(script: &mut Scripted) {
     script.reply_each(0..3, &Reply::Done);
 }
 
 #[test]
 fn a_busy_loop_gets_no_lock_that_it_could_not_use() {
     let mut script = Scripted::connected(Config::new(3));
-    let late = begin(&mut script, b"asked", 0);
+    let late = submit_loop_lock(&mut script, b"asked", 0);
     script.machine.loop_stands_still();
-    grant(&mut script);
-    let waiting = begin(&mut script, b"not asked", 100);
+    grant_on_all_nodes(&mut script);
+    let waiting = submit_loop_lock(&mut script, b"not asked", 100);
     script.pass_ms(1_000);
     assert!(script.completed.is_empty() && script.asked.iter().all(|asked| asked.is_empty()));
     // A lock call from a thread still gets its lock.
     let of_thread = script.lock(TTL_MS);
-    grant(&mut script);
+    grant_on_all_nodes(&mut script);
     script.lease(of_thread);
 
     script.machine.loop_runs(script.now);
     script.pass_ms(1);
     script.lease(late);
-    grant(&mut script);
+    grant_on_all_nodes(&mut script);
     script.lease(waiting);
 }
 
 #[test]
 fn the_leases_of_a_loop_that_has_ended_extend_themselves_only_when_the_next_one_runs() {
     let mut script = Scripted::connected(Config::new(3));
-    let op = begin(&mut script, b"r", 0);
-    grant(&mut script);
+    let op = submit_loop_lock(&mut script, b"r", 0);
+    grant_on_all_nodes(&mut script);
     script.lease(op);
     let first = script.machine.take_first_extension().expect("it extends itself");
     assert_eq!((script.machine.take_first_extension(), script.machine.next_extension()), (None, Some(first)));

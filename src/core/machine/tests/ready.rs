@@ -6,13 +6,13 @@ use crate::core::operation::{Input, OpId, Operation};
 use crate::core::report::{Outcome, Status};
 use crate::core::request::{Fault, FaultKind, NodeId};
 
-fn waiting(wait_ms: Option<u64>) -> (Scripted, OpId) {
+fn script_awaiting_connections(wait_ms: Option<u64>) -> (Scripted, OpId) {
     let mut script = Scripted::new(Config::new(3));
     let op = script.submit(Operation::Ready { wait_ms });
     (script, op)
 }
 
-fn refuse(script: &mut Scripted, node: NodeId, kind: FaultKind) {
+fn fail_connect(script: &mut Scripted, node: NodeId, kind: FaultKind) {
     script.handle(Input::Dialing { node });
     script.handle(Input::Down { node, fault: Fault::new(kind, "no") });
 }
@@ -29,7 +29,7 @@ fn a_connection_that_is_being_made_is_worth_a_moment() {
 
 #[test]
 fn it_succeeds_as_soon_as_a_quorum_is_connected() {
-    let (mut script, op) = waiting(None);
+    let (mut script, op) = script_awaiting_connections(None);
     script.up(2, "process 2", 86_400, 0);
     assert!(script.completed.is_empty(), "one of three");
     script.up(0, "process 0", 86_400, 0);
@@ -38,7 +38,7 @@ fn it_succeeds_as_soon_as_a_quorum_is_connected() {
 
 #[test]
 fn it_fails_when_its_time_is_over_and_tells_who_is_connected() {
-    let (mut script, op) = waiting(Some(500));
+    let (mut script, op) = script_awaiting_connections(Some(500));
     script.up(1, "process 1", 86_400, 0);
     script.pass_ms(499);
     assert!(script.completed.is_empty());
@@ -52,8 +52,8 @@ fn it_fails_when_its_time_is_over_and_tells_who_is_connected() {
 
 #[test]
 fn a_cancelled_wait_tells_which_nodes_were_missing() {
-    let (mut script, op) = waiting(None);
-    refuse(&mut script, 0, FaultKind::Unreachable);
+    let (mut script, op) = script_awaiting_connections(None);
+    fail_connect(&mut script, 0, FaultKind::Unreachable);
     script.handle(Input::Cancel { op, status: Status::Cancelled });
     let failure = script.failure(op);
     assert!(matches!(&failure.nodes[0].outcome, Outcome::Failed(fault) if &*fault.text == "no"), "{failure:?}");
@@ -61,18 +61,18 @@ fn a_cancelled_wait_tells_which_nodes_were_missing() {
 
 #[test]
 fn it_fails_at_once_when_too_many_nodes_fail_permanently() {
-    let (mut script, op) = waiting(None);
-    refuse(&mut script, 0, FaultKind::Permanent);
-    refuse(&mut script, 1, FaultKind::Unreachable);
+    let (mut script, op) = script_awaiting_connections(None);
+    fail_connect(&mut script, 0, FaultKind::Permanent);
+    fail_connect(&mut script, 1, FaultKind::Unreachable);
     assert!(script.completed.is_empty(), "the others may still come up");
-    refuse(&mut script, 1, FaultKind::Permanent);
+    fail_connect(&mut script, 1, FaultKind::Permanent);
     assert_eq!(script.failure(op).status, Status::Config);
 
     let mut script = Scripted::new(Config::new(5));
     let op = script.submit(Operation::Ready { wait_ms: None });
     for node in 0..3 {
         assert!(script.result(op).is_none(), "a quorum may still come up");
-        refuse(&mut script, node, FaultKind::Permanent);
+        fail_connect(&mut script, node, FaultKind::Permanent);
     }
     assert_eq!(script.failure(op).status, Status::Config);
 }

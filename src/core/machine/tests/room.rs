@@ -1,6 +1,6 @@
 //! Tests locks that can have several holders: semaphores and read locks.
 
-use super::claims::{answer, claim, lock, one, with_queues};
+use super::claims::{answer_queue_requests, claim, lock, single_name_claim, with_queues};
 use super::scripted::Scripted;
 use crate::core::claim::Claim;
 use crate::core::config::Config;
@@ -13,7 +13,7 @@ use crate::core::request::{Fault, FaultKind, How, Remaining, Reply, Request};
 #[test]
 fn whoever_finds_a_slot_taken_asks_all_nodes_for_one_that_is_free_on_most_of_them() {
     let mut script = Scripted::connected(Config::new(3));
-    let op = lock(&mut script, one(|wish| wish.limit = Some(4)), Some(0));
+    let op = lock(&mut script, single_name_claim(|wish| wish.limit = Some(4)), Some(0));
     let slot = |request: &Request| request.claim().map(Claim::slot);
     assert!(script.asked.iter().all(|asked| slot(&asked[0]) == Some(0)));
     script.reply(0, Reply::Done);
@@ -36,7 +36,7 @@ fn whoever_finds_a_slot_taken_asks_all_nodes_for_one_that_is_free_on_most_of_the
 #[test]
 fn a_slot_that_a_majority_may_have_free_is_tried() {
     let mut script = Scripted::connected(Config::new(3));
-    let op = lock(&mut script, one(|wish| wish.limit = Some(2)), Some(0));
+    let op = lock(&mut script, single_name_claim(|wish| wish.limit = Some(2)), Some(0));
     script.reply(0, Reply::Free(0b00));
     script.reply(1, Reply::Free(0b10));
     let slot = |request: &Request| matches!(request, Request::Grant { claim, how: How::Lock, .. } if claim.slot() == 1);
@@ -51,7 +51,7 @@ fn a_slot_that_a_majority_may_have_free_is_tried() {
 fn a_slot_is_tried_if_it_is_taken_on_no_more_than_a_minority() {
     for (node_count, taken_on, is_tried) in [(5, 2, true), (5, 3, false), (2, 1, false)] {
         let mut script = Scripted::connected(Config::new(node_count));
-        lock(&mut script, one(|wish| wish.limit = Some(2)), Some(0));
+        lock(&mut script, single_name_claim(|wish| wish.limit = Some(2)), Some(0));
         for node in 0..node_count.div_ceil(2) {
             script.reply(node, Reply::Free(if node < taken_on { 0b00 } else { 0b10 }));
         }
@@ -65,7 +65,7 @@ fn a_slot_is_tried_if_it_is_taken_on_no_more_than_a_minority() {
 fn a_waiter_tries_all_slots_again_after_each_pause() {
     let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
     let mut script = Scripted::connected(config);
-    let op = lock(&mut script, one(|wish| wish.limit = Some(4)), None);
+    let op = lock(&mut script, single_name_claim(|wish| wish.limit = Some(4)), None);
 
     let answer = |script: &mut Scripted, free: [u64; 3]| {
         let mut tried = Vec::new();
@@ -85,17 +85,17 @@ fn a_waiter_tries_all_slots_again_after_each_pause() {
 
     for _ in 0..20 {
         let mut tried = Vec::new();
-        script.attend_for_ms(400, |script| tried.extend(answer(script, [0b0001, 0b0010, 0b0100])));
+        script.run_for_ms(400, |script| tried.extend(answer(script, [0b0001, 0b0010, 0b0100])));
         assert!((0..3).all(|slot| tried.contains(&slot)), "{tried:?}");
     }
 
-    script.attend_for_ms(400, |script| drop(answer(script, [0b1000; 3])));
+    script.run_for_ms(400, |script| drop(answer(script, [0b1000; 3])));
     script.lease(op);
 }
 
 #[test]
 fn those_who_share_a_name_do_not_wait_for_each_other_in_their_handle() {
-    for claim in [one(|wish| wish.is_shared = true), one(|wish| wish.limit = Some(3))] {
+    for claim in [single_name_claim(|wish| wish.is_shared = true), single_name_claim(|wish| wish.limit = Some(3))] {
         let mut script = Scripted::connected(Config::new(1));
         let ops: Vec<OpId> = (0..3).map(|_| lock(&mut script, claim.clone(), None)).collect();
         assert_eq!(script.asked[0].len(), 3);
@@ -111,7 +111,7 @@ fn a_waiter_who_wants_a_shared_name_alone_keeps_new_holders_away_until_its_wait_
     for is_answered in [true, false] {
         let mut script = with_queues();
         let op = lock(&mut script, claim(&["a"]), Some(1_000));
-        answer(&mut script, |_| 0, &Reply::Not);
+        answer_queue_requests(&mut script, |_| 0, &Reply::Not);
         script.pass_ms(20);
 
         let closes = |request: &Request| matches!(request, Request::Remaining { closes: true, .. });
@@ -138,18 +138,18 @@ fn a_node_that_fails_to_keep_a_queue_still_keeps_new_holders_away() {
         lock(&mut script, claim(&["a"]), None);
         script.reply(0, Reply::Not);
         assert!(matches!(script.reply(0, Reply::Refused(Fault::new(kind, "no"))), Request::Enqueue { .. }));
-        answer(&mut script, |_| 0, &Reply::Not);
+        answer_queue_requests(&mut script, |_| 0, &Reply::Not);
         script.pass_ms(2_000);
         let closes = |request: &Request| matches!(request, Request::Remaining { closes: true, .. });
-        assert_eq!(answer(&mut script, |_| 0, &Reply::Not).iter().any(closes), is_asked, "{kind:?}");
+        assert_eq!(answer_queue_requests(&mut script, |_| 0, &Reply::Not).iter().any(closes), is_asked, "{kind:?}");
     }
 }
 
 #[test]
 fn a_waiter_who_would_share_a_name_has_kept_nobody_away() {
     let mut script = with_queues();
-    let op = lock(&mut script, one(|wish| wish.is_shared = true), Some(1_000));
-    answer(&mut script, |_| 0, &Reply::Not);
+    let op = lock(&mut script, single_name_claim(|wish| wish.is_shared = true), Some(1_000));
+    answer_queue_requests(&mut script, |_| 0, &Reply::Not);
     script.pass_ms(20);
     let has = |script: &Scripted, is: fn(&Request) -> bool| script.asked.iter().flatten().any(is);
     assert!(has(&script, |request| matches!(request, Request::Remaining { .. })));
@@ -174,7 +174,7 @@ fn without_announcements_a_waiter_keeps_new_holders_away_too() {
     for (alone, expected) in [(true, 3), (false, 0)] {
         let config = Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(3) };
         let mut script = Scripted::connected(config);
-        let op = lock(&mut script, one(|wish| wish.is_shared = !alone), None);
+        let op = lock(&mut script, single_name_claim(|wish| wish.is_shared = !alone), None);
         let mut closed = Vec::new();
         for _ in 0..23 {
             script.reply_each(0..3, &Reply::Not);

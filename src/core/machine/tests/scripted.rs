@@ -143,7 +143,7 @@ impl Scripted {
     }
 
     /// Lets `ms` pass, and calls `act` at the start and after each deadline in that time.
-    pub fn attend_for_ms(&mut self, ms: u64, mut act: impl FnMut(&mut Scripted)) {
+    pub fn run_for_ms(&mut self, ms: u64, mut act: impl FnMut(&mut Scripted)) {
         let mut passed_ms = 0;
         act(self);
         while passed_ms < ms {
@@ -154,18 +154,18 @@ impl Scripted {
 
     pub fn handle(&mut self, input: Input) {
         self.machine.handle(&mut Context { now: self.now, entropy: &mut self.entropy }, input);
-        self.collect();
+        self.collect_outputs();
     }
 
     /// The owner frees the lease.
     pub fn forget(&mut self, lease: LeaseId) {
         self.machine.forget(|| self.now, lease);
-        self.collect();
+        self.collect_outputs();
     }
 
     pub fn submit(&mut self, operation: Operation) -> OpId {
         let op = self.machine.submit(&mut Context { now: self.now, entropy: &mut self.entropy }, operation);
-        self.collect();
+        self.collect_outputs();
         op
     }
 
@@ -189,7 +189,7 @@ impl Scripted {
     }
 
     /// Answers each query for the lock names that a token holds with "none".
-    pub fn has_nothing_else(&mut self) {
+    pub fn deny_name_queries(&mut self) {
         for node in 0..self.asked.len() {
             if matches!(self.asked[node].back(), Some(Request::Names { .. })) {
                 while !self.asked[node].is_empty() {
@@ -221,7 +221,7 @@ impl Scripted {
         }
     }
 
-    pub fn collect(&mut self) {
+    pub fn collect_outputs(&mut self) {
         while let Some(output) = self.machine.poll_output() {
             match output {
                 Output::Send { nodes, request } => {

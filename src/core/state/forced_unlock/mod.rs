@@ -98,7 +98,7 @@ impl ForcedUnlock {
         self.batch.clear();
         self.round.asked = now;
         for node in nodes.iter() {
-            self.round.revise(node, Answer::Awaited);
+            self.round.replace_answer(node, Answer::Awaited);
         }
 
         match step {
@@ -186,13 +186,13 @@ impl ForcedUnlock {
             }
             (Request::Slots { .. }, Reply::Names(_)) => {
                 if let Some(fault) = listing.list_refusal.take() {
-                    self.round.answer(node, Answer::Failed(fault.into()), now);
+                    self.round.record_answer(node, Answer::Failed(fault.into()), now);
                 }
             }
             // A node that refuses this query too does not support semaphores.
             (Request::Slots { .. }, Reply::Refused(fault)) if fault.kind == FaultKind::Permanent => {}
             (_, Reply::Refused(fault) | Reply::Unclear(fault)) => {
-                self.round.answer(node, Answer::Failed(fault.into()), now);
+                self.round.record_answer(node, Answer::Failed(fault.into()), now);
             }
             (Request::Names { token, .. }, Reply::Names(found)) => {
                 if let Some(claim) = Claim::known(found.names.clone(), found.how).map(Claim::without_stored_min_hold)

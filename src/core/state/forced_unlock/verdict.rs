@@ -11,7 +11,7 @@ use crate::core::request::{Bytes, HOLDER_BYTES, KeyHolder, LISTED_READERS_MAX, N
 impl ForcedUnlock {
     /// The result after the last step. It is a success if a quorum of nodes has nothing left of what was inspected.
     pub fn verdict(&self) -> Result<Completion, Failure> {
-        let mut nodes = self.round.reports(self.before.len());
+        let mut nodes = self.round.node_reports(self.before.len());
         let mut reason = None;
         for node in self.round.done.iter() {
             if let Some(token) = self.after[node].tokens.iter().find(|token| self.is_leftover(node, token)) {
@@ -41,7 +41,7 @@ impl ForcedUnlock {
             }
             Step::Verify => format!("released {}, but cannot check what remains", holders(self.removed.len())),
         };
-        Failure { status, detail: Some(detail.into()), nodes: self.round.reports(self.before.len()) }
+        Failure { status, detail: Some(detail.into()), nodes: self.round.node_reports(self.before.len()) }
     }
 
     /// `Completion` is public and cannot get a variant, so the removed holders travel as the list of an inspection.

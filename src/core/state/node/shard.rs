@@ -19,7 +19,7 @@ impl Node {
     /// sent. Returns the releases that the server has not executed, oldest first, and those that its replicas may lack.
     ///
     /// `redirection` is the `MOVED` reply that has revealed the move, if that reply has not been processed yet.
-    pub fn take_releases(
+    pub fn take_moved_releases(
         &mut self,
         has_moved: &dyn Fn(&Bytes) -> bool,
         redirection: Option<&Reply>,
@@ -54,8 +54,8 @@ impl Node {
         } = self;
 
         let is_moving = |release: &PendingRelease| has_moved(release.claim.key());
-        let mut taken: Vec<_> = releases.take_those(is_moving).into_iter().map(|release| (release, None)).collect();
-        take_in_flight(connection, &is_moving, redirection, &mut taken);
+        let mut taken: Vec<_> = releases.take_matching(is_moving).into_iter().map(|release| (release, None)).collect();
+        take_in_flight_releases(connection, &is_moving, redirection, &mut taken);
 
         parked.retain(|parked| {
             let stays = !parked.request.key().is_some_and(has_moved);
@@ -71,18 +71,18 @@ impl Node {
     /// Begins to close the connection gracefully, because `MOVED` has named a server that the client does not know. The
     /// next handshake shows whether that server is an additional master or has replaced this one. Requests wait up to
     /// `search_ns` for the new connection.
-    pub fn leave_for_unknown_server(&mut self, now: Now, why: Fault, within_ns: u64, search_ns: u64) {
+    pub fn close_for_unknown_redirect(&mut self, now: Now, why: Fault, within_ns: u64, search_ns: u64) {
         if self.link == LinkState::Up {
-            self.leave(now, within_ns);
+            self.begin_graceful_close(now, within_ns);
         }
-        self.search.insist(now, search_ns);
+        self.search.keep_retrying_for(now, search_ns);
         self.last_fault = Some(why);
         self.process.has_handed_over = true;
     }
 
     /// Marks the node as connecting although it has no server, so that new requests wait instead of failing at once. If
     /// they time out, they fail with `why`.
-    pub fn hold_requests(&mut self, why: Fault) {
+    pub fn start_parking_requests(&mut self, why: Fault) {
         self.link = LinkState::Connecting;
         self.last_fault = Some(why);
         self.dial_failed_mono_ns = None;
@@ -91,14 +91,14 @@ impl Node {
 
 /// Adds the unexecuted releases of moving hash slots to `taken`. Their requests stay in `in_flight` with
 /// `ReplyTo::Nobody`, because the server will still answer them.
-fn take_in_flight(
+fn take_in_flight_releases(
     Connection { in_flight, confirmations, .. }: &mut Connection,
     is_moving: &dyn Fn(&PendingRelease) -> bool,
     redirection: Option<&Reply>,
     taken: &mut Vec<Unexecuted>,
 ) {
     // With `min_replicas`, the oldest requests may already have replies, which are held back until `WAIT` returns.
-    let mut answers = confirmations.replies().chain(redirection.map(Some));
+    let mut answers = confirmations.held_replies().chain(redirection.map(Some));
     for Pending { reply_to, .. } in in_flight {
         let answer = answers.next().flatten();
         let is_executed = matches!(answer, Some(Reply::Done | Reply::Not));

@@ -84,7 +84,7 @@ impl ClusterLink {
 }
 
 impl MasterLink for Link {
-    fn sibling(&self) -> Link {
+    fn new_sibling(&self) -> Link {
         let mut link = Link::with_dialer(self.dialer.sibling());
         link.cluster.is_dormant = true;
         link
@@ -94,7 +94,7 @@ impl MasterLink for Link {
         self.cluster.is_dormant
     }
 
-    fn sought(&self) -> &SoughtMaster {
+    fn sought_master(&self) -> &SoughtMaster {
         &self.dialer.sought
     }
 
@@ -111,7 +111,7 @@ impl MasterLink for Link {
         self.master_contact().map(|contact| contact.address).unwrap_or_default()
     }
 
-    fn is_at(&self, named: &ServerAddress) -> bool {
+    fn has_address(&self, named: &ServerAddress) -> bool {
         let is_dialled_at =
             |own: &ServerAddress| own.port == named.port && self.dialer.route.host_of(own) == named.host;
         self.last_address().is_some_and(|own| own.is_named_by(named) || is_dialled_at(own))
@@ -198,7 +198,7 @@ impl Link {
         }
         // A server never sends the client to itself. So this address leads to another server than the client has assumed,
         // and only a new handshake can find the slot.
-        redirect.moved.take_if(|(_, named)| !self.cluster.is_from_importer && self.is_at(named));
+        redirect.moved.take_if(|(_, named)| !self.cluster.is_from_importer && self.has_address(named));
         Some(redirect)
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::seed::{Fallback, Seed};
-use crate::core::request::{Fault, shortened};
+use crate::core::request::{Fault, truncate_fault_text};
 use crate::net::tls::TlsContext;
 use crate::redis::cluster::{EndpointType, ServerAddress, endpoints};
 
@@ -102,7 +102,7 @@ impl HostChoice {
         }
 
         let [first, second] = if is_first { [earlier, fault] } else { [fault, earlier] };
-        Fault { text: shortened(format!("{}; {}", first.text, second.text)), ..first }
+        Fault { text: truncate_fault_text(format!("{}; {}", first.text, second.text)), ..first }
     }
 
     /// Prefers the endpoint type of the current connection, which has led to the master, and forgets the failures.
