@@ -6,7 +6,7 @@ use super::backoff::Backoffs;
 use super::calls::{Call, CallId, Emitted, LinkId, RoutedLeaseId, cast_id};
 use super::ids::{Ids, Location};
 use super::links::LinkSet;
-use super::naming;
+use super::master_address;
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Completion, Input, LeaseId, OpId, Output};
 use crate::core::report::{Failure, NodeReport, Outcome, Status};
@@ -319,13 +319,13 @@ impl Cluster {
                         *lease = cast_id(self.leases.allocate(Location { master, local: *lease, slot }));
                     }
                     Ok(Completion::Done | Completion::Inspected(_)) => {}
-                    Err(failure) => naming::add_address_to_failure(failure, address),
+                    Err(failure) => master_address::add_address_to_failure(failure, address),
                 }
             }
             Output::Extended { lease, result } => {
                 *lease = cast_id(self.leases.router_id(master, *lease)?);
                 if let Err(failure) = result {
-                    naming::add_address_to_failure(failure, &self.master(master).address);
+                    master_address::add_address_to_failure(failure, &self.master(master).address);
                 }
             }
             Output::Lease { lease, .. } => *lease = cast_id(self.leases.router_id(master, *lease)?),

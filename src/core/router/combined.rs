@@ -3,7 +3,7 @@
 
 use super::calls::{CallId, LinkId, RoutedLeaseId, cast_id};
 use super::cluster::{Cluster, Master};
-use super::{Machines, Router, naming};
+use super::{Machines, Router, master_address};
 use crate::core::claim::Claim;
 use crate::core::machine::Machine;
 use crate::core::machine::census::Census;
@@ -170,7 +170,7 @@ impl Router {
     pub fn node_note(&self, now: Now, node: NodeId) -> Option<Box<str>> {
         let (machine, address) = self.least_healthy_master(now);
         let mut note = machine.node_note(now, node)?;
-        naming::add_address_to_text(&mut note, address);
+        master_address::add_address_to_text(&mut note, address);
         Some(note)
     }
 

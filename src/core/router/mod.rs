@@ -32,9 +32,9 @@ mod cluster;
 mod combined;
 mod ids;
 mod links;
+mod master_address;
 mod masters;
 mod moves;
-mod naming;
 #[cfg(test)]
 mod tests;
 mod topology;
@@ -231,6 +231,6 @@ impl Router {
 }
 
 fn with_master_address(mut failure: Failure, address: &str) -> Failure {
-    naming::add_address_to_failure(&mut failure, address);
+    master_address::add_address_to_failure(&mut failure, address);
     failure
 }

@@ -14,14 +14,14 @@ const BASE_MESSAGES_PER_S: usize = 100;
 
 /// Counts the invalidation messages that the nodes have sent in the current second about the keys of held leases.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Announced {
+pub struct InvalidationRate {
     since_mono_ns: u64,
     count: usize,
     /// How many invalidation messages this handle's own extensions are yet to cause. They are not added to `count`.
     expected: usize,
 }
 
-impl Announced {
+impl InvalidationRate {
     /// Records that an extension will cause `count` invalidation messages. Some may never arrive, so at most `limit`
     /// are expected in total.
     pub(crate) fn expect_invalidations(&mut self, count: usize, limit: usize) {
