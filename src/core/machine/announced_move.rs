@@ -15,7 +15,8 @@ use crate::core::state::pending::ReplyTo;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::core::validity::ttl_until;
 
-/// The longest usual time from a promotion until the client has moved. The new master may lack all releases of that time.
+/// The longest usual time from a promotion until the client has moved. The new master may lack all releases of that
+/// time.
 const UNANNOUNCED_NS: u64 = 3_000 * NS_PER_MS;
 
 impl Machine {
@@ -50,8 +51,8 @@ impl Machine {
         self.resume_woken_ops(cx);
     }
 
-    /// Repeats the latest releases on the new connection, before any other request. Their keys would make a later lease of
-    /// the same lock seem lost, or the lock seem busy. Older releases follow as there is room.
+    /// Repeats the latest releases on the new connection, before any other request. Their keys would make a later lease
+    /// of the same lock seem lost, or the lock seem busy. Older releases follow as there is room.
     #[cold]
     pub(super) fn finish_move(&mut self, now: Now, at: NodeId) {
         self.nodes[at].search.is_moving = false;
@@ -86,7 +87,8 @@ impl Machine {
     }
 
     /// Called before a lease is released during a move. The new master may never have had its key, so the release would
-    /// report a loss. A renewal therefore goes first, after which the release fails only if another client has the lock.
+    /// report a loss. A renewal therefore goes first, after which the release fails only if another client has the
+    /// lock.
     #[cold]
     pub(super) fn renew_before_release(&mut self, now: Now, lease_id: LeaseId) {
         let limit = self.fencing_counter_limit(self.median_time_us(now));

@@ -1,8 +1,8 @@
 //! Frees a lock by its name, without harming the next holder.
 //!
-//! The operation inspects the lock once, and releases the tokens that a quorum of nodes has listed. Whatever is repeated
-//! afterwards uses the same tokens, so it cannot delete a successor's key. These releases set no minimum hold time. A
-//! second inspection only decides whether the call has succeeded.
+//! The operation inspects the lock once, and releases the tokens that a quorum of nodes has listed. Whatever is
+//! repeated afterwards uses the same tokens, so it cannot delete a successor's key. These releases set no minimum hold
+//! time. A second inspection only decides whether the call has succeeded.
 //!
 //! A key that already waits out its minimum hold time has no token, so it looks like that of any successor. It is
 //! therefore deleted before anything else is freed, only on the nodes that have listed it, and never again after a

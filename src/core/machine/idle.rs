@@ -40,8 +40,8 @@ impl Machine {
     }
 
     /// Drops the node's connection. A lock call makes another attempt, as after any lost connection. Extensions and
-    /// inspections are repeated, because executing them twice is harmless. A release is repeated only in the background:
-    /// if the server had executed the first one, the call would wrongly report a lost lock.
+    /// inspections are repeated, because executing them twice is harmless. A release is repeated only in the
+    /// background: if the server had executed the first one, the call would wrongly report a lost lock.
     #[cold]
     pub(super) fn replace_idle_connection(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let withdrawn = self.release_unanswered_attempts(cx.now, at);

@@ -81,8 +81,8 @@ impl Machine {
     pub(super) fn cause_of_expiry(&self, now: Now, lease: &Lease) -> Failure {
         let lost = |detail: String, nodes| Failure { status: Status::Lost, detail: Some(detail.into()), nodes };
 
-        // If the nodes were asked about the lease only after its deadline (`missed_deadline.rs`), a missing key may simply have
-        // expired, and is no evidence that somebody deleted it.
+        // If the nodes were asked about the lease only after its deadline (`missed_deadline.rs`), a missing key may
+        // simply have expired, and is no evidence that somebody deleted it.
         let is_late = lease.inquiry.is_some();
         if !is_late && self.all_nodes().filter(|node| lease.bounds.holds(node)).len() < self.quorum {
             return lost("its key was deleted or replaced".to_owned(), self.key_status_reports(now, lease));

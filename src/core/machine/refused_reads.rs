@@ -2,8 +2,8 @@
 //! so the server would never report the release or the loss of that key.
 //!
 //! A server that is loading its data is asked again almost at once, on the same connection. After a restart, a waiter
-//! avoids a lock until it has seen the holder's key again (`single_node_guard.rs`). If the holder releases the lock before that
-//! read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
+//! avoids a lock until it has seen the holder's key again (`single_node_guard.rs`). If the holder releases the lock
+//! before that read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
 
 use super::{Context, Machine};
 use crate::core::request::{Cause, Fault, NodeId, Reply, RequestKind};
@@ -53,8 +53,8 @@ impl Machine {
         }
     }
 
-    /// Reads all watched keys again, as a new connection does. The previous batch of these reads must have been answered,
-    /// so that they do not pile up on a slow server.
+    /// Reads all watched keys again, as a new connection does. The previous batch of these reads must have been
+    /// answered, so that they do not pile up on a slow server.
     #[cold]
     pub(super) fn repeat_tracked_reads(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];

@@ -10,8 +10,8 @@
 //! its key is gone. A grant that too few replicas have confirmed is treated like one whose answer was lost: it does not
 //! count, but its key may exist.
 //!
-//! An answer that would end a lease, or make its release report a loss, needs the same confirmation. A replaced master may
-//! lack the lease's key, or still have that of an earlier holder.
+//! An answer that would end a lease, or make its release report a loss, needs the same confirmation. A replaced master
+//! may lack the lease's key, or still have that of an earlier holder.
 //!
 //! Only a successful unlock is reported without waiting for the replicas, because it cannot give a lock two holders.
 
@@ -55,8 +55,8 @@ impl Machine {
         }
     }
 
-    /// Handles a reply or push from a node with `min_replicas`. A reply that grants, extends or ends a lease is held back
-    /// until the `WAIT` that follows it is answered, and so are all replies and pushes after that reply.
+    /// Handles a reply or push from a node with `min_replicas`. A reply that grants, extends or ends a lease is held
+    /// back until the `WAIT` that follows it is answered, and so are all replies and pushes after that reply.
     #[inline(never)]
     pub(super) fn on_replicated_node_message(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         let awaited = self.awaited(from);
@@ -225,7 +225,8 @@ impl Machine {
         }
     }
 
-    /// Whether the answer to the node's oldest request says that a key was set or extended, or that a holder has lost it.
+    /// Whether the answer to the node's oldest request says that a key was set or extended, or that a holder has lost
+    /// it.
     fn needs_replica_confirmation(&self, from: NodeId, heard: &Heard) -> bool {
         let (Some(oldest), Heard::Reply(reply)) = (self.nodes[from].connection.in_flight.front(), heard) else {
             return false;

@@ -95,9 +95,9 @@ impl Machine {
         self.send(now, NodeSet::of(at), dummy_write_request(&self.nodes[at], key, token), ReplyTo::Nobody);
     }
 
-    /// Sets a dummy key on those of `nodes` that have `min_replicas`, unless their connections have written already. Call it
-    /// before a request whose refusal would end a lease. A refusal writes nothing, so its `WAIT` would otherwise succeed on
-    /// a replaced master that has not noticed yet that its replicas are gone.
+    /// Sets a dummy key on those of `nodes` that have `min_replicas`, unless their connections have written already.
+    /// Call it before a request whose refusal would end a lease. A refusal writes nothing, so its `WAIT` would
+    /// otherwise succeed on a replaced master that has not noticed yet that its replicas are gone.
     pub(super) fn ensure_write_before_wait(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
             let confirmations = &mut self.nodes[node].connection.confirmations;
@@ -125,8 +125,8 @@ impl Machine {
         }
     }
 
-    /// Starts the timer that discards releases whose keys have expired. Without it, the releases for a new master would be
-    /// kept forever if the node became unreachable.
+    /// Starts the timer that discards releases whose keys have expired. Without it, the releases for a new master would
+    /// be kept forever if the node became unreachable.
     pub(super) fn limit_repetition(&mut self, now: Now, at: NodeId) {
         let node = &mut self.nodes[at];
         if node.answered_releases.has_more_to_repeat() {

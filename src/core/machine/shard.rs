@@ -1,5 +1,5 @@
-//! What the router needs from the machine of one master of a cluster, besides `take.rs` and `adopt.rs`. Such a machine has
-//! a single node.
+//! What the router needs from the machine of one master of a cluster, besides `take.rs` and `adopt.rs`. Such a machine
+//! has a single node.
 
 use super::{Context, Machine};
 use crate::core::claim::Claim;

@@ -109,8 +109,8 @@ impl Machine {
         self.sightings.forget_holder(key);
     }
 
-    /// Records where the data of a newly connected server comes from. Call it before each `Input::Up`, with the same `info`.
-    /// Without it, a promoted replica that has restarted recently is assumed to have lost keys.
+    /// Records where the data of a newly connected server comes from. Call it before each `Input::Up`, with the same
+    /// `info`. Without it, a promoted replica that has restarted recently is assumed to have lost keys.
     pub fn note_lineage(&mut self, info: &ServerInfo, lineage: Lineage) {
         if self.uses_single_node_guard() && !info.is_replica {
             self.sightings.record_replication_ids(lineage);

@@ -28,15 +28,15 @@ impl Machine {
 
     /// Whether the node has deleted the key for an earlier call, whose quorum `call` has yet to complete.
     ///
-    /// Once that quorum is complete, the token may hold a new lock of another type. The call then takes the nodes' answers
-    /// as they are, so that it searches for that lock, and `settle_token_failure` counts the earlier deletions.
+    /// Once that quorum is complete, the token may hold a new lock of another type. The call then takes the nodes'
+    /// answers as they are, so that it searches for that lock, and `settle_token_failure` counts the earlier deletions.
     pub(super) fn has_earlier_vote(&self, call: &TokenOp, node: NodeId) -> bool {
         self.failed_release_retried_by(call)
             .is_some_and(|earlier| earlier.deleted.contains(node) && earlier.deleted.len() < self.quorum)
     }
 
-    /// Completes a call by token whose own requests have ended in `failure`. The retry of a release succeeds nevertheless
-    /// if a quorum has deleted the key since the first call.
+    /// Completes a call by token whose own requests have ended in `failure`. The retry of a release succeeds
+    /// nevertheless if a quorum has deleted the key since the first call.
     pub(super) fn settle_token_failure(&mut self, op: OpId, mut failure: Failure) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
 
@@ -72,7 +72,8 @@ impl Machine {
         self.complete_op(op, Ok(Completion::Done));
     }
 
-    /// Call this before `op` ends without a definite result. If it is a release by token, its answers count for a retry.
+    /// Call this before `op` ends without a definite result. If it is a release by token, its answers count for a
+    /// retry.
     pub(super) fn expect_token_retry(&mut self, op: OpId) {
         if let Some(Op::ByToken(call)) = self.ops.get(op)
             && call.ttl_ms.is_none()

@@ -1,8 +1,8 @@
 //! The work that a handle has started and must finish without another call from the application. It consists of
 //! completing releases, and of setting a lease's keys on the nodes that its acquisition or extension did not wait for.
-//! [`Machine::unfinished_work_at`] is the only function that finds this work. Both the driver thread and the closing of a
-//! handle (`closing.rs`) use it, and differ only in how much of the work they wait for. `leftovers.rs` says whether a lock
-//! would stay taken without it.
+//! [`Machine::unfinished_work_at`] is the only function that finds this work. Both the driver thread and the closing of
+//! a handle (`closing.rs`) use it, and differ only in how much of the work they wait for. `leftovers.rs` says whether a
+//! lock would stay taken without it.
 
 use super::Machine;
 use crate::core::operation::LeaseId;
@@ -91,8 +91,8 @@ impl Machine {
                 let reply_to = &self.nodes[node].parked[at].reply_to;
                 let is_its = match *reply_to {
                     ReplyTo::Vote { lease, .. } => lease == left,
-                    // A request is not detached while its extension is still in progress: the reply to a detached request
-                    // is ignored, and the extension needs that reply to reach a quorum.
+                    // A request is not detached while its extension is still in progress: the reply to a detached
+                    // request is ignored, and the extension needs that reply to reach a quorum.
                     ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
                     _ => false,
                 };

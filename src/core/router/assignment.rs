@@ -1,8 +1,8 @@
 //! Decides which link leads to which master of a cluster, and which hash slots go to which link.
 //!
-//! Every handshake with a member yields a [`Topology`], and a master that has answered MOVED is asked for a new one. That
-//! is a *refresh*. A topology is applied only to the slots of the link on which it came, and to those of dormant links,
-//! because other links may have requests in flight that their masters will still execute.
+//! Every handshake with a member yields a [`Topology`], and a master that has answered MOVED is asked for a new one.
+//! That is a *refresh*. A topology is applied only to the slots of the link on which it came, and to those of dormant
+//! links, because other links may have requests in flight that their masters will still execute.
 //!
 //! After MOVED to a known master, only that slot moves, and the connection stays. MOVED to any other server may mean a
 //! failover or a new master. So the connection is closed gracefully, and the next handshake shows which it was.

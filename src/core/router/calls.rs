@@ -1,5 +1,5 @@
-//! What the engine asks of the router, and what it gets back. These types mirror those of `operation.rs`, but with ids that
-//! stay the same when a hash slot moves. So the compiler refuses a machine's id in place of the router's.
+//! What the engine asks of the router, and what it gets back. These types mirror those of `operation.rs`, but with ids
+//! that stay the same when a hash slot moves. So the compiler refuses a machine's id in place of the router's.
 
 use slotmap::{Key, new_key_type};
 

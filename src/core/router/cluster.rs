@@ -1,4 +1,5 @@
-//! The machines of a cluster's masters. This file picks the machine for each call and input, and collects their outputs.
+//! The machines of a cluster's masters. This file picks the machine for each call and input, and collects their
+//! outputs.
 
 use std::collections::VecDeque;
 
@@ -303,8 +304,8 @@ impl Cluster {
         }
     }
 
-    /// Puts the router's ids and the master's address into a machine's output. `None`: the engine has no use for the output,
-    /// for example because it is about a lease that its owner has freed.
+    /// Puts the router's ids and the master's address into a machine's output. `None`: the engine has no use for the
+    /// output, for example because it is about a lease that its owner has freed.
     fn translate_output(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
         match &mut output {
             Output::Completed { op, result } => {

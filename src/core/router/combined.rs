@@ -265,7 +265,8 @@ impl Router {
         }
     }
 
-    /// Counts the stored state of all machines. It includes the ids that the router keeps, so that they cannot leak unseen.
+    /// Counts the stored state of all machines. It includes the ids that the router keeps, so that they cannot leak
+    /// unseen.
     #[must_use]
     pub fn census(&self) -> Census {
         let mut sum = Census::default();

@@ -1,8 +1,8 @@
 //! The router, through which the engine runs the state machines of a handle. Not a stable interface.
 //!
-//! There is one [`Machine`], unless the handle's only node is a cluster of several masters. Then each master has a machine
-//! with a single node, and the link with the same number. The router picks the machine by the hash slot of a lock's key,
-//! and moves a slot's leases and calls when the cluster moves the slot (`moves.rs`).
+//! There is one [`Machine`], unless the handle's only node is a cluster of several masters. Then each master has a
+//! machine with a single node, and the link with the same number. The router picks the machine by the hash slot of a
+//! lock's key, and moves a slot's leases and calls when the cluster moves the slot (`moves.rs`).
 //!
 //! Most methods forward to a method of [`Machine`]. This file has the methods that pick one machine, and `combined.rs`
 //! the methods that ask all machines. Topologies and redirections are handled in `assignment.rs`.

@@ -1,7 +1,7 @@
 //! The topology of a cluster as one of its members sees it: who the members are, and which master has which hash slots.
 //!
-//! The cluster specification says "node" where this code says "member". Here a node is one entry in the client's list of
-//! servers, and a whole cluster is one such entry.
+//! The cluster specification says "node" where this code says "member". Here a node is one entry in the client's list
+//! of servers, and a whole cluster is one such entry.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

@@ -123,9 +123,9 @@ impl AnsweredReleases {
         self.to_repeat = uncovered.into_iter().chain(earlier).chain(covered.into_iter().rev()).collect();
     }
 
-    /// Handles a connection to a server that may or may not be a new master. The releases are repeated at once only on the
-    /// first such connection. The client may go on reaching the same demoted master, so a later server must first show by
-    /// a successful `WAIT` that it can grant locks.
+    /// Handles a connection to a server that may or may not be a new master. The releases are repeated at once only on
+    /// the first such connection. The client may go on reaching the same demoted master, so a later server must first
+    /// show by a successful `WAIT` that it can grant locks.
     pub fn repeat_now_or_postpone(&mut self) {
         if self.repetition == Repetition::NotYet || self.unreplicated_count() + self.covered.len() == 0 {
             self.repeat_all();

@@ -1,7 +1,7 @@
 //! Finds requests in flight without a pass over all of them, which would make a burst of calls take quadratic time.
 //!
-//! Sending and answering a request do not touch the index, so ordinary locks do not pay for it. Instead, each search first
-//! brings it up to date. That works because requests are numbered consecutively, and are answered in that order.
+//! Sending and answering a request do not touch the index, so ordinary locks do not pay for it. Instead, each search
+//! first brings it up to date. That works because requests are numbered consecutively, and are answered in that order.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hash, Hasher};

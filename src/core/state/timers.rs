@@ -109,8 +109,8 @@ impl Timers {
         self.earliest().map(|(due, _)| due)
     }
 
-    /// Returns the earliest wake-up. It is never a cancelled one, because [`Timers::remove_cancelled`] removes those from the
-    /// front.
+    /// Returns the earliest wake-up. It is never a cancelled one, because [`Timers::remove_cancelled`] removes those
+    /// from the front.
     fn earliest(&self) -> Option<WakeUp> {
         let of_heap = self.heap.peek().map(|Reverse(wake_up)| *wake_up);
         self.line.front().copied().into_iter().chain(of_heap).min()

@@ -110,7 +110,8 @@ impl ForcedUnlock {
             Step::FindClaims => self.push_claim_queries(nodes),
             Step::Release => self.push_releases(nodes),
             Step::Verify => {
-                // A cluster refuses the list of holders while the hash slot migrates, and a plain lock does not need it.
+                // A cluster refuses the list of holders while the hash slot migrates, and a plain lock does not need
+                // it.
                 let is_plain = |listing: &Listing| listing.tokens.iter().all(|token| listing.is_plain_lock_of(token));
                 self.after.fill(Listing::default());
                 self.push_inspection(nodes, !self.before.iter().all(is_plain));

@@ -55,7 +55,8 @@ impl ForcedUnlock {
         }])
     }
 
-    /// Whether a token that the node lists at the end may have blocked the lock at the start. If not, it is a successor's.
+    /// Whether a token that the node lists at the end may have blocked the lock at the start. If not, it is a
+    /// successor's.
     fn is_leftover(&self, node: NodeId, token: &[u8]) -> bool {
         if token == RESTING {
             return self.before[node].count(RESTING) > 0 && !self.min_holds_ended.contains(node);

@@ -15,8 +15,9 @@ use crate::core::time::Now;
 pub type Unexecuted = (Arc<PendingRelease>, Option<OpId>);
 
 impl Node {
-    /// Removes the releases of the keys for which `has_moved` is true, and the other requests for these keys that were not
-    /// sent. Returns the releases that the server has not executed, oldest first, and those that its replicas may lack.
+    /// Removes the releases of the keys for which `has_moved` is true, and the other requests for these keys that were
+    /// not sent. Returns the releases that the server has not executed, oldest first, and those that its replicas may
+    /// lack.
     ///
     /// `redirection` is the `MOVED` reply that has revealed the move, if that reply has not been processed yet.
     pub fn take_moved_releases(
