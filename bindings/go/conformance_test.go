@@ -412,6 +412,10 @@ func (s *stage) run(step step) {
 		s.close(step)
 	case "server":
 		s.order(step.Order)
+	case "force_unlock":
+		removed, err := s.main.ForceUnlock(ctx, name)
+		is(s.t, err, map[string]error{"invalid": redlock.ErrInvalid}[step.Is])
+		s.require(removed == step.Holders, removed)
 	case "inspect":
 		found, err := s.main.Inspect(ctx, s.name)
 		s.require(err == nil && found.Held == step.Held && (step.Holders == 0 || len(found.Holders) == step.Holders), found, err)

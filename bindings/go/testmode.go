@@ -122,6 +122,17 @@ func (e *engine) pretendByToken(op, resource, token string) error {
 	return nil
 }
 
+func (e *engine) pretendForceUnlock(resource string) (int, error) {
+	if e.isClosing.Load() {
+		return 0, newError("force unlock", resource, capi.Closed, nil)
+	}
+	holders := e.pretendedHolders(resource)
+	for _, s := range holders {
+		s.pretendLoss("ForceUnlock was called")
+	}
+	return len(holders), nil
+}
+
 func (e *engine) pretendInspection(resource string) (*Inspection, error) {
 	if e.isClosing.Load() {
 		return nil, newError("inspect", resource, capi.Closed, nil)

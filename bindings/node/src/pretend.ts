@@ -53,15 +53,24 @@ export function inspect(name: Name, fails: boolean): Inspection {
 
 /** Ends the locks on this name as if somebody had deleted their keys. */
 export function lose(name: Name): void {
-  const lost = [...held].filter(([, { names }]) => names.includes(String(name)));
-  if (lost.length === 0) {
+  if (endHolders(name, "testing.lose()") === 0) {
     const advice = "to lose a lock in memory, use testing.resetMemory() or client.unlock(name, token)";
     throw new Error(`nobody holds the lock ${JSON.stringify(String(name))} in the test mode; ${advice}`);
   }
+}
+
+/** Frees a lock by its name in the test mode, and returns how many holders it had. */
+export function forceUnlock(name: Name): number {
+  return endHolders(name, "forceUnlock()");
+}
+
+function endHolders(name: Name, cause: string): number {
+  const lost = [...held].filter(([, { names }]) => names.includes(String(name)));
   for (const [tag, { hold }] of lost) {
     held.delete(tag);
-    hold.end(new LockError("LOST", "the lock was lost by testing.lose()"));
+    hold.end(new LockError("LOST", `the lock was lost by ${cause}`));
   }
+  return lost.length;
 }
 
 /** Fails as with servers if they would not be asked for such a lock. */

@@ -236,6 +236,16 @@ class Adapter {
   }
 
   /** @param {Step} step */
+  async force_unlock({ holders, is, name = this.#name }) {
+    const removed = this.#client().forceUnlock(name);
+    if (is === "invalid") {
+      await assert.rejects(removed, { code: "INVALID" });
+    } else {
+      assert.equal(await removed, holders);
+    }
+  }
+
+  /** @param {Step} step */
   async inspect({ held, holders }) {
     const found = await this.#client().inspect(this.#name);
     assert.deepEqual([found.held, holders && found.holders.length], [held, holders]);

@@ -91,6 +91,7 @@ class PretendedLease(Lease):
     """A lease that no server knows. It lasts until it is released."""
 
     is_pretended = has_events = True
+    lost_by = "testing.lose()"
 
     def __init__(self, handle: Handle, request: Request) -> None:
         super().__init__(handle, request)
@@ -140,7 +141,7 @@ class PretendedLease(Lease):
         super().on_lost()
 
     def why_lost(self) -> LockLostError:
-        return LockLostError("lock lost by testing.lose()" if self.is_lost else "lock lost: the client is closed")
+        return LockLostError(f"lock lost by {self.lost_by}" if self.is_lost else "lock lost: the client is closed")
 
     def check(self) -> None:
         """Fails if the lock is lost, like every call for it."""
@@ -159,6 +160,15 @@ def pretend(handle: Handle, request: Request) -> PretendedLease:
     if _mode == "fail":
         raise NotAcquiredError('not acquired: testing.mode("fail")')
     return PretendedLease(handle, request)
+
+
+def remove_holders(key: bytes) -> int:
+    """Does a forced unlock without a server. Returns the number of removed holders."""
+    held = _holders([key])
+    for lease in held:
+        lease.lost_by = "force_unlock()"
+        lease.on_lost()
+    return len(held)
 
 
 def inspection(key: bytes) -> Inspection:

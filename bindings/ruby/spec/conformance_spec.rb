@@ -161,6 +161,12 @@ class Scenario
     @lease.public_send(action == "release" ? :unlock : action)
   end
 
+  def step_force_unlock(holders: nil, is: nil, name: @name)
+    return expect(main.force_unlock(name)).to eq holders unless is == "invalid"
+
+    expect { main.force_unlock(name) }.to raise_error(Redlock::FFI::InvalidError)
+  end
+
   def step_inspect(held:, holders: nil)
     found = main.inspect_lock(@name)
     expect([found.held?, holders && found.holders.size]).to eq [held, holders]

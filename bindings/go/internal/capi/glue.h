@@ -26,6 +26,7 @@ typedef struct {
     uint64_t fence;
     redlock_error_t *error;
     redlock_inspection_t *inspection;
+    size_t removed;
 } glue_event_t;
 
 #define GLUE_BATCH 64
@@ -44,6 +45,7 @@ static size_t glue_events(const redlock_t *rl, glue_event_t *out)
         out[i].fence = redlock_lease_fence(out[i].lease);
         out[i].error = redlock_event_take_error(events[i]);
         out[i].inspection = redlock_event_take_inspection(events[i]);
+        out[i].removed = redlock_event_removed_count(events[i]);
         redlock_event_free(events[i]);
     }
     return n;

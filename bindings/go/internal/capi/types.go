@@ -83,6 +83,7 @@ type Event struct {
 	Fence        uint64
 	Failure      *Failure
 	Inspection   *Inspection
+	Removed      int // holders, by a forced unlock
 }
 
 // Request describes a lock.

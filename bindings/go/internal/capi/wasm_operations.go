@@ -96,6 +96,15 @@ func (h Handle) SubmitExtendToken(resource, token string, ttlMs, tag uint64) (in
 	return h.try("redlock_submit_extend_token_bytes", h.handle, r, rn, t, tn, ttlMs, tag)
 }
 
+// SubmitForceUnlock submits a forced unlock.
+func (h Handle) SubmitForceUnlock(resource string, tag uint64) (int32, *Failure) {
+	h.Enter()
+	defer h.leave()
+	h.hasForced = true
+	r, rn := h.Pass(resource)
+	return h.try("redlock_submit_force_unlock_bytes", h.handle, r, rn, tag)
+}
+
 // SubmitInspect submits an inspection.
 func (h Handle) SubmitInspect(resource string, tag uint64) (int32, *Failure) {
 	h.Enter()

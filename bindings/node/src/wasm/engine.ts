@@ -20,6 +20,8 @@ export class Engine implements Orders, Questions {
   /** Used again for each lock. */
   readonly #request: number;
   readonly #leases = new Map<number, number>();
+  /** Whether a forced unlock was submitted. Until then, each event needs one call less. */
+  #hasForced = false;
   #events: Event[] = [];
   #closed: Promise<void> | undefined;
   #isClosing = false;
@@ -83,6 +85,11 @@ export class Engine implements Orders, Questions {
 
   inspect(tag: number, name: Bytes): void {
     this.#submitted(tag, this.#host.withBytes(name, (...text) => this.#try("submit_inspect_bytes", this.#handle, ...text, wide(tag))));
+  }
+
+  forceUnlock(tag: number, name: Bytes): void {
+    this.#hasForced = true;
+    this.#submitted(tag, this.#host.withBytes(name, (...text) => this.#try("submit_force_unlock_bytes", this.#handle, ...text, wide(tag))));
   }
 
   cancel(tag: number): void {
@@ -286,6 +293,9 @@ export class Engine implements Orders, Questions {
     if (found !== 0) {
       event.found = inspection(host, found);
       host.call("inspection_free", found);
+    }
+    if (this.#hasForced) {
+      event.removedCount = host.call("event_removed_count", raw);
     }
     host.call("event_free", raw);
     if (event.kind === EVENT_DONE || event.kind === EVENT_CREDENTIALS_WANTED || event.kind === EVENT_LEASE_LOST) {

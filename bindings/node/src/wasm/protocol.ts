@@ -11,6 +11,7 @@ export interface Orders {
   extend(tag: number, lease: number, ttl: number): void;
   byToken(tag: number, name: Bytes, token: Bytes, ttl: number): void;
   inspect(tag: number, name: Bytes): void;
+  forceUnlock(tag: number, name: Bytes): void;
   cancel(tag: number): void;
   stopExtending(lease: number): void;
   reportLoss(lease: number): void;
@@ -50,6 +51,7 @@ export interface Event {
   tag: number;
   failure?: Failure;
   found?: Found;
+  removedCount?: number;
   log?: { reports: LogReport[]; expectsMore: boolean };
   lease?: { token: string; fence: number; remaining: number };
 }

@@ -10,7 +10,7 @@ module Redlock
 
       # A submitted operation. No fiber waits for an abandoned one.
       class Operation
-        attr_reader :queue, :scheduler, :limit_ms
+        attr_reader :queue, :scheduler, :limit_ms, :removed_count
         attr_accessor :status, :error, :inspection, :abandoned, :end_ms
 
         def initialize(scheduler, cell, limit_ms)
@@ -25,6 +25,7 @@ module Redlock
           if status == C::OK
             @cell&.write_pointer(C.event_take_lease(event))
             @inspection = C.event_take_inspection(event)
+            @removed_count = C.event_removed_count(event)
           else
             error = C.event_take_error(event)
             @error = Error.for(status, error)
