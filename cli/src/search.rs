@@ -63,8 +63,8 @@ pub struct Usage {
 
 impl Search {
     pub fn new(node_count: usize, prefix: &[u8], mode: Mode) -> Search {
-        let nodes = (0..node_count).map(|_| Node::new());
-        let (prefix, nodes) = (prefix.to_vec(), nodes.collect());
+        let nodes = (0..node_count).map(|_| Node::new()).collect();
+        let prefix = prefix.to_vec();
         Search { prefix, mode, nodes, masters: Vec::new(), has_met_moves: false, has_seen_all_keys: false }
     }
 
@@ -77,12 +77,14 @@ impl Search {
         budget: impl Fn() -> Budget,
     ) -> Result<(), Error> {
         let keys: BTreeSet<Vec<u8>> = self.keys().into_iter().cloned().collect();
-        let (mut servers, mut known) = (Vec::new(), Vec::new());
+        let mut servers = Vec::new();
+        let mut known = Vec::new();
         // While any master of a cluster answers, it knows the others better than the library does.
         if self.masters.is_empty() || self.nodes.iter().all(|node| !node.is_connected()) {
             servers = locate(client)?;
             known = masters::known(client)?;
         }
+
         if known.is_empty() && self.masters.is_empty() {
             self.search_nodes(client, keys.clone(), servers, budget())?;
             known = self.masters_behind_proxy(client);
@@ -113,10 +115,14 @@ impl Search {
         servers: Vec<Answer<nodes::Server>>,
         budget: Budget,
     ) -> Result<(), Error> {
-        let (mode, was_connected) = (self.mode, self.nodes[0].is_connected());
+        let mode = self.mode;
+        let was_connected = self.nodes[0].is_connected();
         self.scan(keys, servers, |node, server, prefix| node.follow(client, server, mode)?.scan(prefix, budget));
-        if let ([only], false) = (&mut self.nodes[..], was_connected)
-            && only.probe().is_some_and(|probe| masters::are_hidden(probe, &self.prefix))
+
+        if !was_connected
+            && let [only] = &mut self.nodes[..]
+            && let Some(probe) = only.probe()
+            && masters::are_hidden(probe, &self.prefix)
         {
             let reason = format!("cannot find the masters of the cluster: the user needs {CLUSTER_PERMISSIONS}");
             return Err(Error::plain(Status::Config, reason));
@@ -124,7 +130,7 @@ impl Search {
         Ok(())
     }
 
-    /// Afterwards, each master is asked whether it still has the same slots.
+    /// Scans the masters of a cluster, and then asks each whether it still has the same slots.
     fn search_masters(
         &mut self,
         client: &Client,
@@ -133,22 +139,31 @@ impl Search {
         budget: Budget,
     ) {
         self.scan(keys, scanners, |node, scanner, prefix| node.scanner.insert(scanner?).scan(prefix, budget));
+
         let has_moves = nodes::in_parallel(self.nodes.iter_mut().zip(&self.masters), |(node, master)| {
-            let Some(scanner) = node.scanner.as_mut().filter(|_| node.values.is_ok()) else { return false };
-            let report = masters::ask(client, &mut scanner.probe).inspect_err(|error| node.values = Err(error.clone()));
+            let (Some(scanner), Ok(_)) = (&mut node.scanner, &node.values) else { return false };
+            let report = masters::ask(client, &mut scanner.probe);
+            if let Err(error) = &report {
+                node.values = Err(error.clone());
+            }
             master.share.is_moving() || report.is_ok_and(|report| report.share != master.share)
         });
         self.has_met_moves = has_moves.contains(&true);
     }
 
-    /// Replaces the masters by today's, and returns a scanner for each. One that is still a master continues its scan.
+    /// Updates the list of masters, and returns a scanner for each. A server that is still a master continues its scan.
     fn follow_masters(&mut self, client: &Client, known: Vec<MasterContact>) -> Vec<Answer<Scanner>> {
-        let former = self.masters.iter().zip(&mut self.nodes);
-        let former = former.filter_map(|(master, node)| Some((master.contact.clone()?, node.scanner.take())));
-        let (known, mode) = (known.into_iter().map(|master| (master, None)).chain(former).collect(), self.mode);
-        let scanners;
-        (self.masters, scanners) =
-            masters::discover(client, known, |probe| Scanner::among_masters(probe, mode)).into_iter().unzip();
+        let mut known: Vec<_> = known.into_iter().map(|master| (master, None)).collect();
+        for (master, node) in self.masters.iter().zip(&mut self.nodes) {
+            if let Some(contact) = &master.contact {
+                known.push((contact.clone(), node.scanner.take()));
+            }
+        }
+
+        let mode = self.mode;
+        let discovered = masters::discover(client, known, |probe| Scanner::among_masters(probe, mode));
+        let (masters, scanners) = discovered.into_iter().unzip();
+        self.masters = masters;
         self.nodes = self.masters.iter().map(|_| Node::new()).collect();
         scanners
     }
@@ -160,7 +175,7 @@ impl Search {
         inputs: Vec<T>,
         scan: impl Fn(&mut Node, T, &[u8]) -> Answer<(Vec<Vec<u8>>, bool)> + Sync,
     ) {
-        let (prefix, mode) = (&self.prefix[..], self.mode);
+        let prefix = &self.prefix[..];
         let scans = nodes::in_parallel(self.nodes.iter_mut().zip(inputs), |(node, input)| {
             let scan = scan(node, input, prefix);
             let unread = |found: &[Vec<u8>]| found.iter().map(|key| (key.clone(), UNREAD.to_vec())).collect();
@@ -169,6 +184,14 @@ impl Search {
         });
         self.has_seen_all_keys = scans.iter().flatten().all(|(_, is_complete)| *is_complete);
         keys.extend(scans.into_iter().flatten().flat_map(|(found, _)| found));
+
+        self.read_values(&keys);
+    }
+
+    /// Reads these keys on every node that may have them, and keeps the values that belong to locks.
+    fn read_values(&mut self, keys: &BTreeSet<Vec<u8>>) {
+        let prefix = &self.prefix[..];
+        let mode = self.mode;
 
         // A key that somebody waits for is a lock, whatever its value is.
         let waiters = keys.iter().filter_map(|key| Key::parse(key, prefix)).filter(|key| key.is_waiter);
@@ -179,6 +202,7 @@ impl Search {
                 || awaited.contains(key)
                 || Key::parse(key, prefix).is_some_and(|key| key.is_waiter)
         };
+
         let slots: Vec<_> = keys.iter().map(|key| slot::for_key(key)).collect();
         nodes::in_parallel(self.nodes.iter_mut().enumerate(), |(at, node)| {
             let of_master: Option<Vec<_>> = self.masters.get(at).map(|master| {
@@ -231,10 +255,12 @@ impl Search {
 
     /// The locks that are held or awaited, by name. A holder needs a quorum of nodes, whichever permit it has on each.
     pub fn usage(&self) -> BTreeMap<&[u8], Usage> {
-        let (keys, mut waiters) = (self.keys(), BTreeSet::new());
+        let keys = self.keys();
+        let mut waiters = BTreeSet::new();
         let mut holders: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
         // Without the tokens, each key stands for one holder.
         let has_tokens = self.nodes.iter().flat_map(|node| &node.values).flatten().all(|(_, value)| value != UNREAD);
+
         for (number, node) in self.nodes.iter().enumerate() {
             for (key, value) in node.values.iter().flatten() {
                 let Some(Key { names, is_waiter }) = Key::parse(key, &self.prefix) else { continue };
@@ -248,6 +274,7 @@ impl Search {
                 }
             }
         }
+
         let mut usage: BTreeMap<&[u8], Usage> = BTreeMap::new();
         for ((name, _), _) in holders.into_iter().filter(|(_, nodes)| nodes.len() >= self.quorum()) {
             usage.entry(name).or_default().held += 1;
@@ -281,9 +308,9 @@ impl Node {
     /// Returns a scanner for the server that is the node now. One slow answer does not restart the scan.
     fn follow(&mut self, client: &Client, server: Answer<nodes::Server>, mode: Mode) -> Answer<&mut Scanner> {
         let server = server?;
-        let scanner = match self.scanner.take().filter(|_| self.reconnects == server.reconnects) {
-            Some(scanner) => scanner,
-            None => Scanner::new(Probe::open(&server.contact, client.timeouts())?, mode),
+        let scanner = match self.scanner.take() {
+            Some(scanner) if self.reconnects == server.reconnects => scanner,
+            _ => Scanner::new(Probe::open(&server.contact, client.timeouts())?, mode),
         };
         self.reconnects = server.reconnects;
         Ok(self.scanner.insert(scanner))

@@ -43,7 +43,7 @@ pub struct Scanner {
     has_no_touch: bool,
     /// The server's answer, if the user may not call PTTL. A lenient search then does without it.
     pttl_refusal: Option<String>,
-    /// The same for GETRANGE.
+    /// The server's answer, if the user may not call GETRANGE.
     getrange_refusal: Option<String>,
     /// The keys under the prefix whose value or lack of an expiry does not fit a lock.
     pub left_out: BTreeSet<Vec<u8>>,
@@ -73,8 +73,11 @@ impl Scanner {
     pub fn scan(&mut self, prefix: &[u8], budget: Budget) -> Answer<(Vec<Vec<u8>>, bool)> {
         // The further keys of a lock may begin with a brace.
         let pattern = format!("*{}*", literal_pattern(&String::from_utf8_lossy(prefix)));
-        let (is_from_start, mut keys_left) = (self.cursor == 0, budget.keys);
-        let (mut found, mut batch) = (Vec::new(), Vec::new());
+        let is_from_start = self.cursor == 0;
+        let mut keys_left = budget.keys;
+        let mut found = Vec::new();
+        let mut batch = Vec::new();
+
         while keys_left > 0 {
             for key in self.next_page(&pattern)? {
                 match Key::parse(&key, prefix) {
@@ -83,13 +86,15 @@ impl Scanner {
                     None => {}
                 }
             }
+
             let is_over = self.cursor == 0 || budget.until.is_some_and(|until| until <= Instant::now());
             keys_left = if is_over { 0 } else { keys_left.saturating_sub(self.page_keys) };
             if keys_left == 0 || batch.len() >= BATCH_KEYS || batch.iter().map(Vec::len).sum::<usize>() >= BATCH_BYTES {
                 for (key, value) in self.read(&std::mem::take(&mut batch), prefix)? {
-                    match self.mode.is_of_holder(&value, prefix) {
-                        true => found.push(key),
-                        false => self.leave_out(&key, prefix),
+                    if self.mode.is_of_holder(&value, prefix) {
+                        found.push(key);
+                    } else {
+                        self.leave_out(&key, prefix);
                     }
                 }
             }
@@ -97,7 +102,8 @@ impl Scanner {
         Ok((found, is_from_start && self.cursor == 0 && budget.keys > 0))
     }
 
-    /// Without a prefix, other keys are to be expected, and are not recorded. A queue of waiters is the library's own key.
+    /// Records a key that does not look like a lock, unless it is a queue of waiters. Without a prefix, such keys are to be
+    /// expected, and are not recorded.
     fn leave_out(&mut self, key: &[u8], prefix: &[u8]) {
         if !prefix.is_empty() && !key.ends_with(queue::SUFFIX) {
             self.left_out.insert(key.to_vec());
@@ -106,7 +112,8 @@ impl Scanner {
 
     fn next_page(&mut self, pattern: &str) -> Answer<Vec<Vec<u8>>> {
         loop {
-            let (cursor, count) = (self.cursor.to_string(), self.page_keys.to_string());
+            let cursor = self.cursor.to_string();
+            let count = self.page_keys.to_string();
             match self.probe.ask(&["SCAN", &cursor, "MATCH", pattern, "COUNT", &count, "TYPE", "string"]) {
                 Ok((next, keys)) => {
                     self.cursor = next;
@@ -136,10 +143,14 @@ impl Scanner {
     /// Reads the keys that may belong to locks. Usually these are only the keys that expire. Unlike a value,
     /// an expiry can be read on every server without resetting the key's idle time, on which eviction depends.
     pub fn read(&mut self, keys: &[Vec<u8>], prefix: &[u8]) -> Answer<Values> {
-        let (mut values, last_byte) = (Values::new(), (VALUE_BYTES - 1).to_string());
+        let mut values = Values::new();
+        let last_byte = (VALUE_BYTES - 1).to_string();
         for batch in keys.chunks(2 * BATCH_KEYS) {
             // The probe may have connected again since the last batch.
-            self.has_no_touch = self.has_no_touch && self.probe.ask::<Value>(&["CLIENT", "NO-TOUCH", "ON"]).is_ok();
+            if self.has_no_touch {
+                self.has_no_touch = self.probe.ask::<Value>(&["CLIENT", "NO-TOUCH", "ON"]).is_ok();
+            }
+
             let mut batch = Vec::from_iter(batch);
             let queries: Vec<_> = batch.iter().map(|key| [b"PTTL", &key[..]]).collect();
             let ask = || ask_about_keys::<i64, 2>(&mut self.probe, &queries, self.is_among_masters);
@@ -152,15 +163,24 @@ impl Scanner {
                     }
                 }
             }
+
             let queries: Vec<_> = batch.iter().map(|key| [b"GETRANGE", &key[..], b"0", last_byte.as_bytes()]).collect();
             let keys = batch.into_iter().cloned();
             let ask = || ask_about_keys::<Vec<u8>, 4>(&mut self.probe, &queries, self.is_among_masters);
             match if_permitted(&mut self.getrange_refusal, ask)? {
-                Some(read) => values
-                    .extend(keys.zip(read).filter_map(|(key, value)| Some((key, value.filter(|it| !it.is_empty())?)))),
+                Some(read) => {
+                    for (key, value) in keys.zip(read) {
+                        if let Some(value) = value
+                            && !value.is_empty()
+                        {
+                            values.insert(key, value);
+                        }
+                    }
+                }
                 None => values.extend(keys.map(|key| (key, UNREAD.to_vec()))),
             }
         }
+
         match self.refusal() {
             Some(refusal) if self.mode == Mode::Strict => Err(refusal.clone()),
             _ => Ok(values),
@@ -183,6 +203,7 @@ fn ask_about_keys<T: FromRedisValue, const WORDS: usize>(
 ) -> Answer<Vec<Answer<Option<T>>>> {
     let is_moved = |answer: &Answer<Option<T>>| answer.as_ref().is_err_and(|error| code(error) == "MOVED");
     let mut answers: Vec<_> = probe.ask_all(queries)?.into_iter().map(if_readable).collect();
+
     let moved: Vec<usize> = (0..answers.len()).filter(|&at| is_among_masters && is_moved(&answers[at])).collect();
     if !moved.is_empty() {
         let again = probe.ask_importer(&Vec::from_iter(moved.iter().map(|&at| queries[at])))?;
