@@ -104,13 +104,13 @@ pub fn describe_holder(seen: &Inspection) -> String {
         State::Free => "free, but a minority of the nodes has a key".to_owned(),
         State::Unknown => format!("unknown: {}; perhaps {taken}", describe_silent_nodes(seen)),
     };
-    let token = if several(seen).is_empty() { shown_token(holder) } else { String::new() };
+    let token = if multiple_holders(seen).is_empty() { shown_token(holder) } else { String::new() };
     // The time comes first: while waiting, the line is cut at the width of the terminal.
     format!("{state}, {}: {token}{nodes}", describe_time_left(holder.remaining_ms))
 }
 
 /// The holders of a read lock, or of a lock that has more than one. Empty for other locks.
-pub fn several(seen: &Inspection) -> &[Holder] {
+pub fn multiple_holders(seen: &Inspection) -> &[Holder] {
     if is_shared(seen) || seen.holders.len() > 1 { &seen.holders } else { &[] }
 }
 
@@ -120,7 +120,7 @@ fn is_shared(seen: &Inspection) -> bool {
 
 /// Names the holders if there can be several, as in `shared by web-3:812, web-4:99`.
 pub fn holders_in_words(seen: &Inspection) -> Option<String> {
-    if several(seen).is_empty() {
+    if multiple_holders(seen).is_empty() {
         return None;
     }
     let holder = seen.holder.as_ref()?;
@@ -156,7 +156,7 @@ pub fn table_rows(seen: &Inspection) -> Vec<(String, String)> {
     };
 
     let may_hold = |holder: &&Holder| holder.node_count + silent_nodes(seen).count() > seen.nodes.len() / 2;
-    let rows: Vec<_> = several(seen).iter().filter(may_hold).map(row).collect();
+    let rows: Vec<_> = multiple_holders(seen).iter().filter(may_hold).map(row).collect();
     if rows.is_empty() { seen.holder.iter().map(row).collect() } else { rows }
 }
 

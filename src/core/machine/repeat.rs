@@ -65,7 +65,7 @@ impl Machine {
             ReplyTo::Ticket { op, .. } => {
                 self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.renew_places(lock, usize::MAX))
             }
-            ReplyTo::LeftPlace(id) => self.waiting_context(cx).leave_again(|place| place.id == id),
+            ReplyTo::LeftPlace(id) => self.waiting_context(cx).send_leave_requests(|place| place.id == id),
             ReplyTo::Abandoned(release) => self.retry_parked_grants_with_token(cx, to, &release.token),
             ref reply_to => {
                 let refusal = match self.rebuild_request(cx.now, &pending) {

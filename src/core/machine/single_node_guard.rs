@@ -197,7 +197,7 @@ impl Machine {
         if lock.deadline_mono_ns().is_some_and(|deadline| deadline <= cx.now.mono_ns) {
             self.fail_lock_operation(cx, op);
         } else {
-            self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.rest(lock));
+            self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.await_release(lock));
         }
         true
     }
