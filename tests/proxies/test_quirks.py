@@ -1,0 +1,74 @@
+"""What goes wrong only with one proxy."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from libredlock import Client, NoQuorumError
+
+from conftest import is_busy
+from programs import PATIENCE_S, Programs
+
+
+def test_a_client_does_not_bypass_envoy(programs: Programs) -> None:
+    masters = programs.cluster()
+    for master in masters:
+        master.ask("CONFIG", "SET", "requirepass", "inner")
+
+    with Client(programs.envoy(masters, password="inner").url) as client:
+        assert not any(is_busy(client, f"orders/{number}") for number in range(20))
+
+
+def test_an_outage_behind_envoy_does_not_change_the_names_of_keys(programs: Programs) -> None:
+    server = programs.redis()
+    envoy = programs.envoy([server])
+    server.kill()
+
+    with Client(envoy.url) as client:
+        with pytest.raises(NoQuorumError):
+            client.lock("report").take(0)
+        server.start_again()
+        with client.lock("report", shared=True, wait=PATIENCE_S):
+            assert server.ask("KEYS", "*readers*") == "{report}:redlock-queue:readers-and-ends"
+
+
+@pytest.mark.parametrize("dead", range(3))
+def test_a_new_client_of_envoy_locks_beside_a_dead_shard(programs: Programs, dead: int) -> None:
+    masters = programs.cluster()
+    envoy = programs.envoy(masters)
+    masters.pop(dead).kill()
+
+    with Client(envoy.url) as client:
+        for master in masters:
+            name = next(letter for letter in "abc" if master.ask("EXISTS", letter) == "0")
+            assert not is_busy(client, name, shared=True)
+
+
+def test_readers_through_envoy_and_direct_ones_take_turns(programs: Programs) -> None:
+    server = programs.redis()
+    with Client(programs.envoy([server]).url) as proxied, Client(server.url) as direct:
+        for first, second in (proxied, direct), (direct, proxied):
+            with first.lock("report", shared=True, wait=5):
+                assert is_busy(second, "report", shared=True)
+                assert is_busy(second, "report")
+
+
+def test_a_hash_tag_lets_clients_of_envoy_share_permits_with_direct_ones(programs: Programs) -> None:
+    server = programs.redis()
+    envoy = programs.envoy([server])
+    with Client(envoy.url, key_prefix="{locks}:") as proxied, Client(server.url, key_prefix="{locks}:") as direct:
+        locks = [client.lock("convert", limit=3) for client in [proxied, direct] * 3]
+        assert sum(lock.acquire(blocking=False) for lock in locks) == 3
+
+
+def test_twemproxy_with_several_connections_grants_free_fenced_locks(programs: Programs) -> None:
+    with Client(programs.twemproxy([programs.redis()], connections=4).url) as client:
+
+        def work(number: int) -> None:
+            # A key that an attempt has left behind would outlast the wait.
+            with client.lock(f"ledger/{number}", fence=True, ttl=5 * PATIENCE_S, wait=PATIENCE_S) as lock:
+                assert lock.fence
+
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(work, range(200)))
