@@ -123,7 +123,7 @@ fn incompleteness(masters: &[Master], errors: &Errors) -> Option<Failure> {
         ));
     }
 
-    let slot = masters::slot_out_of_sight(masters)?;
+    let slot = masters::slot_moving_to_unlisted_master(masters)?;
     let reason = format!("the list may be incomplete, because slot {slot} is moving to a new master: try again");
     Some(Failure::new(exit::NO_QUORUM, reason))
 }

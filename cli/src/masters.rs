@@ -15,7 +15,7 @@ use crate::probe::{Answer, Probe, code, is_refusal};
 
 /// How often the discovery goes on to masters that the previous ones have named. A failover or a new master needs one such step.
 const STEPS_MAX: usize = 3;
-/// How many keys [`redirects`] tries. They are in different slots, so some belong to any master with a fair share.
+/// How many keys [`detect_redirections`] tries. They are in different slots, so some belong to any master with a fair share.
 const SAMPLES: usize = 32;
 
 /// A master that has slots.
@@ -52,19 +52,19 @@ pub fn known(client: &Client) -> Result<Vec<MasterContact>, Error> {
 /// The masters behind a proxy that passes `CLUSTER NODES` on. Locks go through the proxy, but a
 /// search cannot, because each master has its own cursor for SCAN.
 pub fn behind_proxy(client: &Client, probe: &mut Probe) -> Vec<MasterContact> {
-    let Ok(report) = ask(client, probe) else { return Vec::new() };
+    let Ok(report) = read_report(client, probe) else { return Vec::new() };
     report.view.masters.into_iter().filter_map(|master| master.contact).collect()
 }
 
 /// Whether this master shares the locks with others that the library cannot know, because the user may not call
 /// `CLUSTER NODES`. Only redirections show that.
-pub fn are_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
-    slot::hash_tag(prefix).is_none() && redirects(probe, prefix) == Some(true) && are_refused(probe)
+pub fn detect_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
+    slot::hash_tag(prefix).is_none() && detect_redirections(probe, prefix) == Some(true) && is_listing_refused(probe)
 }
 
 /// Whether this server sends some keys with this prefix to another one. Returns `None` if it does not tell, as when the user
 /// may not access those keys.
-pub fn redirects(probe: &mut Probe, prefix: &[u8]) -> Option<bool> {
+pub fn detect_redirections(probe: &mut Probe, prefix: &[u8]) -> Option<bool> {
     let keys: Vec<_> = (0..SAMPLES).map(|number| [prefix, format!("redlock:{number}").as_bytes()].concat()).collect();
     let answers = probe.ask_all::<i64, 2>(&Vec::from_iter(keys.iter().map(|key| [b"PTTL", &key[..]]))).ok()?;
 
@@ -78,7 +78,7 @@ pub fn redirects(probe: &mut Probe, prefix: &[u8]) -> Option<bool> {
 }
 
 /// Whether the user may not call `CLUSTER NODES`.
-pub fn are_refused(probe: &mut Probe) -> bool {
+pub fn is_listing_refused(probe: &mut Probe) -> bool {
     probe.ask::<String>(&["CLUSTER", "NODES"]).is_err_and(|error| is_refusal(&error))
 }
 
@@ -99,7 +99,7 @@ pub fn discover<C: AsMut<Probe> + Send>(
             Some(connection) => connection,
             None => wrap(Probe::open(&server.contact, client.timeouts())?),
         };
-        let report = ask(client, connection.as_mut())?;
+        let report = read_report(client, connection.as_mut())?;
         Ok((report, connection))
     };
     let visit = |(server, connection)| {
@@ -192,7 +192,7 @@ fn missing_masters(reports: &[&Report]) -> Vec<ListedMaster> {
 }
 
 /// Asks a member of the client's cluster for `CLUSTER NODES`.
-pub fn ask(client: &Client, probe: &mut Probe) -> Answer<Report> {
+pub fn read_report(client: &Client, probe: &mut Probe) -> Answer<Report> {
     let answer: String = probe.ask(&["CLUSTER", "NODES"])?;
     let view = client.cluster_view(&answer).map_err(|error| error.message.clone())?;
 
@@ -229,7 +229,7 @@ impl Share {
 }
 
 /// Returns a slot that is on its way to a master which is not among `masters`, because it has no slots yet.
-pub fn slot_out_of_sight(masters: &[Master]) -> Option<HashSlot> {
+pub fn slot_moving_to_unlisted_master(masters: &[Master]) -> Option<HashSlot> {
     for Master { share, .. } in masters {
         for (&slot, importer_id) in &share.moving {
             if share.owns(slot) && masters.iter().all(|master| master.id != *importer_id) {

@@ -19,7 +19,7 @@ pub struct Server {
 }
 
 /// Returns the server of each node, or why a lock could not use that node now.
-pub fn servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
+pub fn find_servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
     // The inspection makes the library connect. Any name will do, because a refusal is an answer too.
     let outcomes: Vec<Outcome> = match client.inspect(b"redlock") {
         Ok(seen) => seen.nodes.into_iter().map(|node| node.outcome).collect(),
@@ -37,17 +37,17 @@ pub fn servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
 }
 
 /// Waits until a quorum is connected: for as long as one attempt to lock would, and then for another connect timeout,
-/// in which the library finds out why a port stays silent. Returns the [`servers`]. Of a cluster with several
+/// in which the library finds out why a port stays silent. Then calls [`find_servers`]. Of a cluster with several
 /// masters, it is enough to know their addresses.
 pub fn await_quorum(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
-    let found = servers(client)?;
+    let found = find_servers(client)?;
     if found.iter().flatten().count() > found.len() / 2 || is_spread(client)? {
         return Ok(found);
     }
 
     match client.wait_ready(i64::try_from(client.timeouts().dial_ms).unwrap_or(i64::MAX), None) {
         Err(error) if !is_spread(client)? => Err(error),
-        _ => servers(client),
+        _ => find_servers(client),
     }
 }
 

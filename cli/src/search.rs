@@ -122,7 +122,7 @@ impl Search {
         if !was_connected
             && let [only] = &mut self.nodes[..]
             && let Some(probe) = only.probe()
-            && masters::are_hidden(probe, &self.prefix)
+            && masters::detect_hidden(probe, &self.prefix)
         {
             let reason = format!("cannot find the masters of the cluster: the user needs {CLUSTER_PERMISSIONS}");
             return Err(Error::plain(Status::Config, reason));
@@ -142,7 +142,7 @@ impl Search {
 
         let has_moves = nodes::in_parallel(self.nodes.iter_mut().zip(&self.masters), |(node, master)| {
             let (Some(scanner), Ok(_)) = (&mut node.scanner, &node.values) else { return false };
-            let report = masters::ask(client, &mut scanner.probe);
+            let report = masters::read_report(client, &mut scanner.probe);
             if let Err(error) = &report {
                 node.values = Err(error.clone());
             }

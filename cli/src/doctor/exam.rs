@@ -177,7 +177,7 @@ pub fn examine(
 ) -> Answer<Exam> {
     let timeouts = trial.clients.holder.timeouts();
     let mut probe = Probe::open(server, timeouts)?;
-    let pings = probe.pings(PINGS)?;
+    let pings = probe.measure_round_trips(PINGS)?;
     let round_trip = pings[pings.len() / 2];
     let info = read_info(&mut probe);
 
@@ -290,13 +290,13 @@ fn detect_hidden_masters(
         return None;
     }
 
-    let hidden = match (masters::redirects(probe, &settings.options.key_prefix), cluster_size) {
+    let hidden = match (masters::detect_redirections(probe, &settings.options.key_prefix), cluster_size) {
         (Some(true), _) | (_, 2..) => HiddenMasters::Proven,
         (None, 0) if is_cluster => HiddenMasters::Possible,
         // It is the only master, so locks need no list of others.
         _ => return None,
     };
-    masters::are_refused(probe).then_some(hidden)
+    masters::is_listing_refused(probe).then_some(hidden)
 }
 
 /// After how many milliseconds the node's Sentinels take it for failed, if they tell.
