@@ -1,11 +1,11 @@
-//! The command AUTH, and what to say when a server refuses a login.
+//! The AUTH command, and the error messages for a refused login.
 
 use super::error;
 use super::pack::pack;
 use super::secret::Secret;
 use crate::core::request::{Fault, FaultKind};
 
-/// What a refused login is called. The server's own text is never shown, because it may quote the password.
+/// The message for a refused login. The server's own text is never shown, because it may quote the password.
 pub const FAILED: &str = "authentication failed";
 
 /// The credentials that a login sends.
@@ -20,11 +20,12 @@ impl<'a> Auth<'a> {
     /// Returns `None` if there are no credentials to send.
     #[must_use]
     pub fn new(username: Option<&'a str>, password: Option<&'a Secret>) -> Option<Auth<'a>> {
-        let (username, password) = (username.filter(|name| !name.is_empty()), password.map_or("", Secret::expose));
+        let username = username.filter(|name| !name.is_empty());
+        let password = password.map_or("", Secret::expose);
         (username.is_some() || !password.is_empty()).then_some(Auth { username, password })
     }
 
-    /// Appends the command.
+    /// Appends the AUTH command to `out`.
     pub fn encode(self, out: &mut Vec<u8>) {
         match self.username {
             Some(username) => pack(&[b"AUTH", username.as_bytes(), self.password.as_bytes()], out),
@@ -44,7 +45,7 @@ pub fn encode_marker(is_resp3: bool, out: &mut Vec<u8>) {
     pack(&[b"HELLO", if is_resp3 { b"3" } else { b"2" }], out);
 }
 
-/// Whether this frame, which answers either AUTH or the marker after it, answers the marker.
+/// Whether `frame` is the reply to the `HELLO` of [`encode_marker`], rather than to the AUTH before it.
 #[must_use]
 pub fn is_marker(frame: &[u8]) -> bool {
     let lacks_hello = error::words(frame).is_some_and(|words| words.starts_with(b"ERR unknown command 'HELLO'"));
@@ -83,6 +84,7 @@ pub(super) fn hint(Auth { username, password }: Auth<'_>) -> Option<&'static str
     let is_name = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
     let is_variable = [("${", "}"), ("$(", ")"), ("{{", "}}")].iter().any(|(open, close)| is_between(open, close))
         || password.strip_prefix('$').is_some_and(is_name);
+
     Some(if password.is_empty() {
         // The example has no scheme, because the CLI and many log filters would mask the login of a whole URL.
         "there is a user name but no password; in a URL, a password needs a colon before it, as in ':password@host'"

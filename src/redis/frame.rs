@@ -19,7 +19,7 @@ pub const NUMBER_BYTES_MAX: usize = 20;
 /// Maximum number of elements in a frame, at all levels together. The largest legitimate frame is HELLO's map with its
 /// modules.
 pub const ELEMENTS_MAX: usize = 4096;
-/// A frame that may be longer than usual may also have one more element for each this many bytes.
+/// A cutter for long frames allows one more element per this many additional bytes.
 const EXTRA_BYTES_PER_ELEMENT: usize = 8;
 /// Maximum nesting. HELLO's map contains a list of maps that contain lists: 4.
 pub const DEPTH_MAX: usize = 8;
@@ -75,7 +75,7 @@ impl Cutter {
         FRAME_BYTES_MAX + self.extra_bytes
     }
 
-    /// Whether it has examined a part of a frame.
+    /// Whether the cutter is in the middle of a frame.
     #[must_use]
     pub fn has_begun(&self) -> bool {
         self.searched > 0
@@ -103,6 +103,7 @@ impl Cutter {
                     self.header(bytes[self.at], &bytes[self.at + 1..line_end], line_end + 2)?
                 }
             };
+
             if is_complete {
                 let end = self.at;
                 self.restart();
@@ -120,6 +121,7 @@ impl Cutter {
             b'>' if self.depth == 0 => NUMBER_BYTES_MAX,
             _ => return Err(protocol(format!("not RESP: a frame cannot begin with '{}'", escape(&[kind], 16)))),
         };
+
         let line_start = self.at + 1;
         let from = self.searched.max(line_start);
         let found = bytes[from..].iter().position(|byte| matches!(byte, b'\r' | b'\n')).map(|offset| from + offset);
@@ -127,6 +129,7 @@ impl Cutter {
         if length > limit {
             return Err(protocol(format!("a line is longer than {limit} bytes")));
         }
+
         self.searched = found.unwrap_or(bytes.len());
         let Some(end) = found else { return Ok(None) };
         match (bytes[end], bytes.get(end + 1)) {
@@ -141,6 +144,7 @@ impl Cutter {
         if self.depth == 0 {
             self.elements = 1;
         }
+
         let is_valid = match kind {
             b'+' | b'-' => true,
             b':' => integer(line).is_some(),
@@ -159,6 +163,7 @@ impl Cutter {
         if !is_valid {
             return Err(protocol(format!("not RESP: {}{}", kind as char, escape(line, 32))));
         }
+
         self.move_to(next)?;
         Ok(self.element_done())
     }
@@ -181,10 +186,12 @@ impl Cutter {
         if self.elements > elements_max {
             return Err(protocol(format!("a frame has more than {elements_max} elements")));
         }
+
         self.move_to(next)?;
         if count == 0 {
             return Ok(self.element_done());
         }
+
         let Some(slot) = self.open.get_mut(self.depth) else {
             return Err(protocol(format!("a frame is nested deeper than {DEPTH_MAX} levels")));
         };
@@ -214,7 +221,7 @@ impl Cutter {
     }
 }
 
-/// Parses a length: only digits, and no more than the sum of two limits could need.
+/// Parses the length of a string or an aggregate. It must consist of digits, and not exceed `bytes_max`.
 fn length(line: &[u8], bytes_max: usize) -> Result<usize, Fault> {
     let value = if is_digits(line) { integer(line) } else { None };
     match value.and_then(|value| usize::try_from(value).ok()) {

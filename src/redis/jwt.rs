@@ -4,13 +4,18 @@
 
 use zeroize::Zeroizing;
 
-/// Returns the `exp` claim in seconds since 1970, or `None` if this is not a token with one.
+/// Returns the `exp` claim in seconds since 1970, or `None` if `token` is not a JWT with that claim.
 #[must_use]
 pub fn expiry_s(token: &str) -> Option<u64> {
     let [header, payload, _signature] = token.split('.').collect::<Vec<_>>()[..] else { return None };
-    // This is how a JSON object begins in Base64.
-    let claims = base64url(payload).filter(|_| header.starts_with("ey"))?;
+    // A JSON object in Base64 begins with "ey".
+    if !header.starts_with("ey") {
+        return None;
+    }
+
+    let claims = base64url(payload)?;
     let claims = str::from_utf8(&claims).ok()?;
+
     claims.split("\"exp\"").skip(1).find_map(|rest| {
         let number = rest.trim_start().strip_prefix(':')?.trim_start();
         number[..number.find(|c: char| !c.is_ascii_digit())?].parse().ok()
@@ -20,7 +25,9 @@ pub fn expiry_s(token: &str) -> Option<u64> {
 fn base64url(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut bytes = Zeroizing::new(Vec::with_capacity(text.len()));
-    let (mut bits, mut count) = (0_usize, 0);
+    let mut bits = 0_usize;
+    let mut count = 0;
+
     for letter in text.trim_end_matches('=').bytes() {
         bits = (bits & 0xff) << 6 | ALPHABET.iter().position(|known| *known == letter)?;
         count += 6;

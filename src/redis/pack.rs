@@ -14,6 +14,7 @@ pub(crate) fn pack(words: &[&[u8]], out: &mut Vec<u8>) {
         count @ 0..10 => out.extend_from_slice(&[b'*', digit(count)]),
         count => out.extend_from_slice(&[b'*', digit(count / 10), digit(count)]),
     }
+
     for word in words {
         header(word.len(), out);
         out.extend_from_slice(word);
@@ -24,7 +25,7 @@ pub(crate) fn pack(words: &[&[u8]], out: &mut Vec<u8>) {
 /// Maximum overhead of a word: a type byte, a length and two line ends.
 const HEADER_BYTES_MAX: usize = 1 + DIGITS_MAX + 4;
 
-/// Ends the previous line and announces a word. Usually this is a single write.
+/// Appends the CRLF of the previous line and the `$length` header of a bulk string, usually in a single write.
 #[inline(always)]
 fn header(length: usize, out: &mut Vec<u8>) {
     match length {
@@ -52,10 +53,11 @@ pub(super) struct Digits {
 }
 
 impl Digits {
-    // Inlined and unrolled, it would take 25 kB in the requests that contain numbers.
+    // Inlining and unrolling this loop at every call would add 25 kB of code.
     #[inline(never)]
     pub(super) fn of(mut number: u64) -> Digits {
-        let (mut text, mut begin) = ([b'0'; DIGITS_MAX], DIGITS_MAX);
+        let mut text = [b'0'; DIGITS_MAX];
+        let mut begin = DIGITS_MAX;
         for digit in text.iter_mut().rev() {
             *digit += (number % 10) as u8;
             number /= 10;
@@ -97,7 +99,8 @@ mod tests {
         let long = vec![b'x'; 12_345];
         let commands: [&[&[u8]]; 4] = [&[b"PING"], &[b"GET", b""], &[b"SET", b"\r\n$1", b"\0"], &[b"ECHO", &long]];
         for words in commands {
-            let (mut ours, mut theirs) = (b"before".to_vec(), b"before".to_vec());
+            let mut ours = b"before".to_vec();
+            let mut theirs = b"before".to_vec();
             pack(words, &mut ours);
             let mut command = ::redis::Cmd::new();
             for word in words {

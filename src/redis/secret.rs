@@ -60,6 +60,7 @@ pub(super) fn percent_decoded(text: &str, plus: u8) -> Option<Secret> {
         decoded.push(byte);
         rest = behind;
     }
+
     match String::from_utf8(decoded) {
         Ok(text) => Some(Secret::new(text)),
         Err(error) => {

@@ -78,8 +78,8 @@ pub(super) fn is_needless_password(error: &[u8]) -> bool {
         || error.starts_with(b"ERR Client sent AUTH, but no password is set")
 }
 
-/// Appends the commands that subscribe to failovers. They begin with a question for the master called `name`, which
-/// reveals a failover that came before the subscription.
+/// Appends the commands that subscribe to failovers of the master `name`. `SENTINEL MASTER` is sent first, to reveal a
+/// failover that happened before the subscription.
 pub fn subscribe(name: &str, out: &mut Vec<u8>) {
     pack(&[b"SENTINEL", b"MASTER", name.as_bytes()], out);
     pack(&[b"SUBSCRIBE", CHANNELS[0].as_bytes(), CHANNELS[1].as_bytes()], out);
@@ -88,7 +88,7 @@ pub fn subscribe(name: &str, out: &mut Vec<u8>) {
 /// A frame that a Sentinel sends after [`subscribe`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// The answer to the question for the master.
+    /// The reply to `SENTINEL MASTER`.
     Description(Description),
     /// The subscription has begun.
     Subscribed,
@@ -99,7 +99,7 @@ pub enum Message {
         /// The former replica.
         new: ServerAddress,
     },
-    /// One of the commands is forbidden or unknown.
+    /// `SENTINEL MASTER` or `SUBSCRIBE` is forbidden or unknown.
     Forbidden,
     /// Any other error, such as a refused login or an unknown master.
     Failure,
@@ -164,7 +164,7 @@ fn address(host: &str, port: &str) -> Option<ServerAddress> {
     (is_host && port != 0).then(|| ServerAddress { host: host.to_owned(), name: None, port })
 }
 
-/// The elements of an array. One that is not a text counts as empty.
+/// Returns the elements of an array as strings. An element of another type becomes an empty string.
 fn words(value: &Value) -> Vec<&str> {
     let Value::Array(elements) = value else { return Vec::new() };
     elements.iter().map(word).collect()

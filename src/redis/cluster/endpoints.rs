@@ -36,21 +36,22 @@ impl EndpointType {
     }
 }
 
-/// The types to try, in this order, if the client has come through `host` and knows of no preference.
+/// The endpoint types to try, in order, if the first member was dialled at `host` and the cluster states no preference.
 pub(crate) fn default_types(host: &str) -> [EndpointType; 2] {
     use EndpointType::{Hostname, Ip};
     if host.parse::<IpAddr>().is_ok() { [Ip, Hostname] } else { [Hostname, Ip] }
 }
 
-/// Whether to ask for the cluster's preference. That is unnecessary if the client has reached the answering member at an
-/// address which this member lists, because the others can then be dialled likewise.
+/// Whether to query the cluster's preferred endpoint type. That is unnecessary if the client has reached this member at
+/// an address that the member lists for itself, because the other members can then be dialled in the same way.
 pub(in crate::redis) fn needs_preference(from_nodes: &Topology, dialled: &ServerAddress) -> bool {
     let own_address = from_nodes.myself().and_then(|myself| myself.address.as_ref());
     let ranges: usize = from_nodes.masters().map(|master| master.slots.len()).sum();
     !own_address.is_some_and(|address| address.is_named_by(dialled)) && ranges <= RANGES_MAX
 }
 
-/// The types to try, in this order. `from_slots` is the answer to `CLUSTER SLOTS`, which has the preferred endpoints.
+/// Chooses the endpoint types to try, in order. `from_slots` is the reply to `CLUSTER SLOTS`, which has the preferred
+/// endpoints.
 ///
 /// A preference for IP addresses does not come first. It is the default, and a useless address tends to hang, whereas a
 /// useless name usually fails at once.
@@ -60,10 +61,17 @@ pub(in crate::redis) fn choose(
     dialled: &ServerAddress,
 ) -> [EndpointType; 2] {
     let preference = from_nodes.masters().filter(|master| !master.is_myself).find_map(|master| {
-        let (address, preferred) = (master.address.as_ref()?, &from_slots.master(&master.id)?.address.as_ref()?.host);
-        let by_name = (address.name.as_ref() == Some(preferred)).then_some(EndpointType::Hostname);
-        if preferred.is_empty() { Some(EndpointType::SameHost) } else { by_name }
+        let address = master.address.as_ref()?;
+        let preferred = &from_slots.master(&master.id)?.address.as_ref()?.host;
+        if preferred.is_empty() {
+            Some(EndpointType::SameHost)
+        } else if address.name.as_ref() == Some(preferred) {
+            Some(EndpointType::Hostname)
+        } else {
+            None
+        }
     });
+
     let guess = default_types(&dialled.host);
     match preference {
         Some(EndpointType::Hostname) => [EndpointType::Hostname, EndpointType::Ip],
@@ -75,7 +83,12 @@ pub(in crate::redis) fn choose(
 /// Whether no two masters have the same port. Otherwise they cannot all be reached at one host.
 fn have_distinct_ports(from_nodes: &Topology) -> bool {
     let mut ports = BTreeSet::new();
-    from_nodes.masters().filter_map(|master| master.address.as_ref()).all(|address| ports.insert(address.port))
+    for address in from_nodes.masters().filter_map(|master| master.address.as_ref()) {
+        if !ports.insert(address.port) {
+            return false;
+        }
+    }
+    true
 }
 
 #[cfg(test)]

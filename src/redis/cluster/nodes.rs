@@ -6,7 +6,7 @@ use super::{ServerAddress, is_host, parse_address, parse_slot};
 use crate::core::router::{Member, Topology};
 use crate::core::slot::HashSlot;
 
-/// Lines that make no sense are ignored.
+/// Parses the reply to `CLUSTER NODES`, ignoring malformed lines.
 pub(crate) fn parse(text: &str) -> Topology {
     Topology::new(text.lines().filter_map(parse_line).collect())
 }
@@ -18,6 +18,7 @@ fn parse_line(line: &str) -> Option<Member> {
     let (address, names) = address.split_once(',').unwrap_or((address, ""));
     let name = names.split(',').next().filter(|name| !name.is_empty() && is_host(name));
     let has = |wanted: &[&str]| flags.split(',').any(|flag| wanted.contains(&flag));
+
     Some(Member {
         id: (*id).to_owned(),
         master_id: if *master == "-" { *id } else { *master }.to_owned(),

@@ -8,15 +8,21 @@ use crate::redis::error;
 /// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
 pub(crate) fn target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
     let mut words = str::from_utf8(words).ok()?.split(' ');
-    let (code, _slot, address) = (words.next()?, words.next()?, words.next()?);
-    parse_address(address).filter(|_| code.as_bytes() == wanted)
+    let code = words.next()?;
+    let _slot = words.next()?;
+    let address = words.next()?;
+    if code.as_bytes() == wanted { parse_address(address) } else { None }
 }
 
 /// Recognises `-MOVED 3999 127.0.0.1:6381` and `-CLUSTERDOWN Hash slot not served`.
 pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
     let words = error::words(frame)?;
-    let moved = || Some((parse_slot(str::from_utf8(words).ok()?.split(' ').nth(1)?)?, target(b"MOVED", words)?));
-    let moved = if words.starts_with(b"CLUSTERDOWN Hash slot not served") { None } else { Some(moved()?) };
+    let moved = if words.starts_with(b"CLUSTERDOWN Hash slot not served") {
+        None
+    } else {
+        let slot = parse_slot(str::from_utf8(words).ok()?.split(' ').nth(1)?)?;
+        Some((slot, target(b"MOVED", words)?))
+    };
     Some(SlotNotServed { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
 }
 
@@ -25,7 +31,8 @@ pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
 pub(crate) fn mark_if_migrating(fault: &mut Fault) {
     let is_of_script = ["a non local key", "rehashing of slot"].iter().any(|phrase| fault.text.contains(phrase));
     if is_of_script || fault.text.starts_with("TRYAGAIN") || fault.text.starts_with("ASK ") {
-        (fault.kind, fault.cause) = (FaultKind::Refused, Cause::Moved);
+        fault.kind = FaultKind::Refused;
+        fault.cause = Cause::Moved;
     }
 }
 

@@ -14,10 +14,12 @@ use crate::core::slot::{HASH_SLOTS, HashSlot};
 /// The size limit of the answer. With 16,384 ranges and two replicas for each master, it has about 5 MiB.
 pub(crate) const MEBIBYTES_MAX: u8 = 8;
 
-/// Ranges and members that make no sense are ignored. `is_myself` recognises the server that has answered.
+/// Parses the reply to `CLUSTER SLOTS`, ignoring malformed ranges and members. `is_myself` recognises the server that
+/// has answered.
 pub(in crate::redis) fn parse(ranges: &[Value], is_myself: impl Fn(&Member) -> bool) -> Topology {
     let slot = |number: &i64| HashSlot::try_from(*number).ok().filter(|&slot| slot < HASH_SLOTS);
     let mut members = BTreeMap::new();
+
     for range in ranges.iter().filter_map(Value::as_sequence) {
         let [Value::Int(first), Value::Int(last), master, replicas @ ..] = range else { continue };
         let Some(master_id) = id_of(master) else { continue };
@@ -26,9 +28,12 @@ pub(in crate::redis) fn parse(ranges: &[Value], is_myself: impl Fn(&Member) -> b
                 members.entry(id).or_insert_with(|| member(replica, id, master_id));
             }
         }
+
         let range = slot(first).zip(slot(last)).map(|(first, last)| first..=last).filter(|range| !range.is_empty());
-        members.entry(master_id).or_insert_with(|| member(master, master_id, master_id)).slots.extend(range);
+        let owner = members.entry(master_id).or_insert_with(|| member(master, master_id, master_id));
+        owner.slots.extend(range);
     }
+
     Topology::new(members.into_values().map(|member| Member { is_myself: is_myself(&member), ..member }).collect())
 }
 
@@ -37,11 +42,12 @@ fn id_of(description: &Value) -> Option<&str> {
     text(description.as_sequence()?.get(2)?).filter(|id| !id.is_empty())
 }
 
-/// A host that is nil or empty stands for that of the answering server, and `?` for one that is unknown.
+/// Parses `[host, port, …]`. A nil or empty host means the answering server's host, and `?` means an unknown host.
 fn member(description: &Value, id: &str, master_id: &str) -> Member {
     let address = || {
         let [host, Value::Int(port), ..] = description.as_sequence()? else { return None };
-        let (host, port) = (text(host).unwrap_or_default(), u16::try_from(*port).ok()?);
+        let host = text(host).unwrap_or_default();
+        let port = u16::try_from(*port).ok()?;
         (is_host(host) && port != 0).then(|| ServerAddress { host: host.to_owned(), name: None, port })
     };
     Member { id: id.to_owned(), master_id: master_id.to_owned(), address: address(), ..Member::default() }

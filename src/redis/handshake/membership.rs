@@ -18,11 +18,11 @@ pub(crate) struct MasterSearch {
     pub(crate) sought: SoughtMaster,
     /// The address at which the client has reached the server.
     pub(crate) dialled: ServerAddress,
-    /// Another server has named that address.
+    /// Another server has redirected the client to `dialled`.
     pub(crate) is_redirected: bool,
-    /// The id of the member that the cluster has named at that address, if it has.
+    /// The member ID that the cluster lists for `dialled`, if known.
     pub(crate) expected_id: Option<String>,
-    /// The client has yet to choose at which hosts it dials the members.
+    /// The client has not yet chosen whether to dial members by IP address or by host name.
     pub(crate) lacks_endpoint_types: bool,
 }
 
@@ -32,14 +32,14 @@ pub(crate) struct Membership {
     pub(crate) topology: Topology,
     /// The server has refused `CLUSTER NODES`, so the topology is from `CLUSTER SLOTS`.
     pub(crate) is_from_slots: bool,
-    /// The types to try for the other members, if the client lacks them and has to dial another member.
+    /// The endpoint types to try for the other members, in order, if this handshake had to choose them.
     pub(crate) endpoint_types: Option<[EndpointType; 2]>,
 }
 
 impl Handshake {
     /// Lets the handshake accept a cluster of several masters.
     pub(crate) fn seeking(self, search: Option<MasterSearch>, is_named_by_cluster: bool) -> Handshake {
-        let search = search.filter(|_| !self.login.has_tag());
+        let search = if self.login.has_tag() { None } else { search };
         Handshake { is_named_by_cluster: is_named_by_cluster && search.is_some(), search, ..self }
     }
 
@@ -53,15 +53,15 @@ impl Handshake {
         self.awaited.contains(&Step::Slots)
     }
 
-    /// Some servers call themselves standalone although they share the slots with others, and so send MOVED.
+    /// Whether to treat the server as a cluster member. Some members call themselves standalone, yet send MOVED.
     ///
-    /// A proxy would pass `CLUSTER NODES` on to any member, so the client stays with it until a MOVED leads elsewhere.
+    /// A proxy would forward `CLUSTER NODES` to an arbitrary member, so it is not asked unless a MOVED has led to it.
     pub(super) fn may_be_member(&self) -> bool {
         let has_left_url = self.search.as_ref().is_some_and(|it| it.is_redirected || it.sought.routes_by_slot());
         (self.server.is_in_cluster || self.is_named_by_cluster) && (!self.server.is_proxy || has_left_url)
     }
 
-    /// The search, if it has to choose endpoint types because the answering server is not the only master.
+    /// Returns the master search if it still needs endpoint types, and the cluster has other masters to dial.
     fn search_without_endpoint_types(&self) -> Option<&MasterSearch> {
         let has_others = self.server.membership.topology.masters().any(|master| !master.is_myself);
         self.search.as_ref().filter(|search| search.lacks_endpoint_types && has_others)
@@ -80,7 +80,8 @@ impl Handshake {
         if self.server.membership.topology.members().is_empty()
             && !self.login.leave_out.contains(Step::ClusterDownCheck)
         {
-            // `CLUSTER SLOTS` does not show that a member is cut off from the others, but it then refuses every key.
+            // `CLUSTER SLOTS` does not reveal that a member is partitioned, but such a member answers PTTL with
+            // CLUSTERDOWN.
             pack(&[b"PTTL", &self.login.key_prefix], out);
             self.awaited.push_back(Step::ClusterDownCheck);
         }
@@ -96,22 +97,27 @@ impl Handshake {
         let parse =
             |is_myself: &dyn Fn(&Member) -> bool| slots::parse(ranges.as_deref().unwrap_or_default(), is_myself);
         let mut listed = parse(&|member| member.address.as_ref().is_some_and(is_dialled));
-        if let Some(id) = expected_id.as_ref().filter(|_| listed.myself().is_none()) {
+        if let Some(id) = expected_id
+            && listed.myself().is_none()
+        {
             // A server that has restarted with another IP address can go on listing the old one for itself.
             listed = parse(&|member| member.id == *id);
         }
+
         let topology = &self.server.membership.topology;
         if !topology.members().is_empty() {
             let search = self.search_without_endpoint_types();
             self.server.membership.endpoint_types = search.map(|it| endpoints::choose(topology, &listed, &it.dialled));
         } else if self.server.is_in_cluster && ranges.as_ref().is_some_and(Vec::is_empty) {
-            // This is what `CLUSTER NODES` would say about a server without any slots in sight.
+            // No hash slots are assigned. Build the topology that `CLUSTER NODES` would report in that case.
             self.server.set_topology(Topology::new(vec![Member { is_myself: true, ..Member::default() }]));
         } else if sought.routes_by_slot() || listed.masters().count() > 1 {
             // A single master needs no topology, and may be reachable only through the URL.
             self.server.set_topology(listed);
             self.server.membership.is_from_slots = ranges.is_some();
-            return self.server.temporary_refusal.take().map_or(Ok(()), Err);
+            if let Some(refusal) = self.server.temporary_refusal.take() {
+                return Err(refusal);
+            }
         }
         Ok(())
     }
@@ -127,6 +133,7 @@ impl Handshake {
         if self.login.has_tag() {
             return Ok(());
         }
+
         let has_several_masters = topology.masters().count() > 1;
         self.server.elsewhere = match &self.search {
             Some(MasterSearch { sought, .. }) if sought.routes_by_slot() || has_several_masters => {

@@ -24,12 +24,13 @@ pub struct Entry<V> {
     pub value: V,
 }
 
-/// A hash table of entries, and a queue of their ends.
+/// A hash table of entries, and a priority queue of their expiry times.
 #[derive(Debug)]
 pub struct Expiring<V> {
     buckets: Vec<Vec<Entry<V>>>,
     len: usize,
-    /// The end and the name of every entry. Those of removed entries stay until they are due, or until the next rebuild.
+    /// The expiry time and name of every entry. Records of removed entries stay until they are due, or until the next
+    /// rebuild.
     ends: BinaryHeap<Reverse<(i64, Vec<u8>)>>,
 }
 
@@ -55,7 +56,10 @@ impl<V> Expiring<V> {
     /// No entry expires before this time. `None`: the map is empty.
     #[must_use]
     pub fn next_end_ms(&self) -> Option<i64> {
-        self.ends.peek().filter(|_| self.len > 0).map(|Reverse((end_ms, _))| *end_ms)
+        if self.len == 0 {
+            return None;
+        }
+        self.ends.peek().map(|Reverse((end_ms, _))| *end_ms)
     }
 
     /// Adds or replaces an entry.
@@ -89,12 +93,14 @@ impl<V> Expiring<V> {
         None
     }
 
-    /// Fits the table to the number of entries, and forgets the ends of removed ones. At least as many insertions follow
-    /// as there are entries, before it is needed again.
+    /// Resizes the table for its entries, and drops the expiry records of removed entries. The cost is amortised,
+    /// because the next rebuild is at least `len` insertions away.
     fn rebuild(&mut self) {
         let old = mem::take(self);
         self.buckets.resize_with(old.len + BUCKETS_MIN, Vec::new);
-        old.buckets.into_iter().flatten().for_each(|entry| self.add(entry));
+        for entry in old.buckets.into_iter().flatten() {
+            self.add(entry);
+        }
     }
 
     #[inline(never)]
@@ -132,9 +138,12 @@ mod tests {
             map.insert(&number.to_be_bytes(), 1_000 - number, number);
         }
         assert!(map.buckets.len() >= 500);
+
         let expired: Vec<i64> = std::iter::from_fn(|| map.pop_expired(998)).map(|entry| entry.value).collect();
         assert!(expired.into_iter().eq((2..1_000).rev()));
-        (0..10_000).for_each(|value| map.insert(b"again", i64::MAX, value));
+        for value in 0..10_000 {
+            map.insert(b"again", i64::MAX, value);
+        }
         assert!(map.ends.len() < 20 && map.buckets.len() < 10);
         assert_eq!((map.entries().count(), map.get(b"again").unwrap().value, map.next_end_ms()), (3, 9_999, Some(999)));
     }

@@ -1,7 +1,7 @@
 //! Folds Lua source into one line without comments, at compile time. Scripts are part of requests, and a server hashes
 //! the whole text of each `EVAL`.
 
-/// Folded source, at the beginning of a buffer.
+/// Minified Lua source, in the first `len` bytes of the buffer.
 pub struct Folded<const N: usize> {
     pub bytes: [u8; N],
     pub len: usize,
@@ -15,7 +15,9 @@ pub struct Folded<const N: usize> {
 /// If the result is longer than `N` bytes, or the source has a long bracket (`[[`) or a string without an end.
 pub const fn fold<const N: usize>(source: &[u8]) -> Folded<N> {
     let mut out = Folded { bytes: [0; N], len: 0 };
-    let (mut rest, mut has_gap) = (source, false);
+    let mut rest = source;
+    let mut has_gap = false;
+
     loop {
         let length = match rest {
             [] => return out,
@@ -55,7 +57,7 @@ impl<const N: usize> Folded<N> {
 /// Whether a space remains between the byte `before` a gap and the source `after` it.
 const fn keeps_space(before: u8, after: &[u8]) -> bool {
     match (before, after) {
-        // Joined, these would be a comment or a malformed number.
+        // Without the space, `- -` would start a comment, and `1 ..` would be a malformed number.
         (b'-', [b'-', ..]) | (b'0'..=b'9' | b'.', [b'.', ..]) => true,
         (b',' | b'(' | b'=' | b'<' | b'>' | b'+' | b'-' | b'*' | b'/' | b'%' | b'.', _) => false,
         (_, [b')' | b'=' | b'~' | b'<' | b'>' | b'+' | b'*' | b'/' | b'%' | b'.', ..] | [b'-', b' ', ..]) => false,

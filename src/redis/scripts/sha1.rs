@@ -17,6 +17,7 @@ pub const fn hex_digest(message: &[u8]) -> [u8; 40] {
             hash = compress(hash, &block);
         }
     }
+
     let mut digits = [0; 40];
     let mut at = 0;
     while at < digits.len() {
@@ -56,6 +57,7 @@ const fn compress(hash: [u32; 5], block: &[u32; 16]) -> [u32; 5] {
         [a, b, c, d, e] = [next, a, b.rotate_left(30), c, d];
         t += 1;
     }
+
     let [h0, h1, h2, h3, h4] = hash;
     [h0.wrapping_add(a), h1.wrapping_add(b), h2.wrapping_add(c), h3.wrapping_add(d), h4.wrapping_add(e)]
 }
