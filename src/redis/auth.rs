@@ -48,7 +48,7 @@ pub fn encode_marker(is_resp3: bool, out: &mut Vec<u8>) {
 /// Whether `frame` is the reply to the `HELLO` of [`encode_marker`], rather than to the AUTH before it.
 #[must_use]
 pub fn is_marker(frame: &[u8]) -> bool {
-    let lacks_hello = error::words(frame).is_some_and(|words| words.starts_with(b"ERR unknown command 'HELLO'"));
+    let lacks_hello = error::message(frame).is_some_and(|words| words.starts_with(b"ERR unknown command 'HELLO'"));
     lacks_hello || matches!(frame.first(), Some(b'%' | b'*'))
 }
 
@@ -61,7 +61,7 @@ pub fn is_refusal(fault: &Fault) -> bool {
 /// Whether this reply to a request says that the login of the connection is no longer valid.
 #[must_use]
 pub fn has_expired(frame: &[u8]) -> bool {
-    error::words(frame).is_some_and(|words| matches!(error::code(words), b"NOAUTH" | b"WRONGPASS"))
+    error::message(frame).is_some_and(|words| matches!(error::code(words), b"NOAUTH" | b"WRONGPASS"))
 }
 
 /// The fault for a Sentinel's NOAUTH. The usual advice would lead to the master's password, which Sentinels never get.
@@ -72,14 +72,14 @@ pub(super) fn sentinel_needs_password() -> Fault {
 /// The advice for credentials that a Sentinel has refused.
 pub(super) fn sentinel_hint(auth: Auth<'_>) -> String {
     let advice = "check sentinel_username and sentinel_password in the URL";
-    match hint(auth) {
+    match credentials_hint(auth) {
         Some(mistake) if !auth.password.is_empty() => format!("{advice}: {mistake}"),
         _ => advice.to_owned(),
     }
 }
 
 /// Names a common mistake that is visible in refused credentials, without quoting any part of them.
-pub(super) fn hint(Auth { username, password }: Auth<'_>) -> Option<&'static str> {
+pub(super) fn credentials_hint(Auth { username, password }: Auth<'_>) -> Option<&'static str> {
     let is_between = |open: &str, close: &str| password.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
     let is_name = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
     let is_variable = [("${", "}"), ("$(", ")"), ("{{", "}}")].iter().any(|(open, close)| is_between(open, close))
@@ -128,8 +128,9 @@ mod tests {
 
     #[test]
     fn a_visible_mistake_is_named_without_the_password() {
-        let hint_for =
-            |username: Option<&str>, password: &str| Auth::new(username, Some(&password.into())).and_then(hint);
+        let hint_for = |username: Option<&str>, password: &str| {
+            Auth::new(username, Some(&password.into())).and_then(credentials_hint)
+        };
         for (username, password, expected) in [
             (Some("s3cret"), "", "colon"),
             (None, "\"s3cret\"", "quotes"),

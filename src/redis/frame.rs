@@ -92,15 +92,15 @@ impl Cutter {
                 Some(end) => {
                     let Some(body) = bytes.get(..end) else { return Ok(None) };
                     if !body.ends_with(b"\r\n") {
-                        return Err(protocol("a string does not end where its length says"));
+                        return Err(protocol_fault("a string does not end where its length says"));
                     }
                     self.body_end = None;
                     self.at = end;
-                    self.element_done()
+                    self.finish_element()
                 }
                 None => {
-                    let Some(line_end) = self.line_end(bytes)? else { return Ok(None) };
-                    self.header(bytes[self.at], &bytes[self.at + 1..line_end], line_end + 2)?
+                    let Some(line_end) = self.find_line_end(bytes)? else { return Ok(None) };
+                    self.read_header(bytes[self.at], &bytes[self.at + 1..line_end], line_end + 2)?
                 }
             };
 
@@ -113,13 +113,13 @@ impl Cutter {
     }
 
     /// Returns the position of the CRLF that ends the first line of the current element.
-    fn line_end(&mut self, bytes: &[u8]) -> Result<Option<usize>, Fault> {
+    fn find_line_end(&mut self, bytes: &[u8]) -> Result<Option<usize>, Fault> {
         let Some(&kind) = bytes.get(self.at) else { return Ok(None) };
         let limit = match kind {
             b'+' | b'-' | b'(' | b',' => LINE_BYTES_MAX,
             b':' | b'$' | b'*' | b'_' | b'#' | b'!' | b'=' | b'%' | b'~' | b'|' => NUMBER_BYTES_MAX,
             b'>' if self.depth == 0 => NUMBER_BYTES_MAX,
-            _ => return Err(protocol(format!("not RESP: a frame cannot begin with '{}'", escape(&[kind], 16)))),
+            _ => return Err(protocol_fault(format!("not RESP: a frame cannot begin with '{}'", escape(&[kind], 16)))),
         };
 
         let line_start = self.at + 1;
@@ -127,7 +127,7 @@ impl Cutter {
         let found = bytes[from..].iter().position(|byte| matches!(byte, b'\r' | b'\n')).map(|offset| from + offset);
         let length = found.unwrap_or(bytes.len()) - line_start;
         if length > limit {
-            return Err(protocol(format!("a line is longer than {limit} bytes")));
+            return Err(protocol_fault(format!("a line is longer than {limit} bytes")));
         }
 
         self.searched = found.unwrap_or(bytes.len());
@@ -135,65 +135,65 @@ impl Cutter {
         match (bytes[end], bytes.get(end + 1)) {
             (b'\r', None) => Ok(None),
             (b'\r', Some(b'\n')) => Ok(Some(end)),
-            _ => Err(protocol("a line does not end in CRLF")),
+            _ => Err(protocol_fault("a line does not end in CRLF")),
         }
     }
 
     /// Processes the first line of an element; the rest begins at `next`. Returns true if the frame is complete.
-    fn header(&mut self, kind: u8, line: &[u8], next: usize) -> Result<bool, Fault> {
+    fn read_header(&mut self, kind: u8, line: &[u8], next: usize) -> Result<bool, Fault> {
         if self.depth == 0 {
             self.elements = 1;
         }
 
         let is_valid = match kind {
             b'+' | b'-' => true,
-            b':' => integer(line).is_some(),
+            b':' => parse_integer(line).is_some(),
             b'(' => is_digits(line.strip_prefix(b"-").unwrap_or(line)),
             b',' => std::str::from_utf8(line).is_ok_and(|text| text.parse::<f64>().is_ok()),
             b'_' => line.is_empty(),
             b'#' => matches!(line, b"t" | b"f"),
             b'$' | b'*' if line == b"-1" => true,
-            b'$' | b'!' | b'=' => return self.string(line, next).map(|()| false),
-            b'*' | b'~' | b'>' => return self.aggregate(line, 1, 0, next),
-            b'%' => return self.aggregate(line, 2, 0, next),
+            b'$' | b'!' | b'=' => return self.begin_string(line, next).map(|()| false),
+            b'*' | b'~' | b'>' => return self.begin_aggregate(line, 1, 0, next),
+            b'%' => return self.begin_aggregate(line, 2, 0, next),
             // The value that an attribute describes belongs to the same frame.
-            b'|' => return self.aggregate(line, 2, 1, next),
+            b'|' => return self.begin_aggregate(line, 2, 1, next),
             _ => false,
         };
         if !is_valid {
-            return Err(protocol(format!("not RESP: {}{}", kind as char, escape(line, 32))));
+            return Err(protocol_fault(format!("not RESP: {}{}", kind as char, escape(line, 32))));
         }
 
         self.move_to(next)?;
-        Ok(self.element_done())
+        Ok(self.finish_element())
     }
 
-    fn string(&mut self, line: &[u8], next: usize) -> Result<(), Fault> {
-        let end = next + length(line, self.bytes_max())? + 2;
+    fn begin_string(&mut self, line: &[u8], next: usize) -> Result<(), Fault> {
+        let end = next + parse_length(line, self.bytes_max())? + 2;
         self.move_to(next)?;
         if end > self.bytes_max() {
-            return Err(too_long(self.bytes_max()));
+            return Err(too_long_fault(self.bytes_max()));
         }
         self.body_end = Some(end);
         Ok(())
     }
 
     /// Opens an aggregate with `per_entry` elements for each announced entry, plus `extra` elements.
-    fn aggregate(&mut self, line: &[u8], per_entry: usize, extra: usize, next: usize) -> Result<bool, Fault> {
-        let count = length(line, self.bytes_max())? * per_entry + extra;
+    fn begin_aggregate(&mut self, line: &[u8], per_entry: usize, extra: usize, next: usize) -> Result<bool, Fault> {
+        let count = parse_length(line, self.bytes_max())? * per_entry + extra;
         self.elements += count;
         let elements_max = ELEMENTS_MAX + self.extra_bytes / EXTRA_BYTES_PER_ELEMENT;
         if self.elements > elements_max {
-            return Err(protocol(format!("a frame has more than {elements_max} elements")));
+            return Err(protocol_fault(format!("a frame has more than {elements_max} elements")));
         }
 
         self.move_to(next)?;
         if count == 0 {
-            return Ok(self.element_done());
+            return Ok(self.finish_element());
         }
 
         let Some(slot) = self.open.get_mut(self.depth) else {
-            return Err(protocol(format!("a frame is nested deeper than {DEPTH_MAX} levels")));
+            return Err(protocol_fault(format!("a frame is nested deeper than {DEPTH_MAX} levels")));
         };
         *slot = count;
         self.depth += 1;
@@ -202,14 +202,14 @@ impl Cutter {
 
     fn move_to(&mut self, next: usize) -> Result<(), Fault> {
         if next > self.bytes_max() {
-            return Err(too_long(self.bytes_max()));
+            return Err(too_long_fault(self.bytes_max()));
         }
         self.at = next;
         Ok(())
     }
 
     /// Closes all aggregates that end with this element. Returns true if the frame is complete.
-    fn element_done(&mut self) -> bool {
+    fn finish_element(&mut self) -> bool {
         while let Some(innermost) = self.depth.checked_sub(1) {
             self.open[innermost] -= 1;
             if self.open[innermost] > 0 {
@@ -222,17 +222,17 @@ impl Cutter {
 }
 
 /// Parses the length of a string or an aggregate. It must consist of digits, and not exceed `bytes_max`.
-fn length(line: &[u8], bytes_max: usize) -> Result<usize, Fault> {
-    let value = if is_digits(line) { integer(line) } else { None };
+fn parse_length(line: &[u8], bytes_max: usize) -> Result<usize, Fault> {
+    let value = if is_digits(line) { parse_integer(line) } else { None };
     match value.and_then(|value| usize::try_from(value).ok()) {
         Some(value) if value <= bytes_max => Ok(value),
-        Some(_) => Err(too_long(bytes_max)),
-        None => Err(protocol(format!("not RESP: '{}' is not a length", escape(line, 32)))),
+        Some(_) => Err(too_long_fault(bytes_max)),
+        None => Err(protocol_fault(format!("not RESP: '{}' is not a length", escape(line, 32)))),
     }
 }
 
 /// Parses an integer of the protocol. The specification allows a plus sign, but no server has ever sent one.
-pub(super) fn integer(line: &[u8]) -> Option<i64> {
+pub(super) fn parse_integer(line: &[u8]) -> Option<i64> {
     if !is_digits(line.strip_prefix(b"-").unwrap_or(line)) {
         return None;
     }
@@ -243,12 +243,12 @@ fn is_digits(line: &[u8]) -> bool {
     !line.is_empty() && line.iter().all(u8::is_ascii_digit)
 }
 
-fn too_long(bytes_max: usize) -> Fault {
-    protocol(format!("a frame is longer than {bytes_max} bytes"))
+fn too_long_fault(bytes_max: usize) -> Fault {
+    protocol_fault(format!("a frame is longer than {bytes_max} bytes"))
 }
 
 /// The fault of a peer that violates the protocol.
-pub(super) fn protocol(text: impl Into<Box<str>>) -> Fault {
+pub(super) fn protocol_fault(text: impl Into<Box<str>>) -> Fault {
     Fault::new(FaultKind::Protocol, text)
 }
 

@@ -13,7 +13,7 @@ pub fn expiry_s(token: &str) -> Option<u64> {
         return None;
     }
 
-    let claims = base64url(payload)?;
+    let claims = decode_base64url(payload)?;
     let claims = str::from_utf8(&claims).ok()?;
 
     claims.split("\"exp\"").skip(1).find_map(|rest| {
@@ -22,7 +22,7 @@ pub fn expiry_s(token: &str) -> Option<u64> {
     })
 }
 
-fn base64url(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+fn decode_base64url(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut bytes = Zeroizing::new(Vec::with_capacity(text.len()));
     let mut bits = 0_usize;

@@ -11,12 +11,12 @@ pub(crate) fn pack(words: &[&[u8]], out: &mut Vec<u8>) {
     let lengths: usize = words.iter().map(|word| word.len()).sum();
     out.reserve(lengths + HEADER_BYTES_MAX * (words.len() + 1));
     match words.len() {
-        count @ 0..10 => out.extend_from_slice(&[b'*', digit(count)]),
-        count => out.extend_from_slice(&[b'*', digit(count / 10), digit(count)]),
+        count @ 0..10 => out.extend_from_slice(&[b'*', last_digit(count)]),
+        count => out.extend_from_slice(&[b'*', last_digit(count / 10), last_digit(count)]),
     }
 
     for word in words {
-        header(word.len(), out);
+        write_bulk_header(word.len(), out);
         out.extend_from_slice(word);
     }
     out.extend_from_slice(b"\r\n");
@@ -27,10 +27,12 @@ const HEADER_BYTES_MAX: usize = 1 + DIGITS_MAX + 4;
 
 /// Appends the CRLF of the previous line and the `$length` header of a bulk string, usually in a single write.
 #[inline(always)]
-fn header(length: usize, out: &mut Vec<u8>) {
+fn write_bulk_header(length: usize, out: &mut Vec<u8>) {
     match length {
-        0..10 => out.extend_from_slice(&[b'\r', b'\n', b'$', digit(length), b'\r', b'\n']),
-        10..100 => out.extend_from_slice(&[b'\r', b'\n', b'$', digit(length / 10), digit(length), b'\r', b'\n']),
+        0..10 => out.extend_from_slice(&[b'\r', b'\n', b'$', last_digit(length), b'\r', b'\n']),
+        10..100 => {
+            out.extend_from_slice(&[b'\r', b'\n', b'$', last_digit(length / 10), last_digit(length), b'\r', b'\n'])
+        }
         _ => {
             out.extend_from_slice(b"\r\n$");
             out.extend_from_slice(&Digits::of(length as u64));
@@ -40,7 +42,7 @@ fn header(length: usize, out: &mut Vec<u8>) {
 }
 
 /// The last digit of a number.
-fn digit(number: usize) -> u8 {
+fn last_digit(number: usize) -> u8 {
     b'0' + (number % 10) as u8
 }
 
@@ -79,7 +81,7 @@ impl Deref for Digits {
 }
 
 /// The length of the first of the commands that [`pack`] has written. Unlike a reply, a command may have any size.
-pub(crate) fn first_length(commands: &[u8]) -> Option<usize> {
+pub(crate) fn first_command_length(commands: &[u8]) -> Option<usize> {
     // Returns the number in the line `*3` or `$5` that begins at `at`, and the end of that line.
     let header = |at: usize| {
         let line = commands.get(at + 1..)?;

@@ -6,9 +6,9 @@ use ::redis::Value;
 
 use super::cluster::ServerAddress;
 use super::error;
-use super::frame::protocol;
+use super::frame::protocol_fault;
 use super::pack::pack;
-use super::reply::value;
+use super::reply::parse_value;
 use crate::core::request::{Fault, FaultKind};
 
 /// The channels that announce a failover. Its leader publishes `+promoted-slave` at once, but `+switch-master` only when
@@ -40,12 +40,12 @@ impl Description {
     /// Reads the list of names and values. A field that is missing or invalid gets its default.
     #[must_use]
     pub fn parse(value: &Value) -> Description {
-        let words = words(value);
+        let words = array_strings(value);
         let field = |name: &str| words.chunks_exact(2).find(|pair| pair[0] == name).map_or("", |pair| pair[1]);
         let has_flag = |name: &str| field("flags").split(',').any(|flag| flag == name);
 
         Description {
-            address: address(field("ip"), field("port")),
+            address: parse_address(field("ip"), field("port")),
             epoch: field("config-epoch").parse().unwrap_or(0),
             other_sentinels: field("num-other-sentinels").parse().ok(),
             is_down: has_flag("s_down"),
@@ -66,10 +66,10 @@ impl Description {
 /// # Errors
 /// The Sentinel does not know the name, or the address is invalid.
 pub fn parse_master(value: &Value) -> Result<ServerAddress, Fault> {
-    let [host, port] = words(value)[..] else {
+    let [host, port] = array_strings(value)[..] else {
         return Err(Fault::new(FaultKind::Permanent, "the Sentinel knows no master with this name"));
     };
-    address(host, port).ok_or_else(|| protocol("not the address of a master"))
+    parse_address(host, port).ok_or_else(|| protocol_fault("not the address of a master"))
 }
 
 /// Whether this error in reply to AUTH says that the peer needs no password.
@@ -111,20 +111,20 @@ impl Message {
     /// Interprets a complete frame for a client of the master called `name`.
     #[must_use]
     pub fn parse(frame: &[u8], name: &str) -> Message {
-        if let Some(error) = error::words(frame) {
-            return Message::of_error(error);
+        if let Some(error) = error::message(frame) {
+            return Message::from_error(error);
         }
 
-        let Ok(value) = value(frame) else { return Message::Failure };
-        match words(&value)[..] {
+        let Ok(value) = parse_value(frame) else { return Message::Failure };
+        match array_strings(&value)[..] {
             ["name", ..] => Message::Description(Description::parse(&value)),
             ["subscribe", ..] => Message::Subscribed,
-            ["message", channel, text] => promotion(channel, text, name).unwrap_or(Message::Other),
+            ["message", channel, text] => parse_promotion(channel, text, name).unwrap_or(Message::Other),
             _ => Message::Other,
         }
     }
 
-    fn of_error(error: &[u8]) -> Message {
+    fn from_error(error: &[u8]) -> Message {
         if is_needless_password(error) {
             Message::Other
         } else if error::code(error) == b"NOPERM" || error.starts_with(b"ERR unknown") {
@@ -136,7 +136,7 @@ impl Message {
 }
 
 /// Reads the text of an announcement, if it is about the master called `name`. That name may contain spaces.
-fn promotion(channel: &str, text: &str, name: &str) -> Option<Message> {
+fn parse_promotion(channel: &str, text: &str, name: &str) -> Option<Message> {
     if channel == CHANNELS[0] {
         // <name> <old host> <old port> <new host> <new port>
         let (rest, new) = split_off_address(text)?;
@@ -155,22 +155,22 @@ fn promotion(channel: &str, text: &str, name: &str) -> Option<Message> {
 fn split_off_address(text: &str) -> Option<(&str, ServerAddress)> {
     let (rest, port) = text.rsplit_once(' ')?;
     let (rest, host) = rest.rsplit_once(' ')?;
-    Some((rest, address(host, port)?))
+    Some((rest, parse_address(host, port)?))
 }
 
-fn address(host: &str, port: &str) -> Option<ServerAddress> {
+fn parse_address(host: &str, port: &str) -> Option<ServerAddress> {
     let port = port.parse().ok()?;
     let is_host = (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(|byte| byte.is_ascii_graphic());
     (is_host && port != 0).then(|| ServerAddress { host: host.to_owned(), name: None, port })
 }
 
 /// Returns the elements of an array as strings. An element of another type becomes an empty string.
-fn words(value: &Value) -> Vec<&str> {
+fn array_strings(value: &Value) -> Vec<&str> {
     let Value::Array(elements) = value else { return Vec::new() };
-    elements.iter().map(word).collect()
+    elements.iter().map(str_or_empty).collect()
 }
 
-fn word(value: &Value) -> &str {
+fn str_or_empty(value: &Value) -> &str {
     match value {
         Value::BulkString(bytes) => str::from_utf8(bytes).unwrap_or(""),
         Value::SimpleString(text) | Value::VerbatimString { text, .. } => text,
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn a_master_may_have_the_longest_host_name() {
-        let parse = |length| parse_master(&value(&frame(&[&"h".repeat(length), "1"])).unwrap());
+        let parse = |length| parse_master(&parse_value(&frame(&[&"h".repeat(length), "1"])).unwrap());
         assert_eq!(parse(255), Ok(at(&"h".repeat(255), 1)));
         assert_eq!(parse(256).unwrap_err().kind, FaultKind::Protocol);
     }

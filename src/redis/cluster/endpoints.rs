@@ -44,7 +44,7 @@ pub(crate) fn default_types(host: &str) -> [EndpointType; 2] {
 
 /// Whether to query the cluster's preferred endpoint type. That is unnecessary if the client has reached this member at
 /// an address that the member lists for itself, because the other members can then be dialled in the same way.
-pub(in crate::redis) fn needs_preference(from_nodes: &Topology, dialled: &ServerAddress) -> bool {
+pub(in crate::redis) fn needs_preferred_endpoints(from_nodes: &Topology, dialled: &ServerAddress) -> bool {
     let own_address = from_nodes.myself().and_then(|myself| myself.address.as_ref());
     let ranges: usize = from_nodes.masters().map(|master| master.slots.len()).sum();
     !own_address.is_some_and(|address| address.is_named_by(dialled)) && ranges <= RANGES_MAX
@@ -55,7 +55,7 @@ pub(in crate::redis) fn needs_preference(from_nodes: &Topology, dialled: &Server
 ///
 /// A preference for IP addresses does not come first. It is the default, and a useless address tends to hang, whereas a
 /// useless name usually fails at once.
-pub(in crate::redis) fn choose(
+pub(in crate::redis) fn choose_types(
     from_nodes: &Topology,
     from_slots: &Topology,
     dialled: &ServerAddress,
@@ -113,10 +113,11 @@ mod tests {
 
     #[test]
     fn the_preference_is_asked_for_only_behind_another_address() {
-        let asks = ["10.0.0.1", "one", "service"].map(|host| needs_preference(&nodes::parse(NODES), &at(host)));
+        let asks =
+            ["10.0.0.1", "one", "service"].map(|host| needs_preferred_endpoints(&nodes::parse(NODES), &at(host)));
         assert_eq!(asks, [false, false, true]);
         let scattered = NODES.replace("0-99", &String::from_iter((0..RANGES_MAX).map(|slot| format!("{slot} "))));
-        assert!(!needs_preference(&nodes::parse(&scattered), &at("service")));
+        assert!(!needs_preferred_endpoints(&nodes::parse(&scattered), &at("service")));
     }
 
     #[test]
@@ -128,13 +129,17 @@ mod tests {
             ("", "10.9.9.9", [SameHost, Ip]),
             ("", "service", [SameHost, Hostname]),
         ] {
-            assert_eq!(choose(&nodes::parse(NODES), &preferring(preferred), &at(dialled)), expected, "{preferred}");
+            assert_eq!(
+                choose_types(&nodes::parse(NODES), &preferring(preferred), &at(dialled)),
+                expected,
+                "{preferred}"
+            );
         }
     }
 
     #[test]
     fn masters_with_the_same_port_are_not_sought_at_one_host() {
         let from_nodes = nodes::parse(&NODES.replace(":2@", ":1@"));
-        assert_eq!(choose(&from_nodes, &preferring(""), &at("10.9.9.9")), [Ip, Hostname]);
+        assert_eq!(choose_types(&from_nodes, &preferring(""), &at("10.9.9.9")), [Ip, Hostname]);
     }
 }

@@ -6,7 +6,7 @@ use crate::core::router::SlotNotServed;
 use crate::redis::error;
 
 /// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
-pub(crate) fn target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
+pub(crate) fn parse_target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
     let mut words = str::from_utf8(words).ok()?.split(' ');
     let code = words.next()?;
     let _slot = words.next()?;
@@ -16,12 +16,12 @@ pub(crate) fn target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
 
 /// Recognises `-MOVED 3999 127.0.0.1:6381` and `-CLUSTERDOWN Hash slot not served`.
 pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
-    let words = error::words(frame)?;
+    let words = error::message(frame)?;
     let moved = if words.starts_with(b"CLUSTERDOWN Hash slot not served") {
         None
     } else {
         let slot = parse_slot(str::from_utf8(words).ok()?.split(' ').nth(1)?)?;
-        Some((slot, target(b"MOVED", words)?))
+        Some((slot, parse_target(b"MOVED", words)?))
     };
     Some(SlotNotServed { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
 }
@@ -55,7 +55,7 @@ mod tests {
             ("MOVED 3999", None),
             ("ASK 3999 127.0.0.1:6381", None),
         ] {
-            assert_eq!(target(b"MOVED", words.as_bytes()), expected, "{words}");
+            assert_eq!(parse_target(b"MOVED", words.as_bytes()), expected, "{words}");
         }
     }
 

@@ -25,12 +25,12 @@ pub(in crate::redis) fn parse(ranges: &[Value], is_myself: impl Fn(&Member) -> b
         let Some(master_id) = id_of(master) else { continue };
         for replica in replicas {
             if let Some(id) = id_of(replica) {
-                members.entry(id).or_insert_with(|| member(replica, id, master_id));
+                members.entry(id).or_insert_with(|| parse_member(replica, id, master_id));
             }
         }
 
         let range = slot(first).zip(slot(last)).map(|(first, last)| first..=last).filter(|range| !range.is_empty());
-        let owner = members.entry(master_id).or_insert_with(|| member(master, master_id, master_id));
+        let owner = members.entry(master_id).or_insert_with(|| parse_member(master, master_id, master_id));
         owner.slots.extend(range);
     }
 
@@ -43,7 +43,7 @@ fn id_of(description: &Value) -> Option<&str> {
 }
 
 /// Parses `[host, port, …]`. A nil or empty host means the answering server's host, and `?` means an unknown host.
-fn member(description: &Value, id: &str, master_id: &str) -> Member {
+fn parse_member(description: &Value, id: &str, master_id: &str) -> Member {
     let address = || {
         let [host, Value::Int(port), ..] = description.as_sequence()? else { return None };
         let host = text(host).unwrap_or_default();

@@ -63,7 +63,9 @@ fn what_is_cut_the_value_parser_accepts() {
 #[test]
 fn a_stream_fed_bytewise_is_cut_like_the_whole() {
     let stream = HONEST.concat();
-    let (mut cutter, mut start, mut ends) = (Cutter::new(), 0, Vec::new());
+    let mut cutter = Cutter::new();
+    let mut start = 0;
+    let mut ends = Vec::new();
     for end in 1..=stream.len() {
         if let Some(length) = cutter.cut(&stream[start..end]).unwrap() {
             assert_eq!(start + length, end, "a frame was recognised late");

@@ -38,7 +38,7 @@ pub(crate) struct Membership {
 
 impl Handshake {
     /// Lets the handshake accept a cluster of several masters.
-    pub(crate) fn seeking(self, search: Option<MasterSearch>, is_named_by_cluster: bool) -> Handshake {
+    pub(crate) fn with_master_search(self, search: Option<MasterSearch>, is_named_by_cluster: bool) -> Handshake {
         let search = if self.login.has_tag() { None } else { search };
         Handshake { is_named_by_cluster: is_named_by_cluster && search.is_some(), search, ..self }
     }
@@ -67,16 +67,17 @@ impl Handshake {
         self.search.as_ref().filter(|search| search.lacks_endpoint_types && has_others)
     }
 
-    pub(super) fn needs_slots(&self) -> bool {
+    pub(super) fn needs_cluster_slots(&self) -> bool {
         let topology = &self.server.membership.topology;
         let lacks_topology = self.search.is_some() && self.may_be_member() && topology.members().is_empty();
-        let needs_preference = |search: &MasterSearch| endpoints::needs_preference(topology, &search.dialled);
-        (lacks_topology || self.search_without_endpoint_types().is_some_and(needs_preference))
+        let needs_preferred_endpoints =
+            |search: &MasterSearch| endpoints::needs_preferred_endpoints(topology, &search.dialled);
+        (lacks_topology || self.search_without_endpoint_types().is_some_and(needs_preferred_endpoints))
             && self.server.temporary_refusal.is_none()
             && !self.answered.or(self.login.leave_out).contains(Step::Slots)
     }
 
-    pub(super) fn ask_for_slots(&mut self, out: &mut Vec<u8>) {
+    pub(super) fn send_cluster_slots(&mut self, out: &mut Vec<u8>) {
         if self.server.membership.topology.members().is_empty()
             && !self.login.leave_out.contains(Step::ClusterDownCheck)
         {
@@ -85,11 +86,11 @@ impl Handshake {
             pack(&[b"PTTL", &self.login.key_prefix], out);
             self.awaited.push_back(Step::ClusterDownCheck);
         }
-        self.ask(out, Step::Slots, &["CLUSTER", "SLOTS"]);
+        self.send_step(out, Step::Slots, &["CLUSTER", "SLOTS"]);
     }
 
     /// Uses the answer to `CLUSTER SLOTS` as the topology if there is no other, and chooses the endpoint types.
-    fn read_slots(&mut self) -> Result<(), Fault> {
+    fn apply_slots_reply(&mut self) -> Result<(), Fault> {
         let Some(MasterSearch { sought, dialled, expected_id, .. }) = &self.search else { return Ok(()) };
         let ranges = self.server.slot_ranges.take();
         let is_dialled =
@@ -107,7 +108,8 @@ impl Handshake {
         let topology = &self.server.membership.topology;
         if !topology.members().is_empty() {
             let search = self.search_without_endpoint_types();
-            self.server.membership.endpoint_types = search.map(|it| endpoints::choose(topology, &listed, &it.dialled));
+            self.server.membership.endpoint_types =
+                search.map(|it| endpoints::choose_types(topology, &listed, &it.dialled));
         } else if self.server.is_in_cluster && ranges.as_ref().is_some_and(Vec::is_empty) {
             // No hash slots are assigned. Build the topology that `CLUSTER NODES` would report in that case.
             self.server.set_topology(Topology::new(vec![Member { is_myself: true, ..Member::default() }]));
@@ -124,8 +126,8 @@ impl Handshake {
 
     /// Fails if the server knows no master with slots. Without a hash tag, sets `elsewhere` if another member is the master
     /// to use.
-    pub(super) fn judge_cluster(&mut self) -> Result<(), Fault> {
-        self.read_slots()?;
+    pub(super) fn check_cluster_and_locate_master(&mut self) -> Result<(), Fault> {
+        self.apply_slots_reply()?;
         let topology = &self.server.membership.topology;
         if topology.myself().is_some() && topology.masters().next().is_none() {
             return topology.check_usable();

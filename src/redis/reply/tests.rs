@@ -87,7 +87,8 @@ fn the_last_answer_counts_if_the_key_was_set_before() {
             (RequestKind::Fenced(Granter::Set), RequestKind::Grant(Granter::Set)),
             (RequestKind::Fenced(Granter::Extend), RequestKind::Grant(Granter::Extend)),
         ] {
-            let (mut answers, awaited) = (Joiner::default(), Some(fenced));
+            let mut answers = Joiner::default();
+            let awaited = Some(fenced);
             assert_eq!(answers.next(awaited), Some(plain));
             assert_eq!(answers.join(awaited, set.clone()), None);
             assert_eq!(answers.next(awaited), awaited);
@@ -101,7 +102,8 @@ fn the_last_answer_counts_if_the_key_was_set_before() {
 #[test]
 fn a_refused_command_is_replaced_where_there_is_another_one() {
     use RequestKind::*;
-    let (unknown, forgotten) = (b"-ERR unknown command 'DELEX'\r\n", b"-NOSCRIPT No matching script.\r\n");
+    let unknown = b"-ERR unknown command 'DELEX'\r\n";
+    let forgotten = b"-NOSCRIPT No matching script.\r\n";
     for (kind, replaces_command, repeats_script) in [
         (Release, true, true),
         (Fenced(Granter::Set), false, false),
@@ -186,7 +188,7 @@ fn definite_errors_are_no_votes() {
             RequestKind::Remaining,
         ] {
             for frame in [&frame, &blob, &attributed] {
-                let expected = Reply::Refused(Fault::new(kind, words).because(cause(words.as_bytes())));
+                let expected = Reply::Refused(Fault::new(kind, words).because(error_cause(words.as_bytes())));
                 assert_eq!(reply(kind_of_request, frame), expected);
             }
         }
@@ -206,7 +208,7 @@ fn errors_with_advice_are_no_votes_either() {
         ),
         ("ASK 3999 127.0.0.1:6381", FaultKind::Refused, "try again"),
     ] {
-        let expected = Fault::new(kind, format!("{words}: {advice}")).because(cause(words.as_bytes()));
+        let expected = Fault::new(kind, format!("{words}: {advice}")).because(error_cause(words.as_bytes()));
         assert_eq!(
             reply(RequestKind::Grant(Granter::Set), format!("-{words}\r\n").as_bytes()),
             Reply::Refused(expected)
@@ -283,10 +285,14 @@ fn an_error_tells_what_is_wrong_with_the_node_or_the_key() {
 #[test]
 fn an_invalidation_names_the_slot_of_a_semaphore() {
     let of = |lock: &str, slot| Invalidation { push: Push::Key(lock.into()), slot: Some(slot) };
-    assert_eq!(changed("k:redlock-queue:slot-00000000063".into()), [of("k", 63)]);
-    assert_eq!(changed("{k}:redlock-queue:slot-00000000007".into()), [of("{k}", 7), of("k", 7)]);
-    assert_eq!(changed("k:redlock-queue:a-writer-waiting".into()), [of("k", 0)]);
-    assert_eq!(changed("k:slot-00000000007".into()), [of("k:slot-00000000007", 0)], "an ordinary lock name");
+    assert_eq!(invalidations_for_key("k:redlock-queue:slot-00000000063".into()), [of("k", 63)]);
+    assert_eq!(invalidations_for_key("{k}:redlock-queue:slot-00000000007".into()), [of("{k}", 7), of("k", 7)]);
+    assert_eq!(invalidations_for_key("k:redlock-queue:a-writer-waiting".into()), [of("k", 0)]);
+    assert_eq!(
+        invalidations_for_key("k:slot-00000000007".into()),
+        [of("k:slot-00000000007", 0)],
+        "an ordinary lock name"
+    );
 }
 
 #[test]

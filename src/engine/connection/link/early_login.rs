@@ -90,11 +90,12 @@ impl Link {
             Step::Begin => {
                 second.begin_mono_ns = now.mono_ns;
                 let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
-                let handshake = Handshake::repeated(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
-                Box::new(
-                    handshake
-                        .seeking(self.dialer.master_search().filter(|search| search.sought.routes_by_slot()), true),
-                )
+                let handshake =
+                    Handshake::on_open_connection(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
+                Box::new(handshake.with_master_search(
+                    self.dialer.master_search().filter(|search| search.sought.routes_by_slot()),
+                    true,
+                ))
             }
             Step::Continue(handshake, commands) => {
                 connection.channel.outgoing.extend(commands);

@@ -19,7 +19,7 @@ use crate::net::Fd;
 use crate::net::sys::Interest;
 use crate::redis::cluster::ServerAddress;
 use crate::redis::handshake::Identity;
-use crate::redis::pack::{first_length, pack};
+use crate::redis::pack::{first_command_length, pack};
 use crate::redis::reply::{Incoming, asked, classify, farewell};
 
 /// How many connections to further importers stay open for the next `WAIT`.
@@ -125,7 +125,7 @@ impl AskRedirect {
             self.sent.drain(..std::mem::take(&mut self.answered));
         }
         let begin = self.answered;
-        self.answered += first_length(&self.sent[begin..]).unwrap_or(0);
+        self.answered += first_command_length(&self.sent[begin..]).unwrap_or(0);
         &self.sent[begin..self.answered]
     }
 

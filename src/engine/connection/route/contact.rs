@@ -102,7 +102,7 @@ fn follow_moved<C: Query>(
     loop {
         let mut connection = open_at(path.dialled())?;
         let error = connection.query([b"PTTL", key])?.err().unwrap_or_default();
-        let Some(master) = redirect::target(b"MOVED", error.as_bytes()) else { return Ok(connection) };
+        let Some(master) = redirect::parse_target(b"MOVED", error.as_bytes()) else { return Ok(connection) };
 
         path.check_hops().map_err(|fault| fault.text)?;
         path.redirect(member.hosts.seed_at(&master, path.dialled()));
