@@ -58,7 +58,9 @@ impl Channel {
         // The channel polls for a writable socket only while bytes are left over from a write that found the socket
         // full. Bytes that were queued since the last flush need no poll, because some thread is about to flush them.
         let is_blocked = self.is_blocked && self.sent < self.outgoing.len() || self.stream.wants_write();
-        (std::mem::replace(&mut self.is_blocked, is_blocked) != is_blocked, driven.map(|_| ()))
+        let has_changed = self.is_blocked != is_blocked;
+        self.is_blocked = is_blocked;
+        (has_changed, driven.map(|_| ()))
     }
 
     /// Reads once from the socket into the receive buffer. Returns true if more data may be ready to read.
@@ -67,6 +69,7 @@ impl Channel {
             self.incoming.drain(..self.consumed);
             self.consumed = 0;
         }
+
         match self.stream.read(&mut self.incoming)? {
             Read::Data { more } => Ok(more),
             Read::Empty => Ok(false),
@@ -125,6 +128,7 @@ impl Channel {
                 count => self.sent += count,
             }
         }
+
         if self.sent == self.outgoing.len() {
             if self.is_secret {
                 self.outgoing.zeroize();
@@ -140,6 +144,7 @@ impl Channel {
             self.outgoing.drain(..self.sent);
             self.sent = 0;
         }
+
         self.is_blocked = !self.outgoing.is_empty() || self.stream.wants_write();
         Ok(self.is_blocked != had_rest)
     }

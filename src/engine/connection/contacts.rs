@@ -11,9 +11,9 @@ use crate::redis::handshake::Login;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Contacts {
-    /// The server that has not sent the client on to another one. It may be unfit for locks.
+    /// The server that the client has reached after all redirections. It may be unfit for locks.
     pub server: Option<Contact>,
-    /// The Sentinel that was asked for it.
+    /// The Sentinel that was last asked for the master's address.
     pub sentinel: Option<Contact>,
     /// All Sentinels in the URL, in its order, whether or not they have answered.
     pub listed_sentinels: Vec<Contact>,
@@ -28,9 +28,9 @@ pub struct Contacts {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct MasterContact {
-    /// Its host and port, as messages name them.
+    /// The server's `host:port`, as shown in messages.
     pub address: String,
-    /// How to connect to it.
+    /// How to connect to the server.
     pub contact: Contact,
 }
 
@@ -52,11 +52,11 @@ pub struct ClusterView {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ListedMaster {
-    /// Its id in the cluster.
+    /// The master's ID in the cluster.
     pub id: String,
-    /// `None` if the member does not know its address.
+    /// How to connect to the master. `None` if the answering member does not know the master's address.
     pub contact: Option<MasterContact>,
-    /// Its hash slots, in ascending order.
+    /// The master's hash slots, in ascending order.
     pub slots: Vec<HashSlot>,
 }
 

@@ -72,7 +72,11 @@ impl Provider {
 
     /// Returns true once for each request to the provider that has become due, so that the event loop is told once.
     pub(super) fn announce(&mut self, now: Now) -> bool {
-        self.due_ns <= now.mono_ns && !std::mem::replace(&mut self.is_announced, true)
+        if self.is_announced || now.mono_ns < self.due_ns {
+            return false;
+        }
+        self.is_announced = true;
+        true
     }
 
     /// Records that the provider has supplied credentials, and schedules the next request according to their
@@ -83,12 +87,14 @@ impl Provider {
             Lifetime::Remaining(left) => u64::try_from(left.as_nanos()).unwrap_or(u64::MAX) / 5 * 4,
             Lifetime::Unlimited => u64::MAX,
         };
+
         let since_ns = *self.failing_since_ns.get_or_insert(now.mono_ns);
         if next_ns >= EXPIRED_NS / 5 * 4 {
             self.failing_since_ns = None;
         }
         self.failure = None;
-        self.answered(now, self.failing_since_ns.map_or(next_ns, |_| next_ns.max(pause_ns(now, since_ns))));
+        let delay_ns = if self.failing_since_ns.is_some() { next_ns.max(pause_ns(now, since_ns)) } else { next_ns };
+        self.answered(now, delay_ns);
     }
 
     /// Records that the provider has failed, and schedules the next request after a back-off.
@@ -109,7 +115,9 @@ impl Provider {
     }
 
     fn answered(&mut self, now: Now, next_ns: u64) {
-        (self.answered_ns, self.due_ns, self.is_announced) = (now.mono_ns, now.mono_ns.saturating_add(next_ns), false);
+        self.answered_ns = now.mono_ns;
+        self.due_ns = now.mono_ns.saturating_add(next_ns);
+        self.is_announced = false;
         self.notifier.notify();
     }
 }
@@ -141,8 +149,10 @@ mod tests {
         provider.supplied(at_ms(1_000), Lifetime::Remaining(Duration::from_secs(900)));
         assert_eq!(due_ms(&provider), 721_000);
         assert!(!provider.announce(at_ms(720_999)) && provider.announce(at_ms(721_000)));
+
         provider.supplied(at_ms(1_000), Lifetime::Unknown);
         assert_eq!(due_ms(&provider), 301_000);
+
         provider.supplied(at_ms(1_000), Lifetime::Unlimited);
         assert_eq!(provider.unannounced_mono_ns(), None);
         provider.refused(at_ms(5_000), 5_000 * NS_PER_MS);

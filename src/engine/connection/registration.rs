@@ -43,6 +43,7 @@ impl Registration {
         if wanted == self.current && self.epoll.is_some() {
             return true;
         }
+
         self.epoll.get_or_insert_with(|| Arc::clone(epoll));
         let done = match (self.current, wanted) {
             (Some((old, _)), Some((new, interest))) if old == new => epoll.modify(new, interest),
@@ -50,10 +51,13 @@ impl Registration {
                 if let Some((fd, _)) = old {
                     let _ = epoll.delete(fd);
                 }
-                new.map_or(Ok(()), |(fd, interest)| epoll.add(fd, interest))
+                match new {
+                    Some((fd, interest)) => epoll.add(fd, interest),
+                    None => Ok(()),
+                }
             }
         };
-        self.current = wanted.filter(|_| done.is_ok());
+        self.current = if done.is_ok() { wanted } else { None };
         done.is_ok()
     }
 }
@@ -66,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_descriptor_that_found_no_room_is_registered_later() {
-        let (epoll, event) = (Arc::new(Epoll::new().unwrap()), EventFd::new().unwrap());
+        let epoll = Arc::new(Epoll::new().unwrap());
+        let event = EventFd::new().unwrap();
         let wanted = Some((event.fd(), Interest::READ));
         let mut registration = Registration::default();
         // The descriptor is added beforehand, so that the kernel refuses the registration although the set is not full.

@@ -79,7 +79,7 @@ impl Renewal {
     }
 
     fn file(&self) -> Option<&PasswordFile> {
-        self.file.as_ref().filter(|_| !self.is_file_replaced)
+        if self.is_file_replaced { None } else { self.file.as_ref() }
     }
 
     /// Whether the credentials can change during the life of the handle.
@@ -96,9 +96,12 @@ impl Renewal {
             (None, Some(_)) => login.password.clone(),
             (None, None) => self.configured.1.clone(),
         };
+
         self.is_file_replaced = credentials.password.is_some();
         self.is_unsent |= login.username != username || login.password != password || self.refused_since_ns.is_some();
-        (login.username, login.password) = (username, password);
+        login.username = username;
+        login.password = password;
+
         self.set_ns = Some(now.mono_ns);
         if let Some(provider) = &mut self.provider {
             provider.supplied(now, credentials.lifetime);
@@ -110,14 +113,16 @@ impl Renewal {
         self.file()?.other_than(login.password.as_ref())
     }
 
-    /// Returns whether it is time to read the password file again, and if so schedules the next check.
+    /// Whether it is time to read the password file again.
     #[inline]
-    pub(super) fn is_file_check_due(&mut self, now: Now) -> bool {
-        let is_due = self.file.is_some() && self.next_file_check_ns <= now.mono_ns;
-        if is_due {
-            self.next_file_check_ns = now.mono_after_ms(FILE_CHECK_MS);
-        }
-        is_due
+    pub(super) fn is_file_check_due(&self, now: Now) -> bool {
+        self.file.is_some() && self.next_file_check_ns <= now.mono_ns
+    }
+
+    /// Schedules the next regular check of the password file.
+    #[inline]
+    pub(super) fn schedule_file_check(&mut self, now: Now) {
+        self.next_file_check_ns = now.mono_after_ms(FILE_CHECK_MS);
     }
 
     /// Delays the next check of the password file, because the server does not accept the file's new password yet.
@@ -127,7 +132,8 @@ impl Renewal {
 
     /// Records that the server has accepted a login, which ends any series of refusals.
     pub(super) fn accepted(&mut self) {
-        (self.has_logged_in, self.refused_since_ns) = (true, None);
+        self.has_logged_in = true;
+        self.refused_since_ns = None;
     }
 
     /// The server has refused the login. Brings the next request to the credential provider forward, and returns the

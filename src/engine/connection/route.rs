@@ -119,7 +119,7 @@ impl Route {
         connect_timeout_ns.min(second_opinion_ns.unwrap_or(u64::MAX))
     }
 
-    /// Lets the next connection to one of several masters try its last address, and the URL at once if that fails.
+    /// Directs the next connection to the cluster master's last known address. If that fails, the URL is tried at once.
     pub(super) fn try_last_address(&mut self) {
         self.path = Path::starting_at(self.path.start.clone());
         if let Some(address) = self.cluster.start_at_last_address() {
@@ -193,17 +193,17 @@ impl Route {
         self.cluster.source.is_remembered() || self.has_fallback()
     }
 
-    /// Whether the client was redirected to a server that has another host.
+    /// Whether the target of the current redirection has an alternative host, such as a name besides its IP address.
     fn has_fallback(&self) -> bool {
         self.path.target.as_ref().is_some_and(|target| target.fallback.is_some())
     }
 
-    /// The host at which a server that a Sentinel or a cluster has named is dialled first.
+    /// Chooses the host to dial first for an `address` that a Sentinel or a cluster has reported.
     pub(super) fn host_of<'a>(&'a self, address: &'a ServerAddress) -> &'a str {
         self.hosts.host_of(address, self.path.dialled())
     }
 
-    /// Returns the seed for that host.
+    /// Returns the dial target for an `address` that a Sentinel or a cluster has reported.
     pub(super) fn seed_at(&self, address: &ServerAddress) -> Seed {
         self.hosts.seed_at(address, self.path.dialled())
     }
@@ -213,7 +213,7 @@ impl Route {
         Contact::of_member(self.seed_at(announced), &self.hosts, Some(announced.clone()), login)
     }
 
-    /// Returns the CLI's contact for the connected master, which must have all locks of a cluster.
+    /// Returns the CLI's contact for the connected cluster master, if that one master serves all of the client's locks.
     pub(super) fn only_master_contact(&self, login: &Login) -> Contact {
         Contact::of_member(self.path.dialled().clone(), &self.hosts, None, login)
     }
@@ -222,21 +222,22 @@ impl Route {
         addresses.iter().map(|address| self.seed_at(address)).collect()
     }
 
-    /// Records the members of a cluster of several masters that a server has listed before it sent the client on, unless
-    /// some are known. The first master may never be reached, and the others must not depend on the URL alone.
+    /// Stores the `members` that a redirecting server has listed as fallback addresses, unless some are already known.
+    /// The first master may never be reached, and finding the other masters must not depend on the URL alone.
     pub(super) fn remember_first_members(&mut self, members: Vec<ServerAddress>) {
         if !self.cluster.has_other_members() {
             self.cluster.replace_members(self.seeds_at(members));
         }
     }
 
-    /// Makes `master` the first of the members to ask, unless it is among them. Those that the route has learned may all have
-    /// left the cluster since.
+    /// Makes `master` the first fallback address, unless it is already listed. The members learned earlier may all have
+    /// left the cluster.
     pub(super) fn remember_member(&mut self, master: ServerAddress) {
         self.cluster.prepend_member(self.seed_at(&master));
     }
 
-    /// See [`ClusterDiscovery::accept_topology`]. A master that Sentinels have named needs no such check.
+    /// Checks that `topology` describes the client's cluster, and stores it. A master that Sentinels have named needs
+    /// no check.
     pub(super) fn accept_topology(
         &mut self,
         topology: &Arc<Topology>,
@@ -302,8 +303,8 @@ impl Route {
     /// After a failed connection, selects the address of the next one. Returns true if that address is to be tried at once,
     /// and false if the failure must be reported first.
     pub(super) fn select_another(&mut self, fault: &Fault, has_timed_out: bool) -> bool {
-        // A host name may stand for many Sentinels, members or servers. If the one that has answered was of no use, the
-        // name's next address has its turn. The endpoint itself sees to that after an address that has not answered.
+        // A host name may resolve to several servers. If the one that answered was unusable, move on to the next IP
+        // address. The endpoint does this by itself when an address does not answer.
         let has_start_answered = if self.is_redirected() {
             self.cluster.has_started_at_seed() || self.sentinels.is_some()
         } else {
@@ -319,7 +320,7 @@ impl Route {
         if self.select_another_member(fault) {
             return true;
         }
-        // After a timeout, the calls that wait have no time for another pass.
+        // Do not start again at the URL after a timeout, because the waiting calls have no time left.
         has_start_answered && !has_timed_out && self.passes.repeat(self.path.start.endpoint.address_count())
     }
 
@@ -327,7 +328,8 @@ impl Route {
         let Some(sentinels) = &mut self.sentinels else { return false };
         if self.path.is_redirected() {
             sentinels.note_failed_master();
-            // The second pass does not return to that master on one Sentinel's word, so a third would add nothing.
+            // Two passes suffice, because the second needs more than one Sentinel's answer to choose the failed master
+            // again.
             return sentinels.is_choice_uncertain() && self.passes.repeat(2);
         }
 

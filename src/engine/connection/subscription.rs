@@ -18,15 +18,16 @@ use crate::redis::auth::Auth;
 use crate::redis::handshake::Login;
 use crate::redis::sentinel::{self, Message};
 
-/// The least time between two polls of a client that is awake anyway.
+/// The minimum time between two reads of the subscription's socket.
 const POLL_INTERVAL_NS: u64 = 5 * NS_PER_MS;
-/// After this time, a client that holds or awaits a lock wakes up to poll.
+/// How often a client that holds or awaits a lock wakes up to read the subscription.
 const WAKE_INTERVAL_NS: u64 = 250 * NS_PER_MS;
 
-/// The time between two connections doubles from the first value to the second. It is also the time limit for subscribing.
+/// The back-off between connections to Sentinels doubles from this minimum up to `PAUSE_MAX_MS`. It is also the timeout
+/// for subscribing.
 const PAUSE_MIN_MS: u64 = 2_000;
 const PAUSE_MAX_MS: u64 = 32_000;
-/// The pause after a forbidden command is long, because each adds an entry to the Sentinel's ACL LOG.
+/// The back-off after a forbidden command. It is long, because each refusal adds an entry to the Sentinel's ACL LOG.
 const FORBIDDEN_PAUSE_MS: u64 = 3_600_000;
 
 /// The most reads in one poll, so that a flood of messages does not hold up the calls.
@@ -51,21 +52,23 @@ enum Stage {
     Off,
     /// A Sentinel has named the master on this connection, but the master has not been reached yet.
     Prepared(Channel),
-    /// The next connection is not due yet.
+    /// Backing off before the next connection to a Sentinel.
     Resting,
     Connecting(Stream),
-    /// The commands have been queued.
+    /// The connection is open, and `SUBSCRIBE` has been queued or sent.
     Open(Listener),
 }
 
 impl Subscription {
-    /// Records the index of a Sentinel that has named the master, and takes its connection unless the dialer keeps that.
+    /// Records the index of the Sentinel that has named the master. `channel` is its connection, unless the dialer
+    /// keeps it.
     pub(super) fn prepare(&mut self, sentinel: usize, channel: Option<Channel>) {
         self.sentinel = sentinel;
         self.abort_for(channel.map_or(Stage::Off, Stage::Prepared));
     }
 
-    /// Begins to listen. `kept` is the connection to that Sentinel if the dialer has kept it.
+    /// Begins to listen for failovers. `kept` is the connection to the Sentinel that named the master, if the dialer
+    /// has kept it.
     pub(super) fn begin(&mut self, now: Now, sentinels: &SentinelDiscovery, kept: Option<Channel>) {
         let channel = match mem::replace(&mut self.stage, Stage::Resting) {
             Stage::Prepared(channel) => Some(channel),
@@ -88,7 +91,8 @@ impl Subscription {
         self.abort_for(Stage::Off);
     }
 
-    /// Goes on to the `next` stage. The connection ends for the Sentinel even if a forked child has its descriptor too.
+    /// Aborts the connection, and enters the `next` stage. The Sentinel sees the close even if a forked child shares
+    /// the descriptor.
     fn abort_for(&mut self, next: Stage) {
         match mem::replace(&mut self.stage, next) {
             Stage::Off | Stage::Resting => {}
@@ -107,7 +111,8 @@ impl Subscription {
         }
     }
 
-    /// Reads and connects without blocking, unless it did so a moment ago. Returns whether the master was replaced.
+    /// Reads announcements and reconnects without blocking, at most once per `POLL_INTERVAL_NS`. Returns whether the
+    /// master was replaced.
     pub(super) fn poll(&mut self, now: Now, sentinels: &mut SentinelDiscovery) -> bool {
         if now.mono_ns < self.polled_mono_ns.saturating_add(POLL_INTERVAL_NS) {
             return false;
@@ -130,7 +135,8 @@ impl Subscription {
         false
     }
 
-    /// Reads what has arrived. If that announces a failover, tells `sentinels`, stops listening and returns true.
+    /// Reads the pending messages. If one announces a failover, records it in `sentinels`, stops listening and returns
+    /// true.
     pub(super) fn read(&mut self, now: Now, sentinels: &mut SentinelDiscovery) -> bool {
         let Stage::Open(listener) = &mut self.stage else { return false };
         let Some(chosen) = sentinels.choice() else { return false };
@@ -151,7 +157,7 @@ impl Subscription {
         false
     }
 
-    /// Connects to the next host in the URL, or to the next address of its only one.
+    /// Connects to the next Sentinel in the URL. If the URL has only one host, its next IP address is used.
     fn dial_next(&mut self, now: Now, sentinels: &SentinelDiscovery) {
         let has_lasted = now.mono_ns.saturating_sub(self.next_dial_mono_ns) > PAUSE_MAX_MS * NS_PER_MS;
         self.pause_ms = if has_lasted { PAUSE_MIN_MS } else { (2 * self.pause_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS) };
@@ -174,7 +180,7 @@ impl Subscription {
             Ok(Progress::Open) => self.log_in(login),
         }
 
-        // A client that is seldom awake would find every connection overdue, so progress renews the time limit.
+        // Progress restarts the timeout. Otherwise, a client that rarely polls could never finish connecting in time.
         self.next_dial_mono_ns = now.mono_after_ms(self.pause_ms);
     }
 
@@ -186,7 +192,8 @@ impl Subscription {
         channel.is_secret = true;
         if let Some(auth) = Auth::new(login.username.as_deref(), login.password.as_ref()) {
             auth.encode(&mut channel.outgoing);
-            // The password is sent and wiped before the buffer grows. The next read notices a failure.
+            // Flush now, so that the password is wiped before the buffer is reallocated. The next read detects a failed
+            // write.
             let _ = channel.flush();
         }
         self.stage = Stage::Open(Listener::subscribe(channel, login));
@@ -204,15 +211,17 @@ struct Listener {
 impl Listener {
     fn subscribe(mut channel: Channel, login: &Login) -> Listener {
         sentinel::subscribe(master_name(login), &mut channel.outgoing);
-        // The next read notices a failure.
+        // A write error can be ignored, because the next read detects the broken connection.
         let _ = channel.flush();
         Listener { channel, is_subscribed: false, is_forbidden: false, failover: None }
     }
 
-    /// Processes the messages that have arrived, for a client that has believed `chosen`. Fails if no more are to be expected.
+    /// Processes the pending messages. `chosen` names the client's current master. Fails if the subscription is broken
+    /// or useless.
     fn read(&mut self, login: &Login, chosen: &Answer) -> Result<(), Fault> {
         if !self.channel.is_flowing() {
-            self.channel.drive().1?;
+            let (_, driven) = self.channel.drive();
+            driven?;
             self.channel.flush()?;
         }
 
@@ -230,7 +239,7 @@ impl Listener {
     }
 
     fn note(&mut self, message: Message, chosen: &Answer) -> Result<(), Fault> {
-        // An idle client may find several failovers at once.
+        // Several failovers may have queued up while the client was idle, so compare with the last promoted master.
         let master = match &self.failover {
             Some(Failover::To(promoted)) => promoted,
             Some(Failover::Missed) | None => &chosen.master,

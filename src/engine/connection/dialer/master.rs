@@ -24,7 +24,7 @@ impl Dialer {
         self.sought.routes_by_slot()
     }
 
-    /// What a handshake on the current connection looks for. `None` if the link does not accept several masters.
+    /// Describes the cluster master that the handshake must find. `None` if the link does not accept several masters.
     pub(in crate::engine) fn master_search(&self) -> Option<MasterSearch> {
         self.accepts_several_masters.then(|| MasterSearch {
             sought: self.sought.clone(),
@@ -38,17 +38,21 @@ impl Dialer {
     /// Records what the server of a handshake has said about its cluster. Fails if that is not the client's cluster.
     pub(super) fn follow_cluster(&mut self, membership: Membership, greeting: &mut Greeting) -> Result<(), Fault> {
         let topology = Arc::new(membership.topology);
-        // A member may refuse to list the others. That is accepted if it sends the client on, because the next server is
-        // checked, and if the cluster has just named it.
+        // A member may refuse to report the topology. Accept that if it redirects us, because the next server will be
+        // checked, or if another member has just redirected us to it.
         let is_named_member = greeting.may_be_moving && self.route.cluster.source == AddressSource::Redirection;
         if topology.members().is_empty() && (greeting.elsewhere.is_some() || is_named_member) {
             return Ok(());
         }
-        self.route
-            .accept_topology(&topology, greeting.elsewhere.as_ref())
-            .inspect_err(|_| self.answered.server = None)?;
+        if let Err(fault) = self.route.accept_topology(&topology, greeting.elsewhere.as_ref()) {
+            self.answered.server = None;
+            return Err(fault);
+        }
         self.uses_cluster_slots = membership.is_from_slots;
-        membership.endpoint_types.into_iter().for_each(|types| self.route.hosts.set_endpoint_types(types));
+        if let Some(types) = membership.endpoint_types {
+            self.route.hosts.set_endpoint_types(types);
+        }
+
         if self.accepts_several_masters && !self.login.has_tag() {
             if greeting.elsewhere.is_some() && topology.masters().count() > 1 {
                 self.route.remember_first_members(greeting.members.take().unwrap_or_default());
@@ -67,8 +71,11 @@ impl Dialer {
     /// Forgets the master, and waits for [`Dialer::wake`]. The credentials and their schedule stay.
     pub(in crate::engine) fn retire(&mut self, registration: &mut Registration) {
         self.close(registration);
-        (self.sought, self.topology, self.route.cluster.last_address) = (SoughtMaster::default(), None, None);
-        (self.redial, self.interrupted_back_off) = (Redial::default(), None);
+        self.sought = SoughtMaster::default();
+        self.topology = None;
+        self.route.cluster.last_address = None;
+        self.redial = Redial::default();
+        self.interrupted_back_off = None;
     }
 
     pub(in crate::engine) fn contact_for(&self, member: &ServerAddress) -> MasterContact {

@@ -12,7 +12,7 @@ use crate::net::stream::{Stage, Stream};
 
 /// The port checks between two connection attempts.
 pub(super) struct PortCheck {
-    /// The check in progress.
+    /// The connection of the port check in progress.
     pub(super) stream: Option<Stream>,
     /// When the next check begins, on the wait clock, provided that the previous one has been refused by then.
     next_mono_ns: u64,
@@ -22,7 +22,10 @@ impl Dialer {
     /// Schedules the first check if the connection attempt that is failing now was refused.
     pub(super) fn plan_port_check(&mut self, now: Now) {
         let is_refused = matches!(&self.phase, Phase::Connecting { stream, .. } if stream.was_refused());
-        if let Some(interval_ms) = self.port_check_interval_ms.filter(|_| is_refused && self.route.is_direct()) {
+        if is_refused
+            && self.route.is_direct()
+            && let Some(interval_ms) = self.port_check_interval_ms
+        {
             self.port_check = Some(PortCheck { stream: None, next_mono_ns: now.mono_after_ms(interval_ms) });
         }
     }
@@ -32,7 +35,8 @@ impl Dialer {
         self.port_check.as_ref().filter(|check| check.stream.is_none()).map_or(u64::MAX, |check| check.next_mono_ns)
     }
 
-    /// Begins or continues a check, in a back-off that ends at `until_mono_ns`. Returns `Some` if it has become an attempt.
+    /// Begins or continues a port check during a back-off that ends at `until_mono_ns`. Returns `Some` if the port is
+    /// open, so that a connection attempt has begun.
     pub(super) fn check_port(
         &mut self,
         now: Now,
@@ -43,13 +47,20 @@ impl Dialer {
             self.end_port_checks(registration);
             return None;
         };
+
         let check = self.port_check.as_mut()?;
         if check.stream.is_none() && check.next_mono_ns <= now.mono_ns {
             check.stream = Some(Stream::dial_last_address(&self.endpoint));
             check.next_mono_ns = now.mono_after_ms(interval_ms);
             registration.interest_changed();
         }
-        let stream = check.stream.take_if(|stream| stream.drive().is_err() || stream.stage() != Stage::Connecting)?;
+        let stream = check.stream.as_mut()?;
+        let driven = stream.drive();
+        if driven.is_ok() && stream.stage() == Stage::Connecting {
+            return None;
+        }
+
+        let stream = check.stream.take()?;
         registration.withdraw();
         if !stream.was_refused() {
             self.port_check = None;
@@ -57,18 +68,20 @@ impl Dialer {
         if stream.stage() == Stage::Failed {
             return None;
         }
+
         self.interrupted_back_off = Some((until_mono_ns, self.redial));
         Some(self.begin_attempt(now, registration, stream))
     }
 
-    /// Makes the failure of an attempt temporary if a check has brought that attempt forward. A server that has only just opened
-    /// its port may still lack its users and settings, so the next regular attempt decides.
+    /// Makes a permanent fault temporary if a port check has started the attempt early. A server that has only just
+    /// opened its port may still lack its users and settings, so the next regular attempt decides.
     pub(super) fn leave_open_if_early(&self, fault: Fault) -> Fault {
         let is_premature = self.interrupted_back_off.is_some() && fault.kind == FaultKind::Permanent;
         if is_premature { Fault { kind: FaultKind::Refused, ..fault } } else { fault }
     }
 
-    /// Does the same for a request that lacks a permission, until the next regular attempt would have been due.
+    /// Makes a request's NOPERM temporary if a port check has connected early, until the next regular attempt would
+    /// have been due.
     pub(in crate::engine) fn leave_permission_open_if_early(&self, now: Now, fault: &mut Fault) {
         if now.mono_ns < self.early_until_mono_ns && fault.text.starts_with("NOPERM") {
             fault.kind = FaultKind::Refused;
@@ -116,7 +129,8 @@ mod tests {
     #[test]
     fn the_checks_go_on_while_the_socket_file_is_missing() {
         let folder = support::TempDir::new();
-        let (path, registration) = (folder.path().join("socket"), &mut Registration::default());
+        let path = folder.path().join("socket");
+        let registration = &mut Registration::default();
         let (mut dialer, until_mono_ns) = backing_off(&path, registration);
         assert!(dialer.advance(due(&dialer), registration).is_none(), "a check that fails is not reported");
 
@@ -128,7 +142,9 @@ mod tests {
     #[test]
     fn a_check_that_is_accepted_in_vain_does_not_postpone_the_next_attempt() {
         let folder = support::TempDir::new();
-        let (path, registration) = (folder.path().join("socket"), &mut Registration::default());
+        let path = folder.path().join("socket");
+        let registration = &mut Registration::default();
+
         // A socket that is bound but does not listen refuses connections.
         let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None).unwrap();
         socket.bind(&socket2::SockAddr::unix(&path).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! The dialer of a master that Sentinels name.
+//! The Sentinel side of the dialer: handles the Sentinels' answers, and starts and ends the failover subscription.
 
 use super::{Dialer, Phase};
 use crate::core::time::Now;
@@ -53,7 +53,7 @@ impl Dialer {
         }
     }
 
-    /// Reads the subscription if that is due. Returns whether it has announced that the connected master was replaced.
+    /// Reads the Sentinel's announcements if a poll is due. Returns whether the connected master was replaced.
     pub(in crate::engine) fn poll_subscription(&mut self, now: Now) -> bool {
         match (&mut self.subscription, &mut self.route.sentinels) {
             (Some(subscription), Some(sentinels)) => subscription.poll(now, sentinels),
@@ -61,7 +61,8 @@ impl Dialer {
         }
     }
 
-    /// Ends the subscription together with the connection to the master. Its last messages may say where to go next.
+    /// Ends the subscription after the master's connection has ended. Pending announcements are read first, because
+    /// they may name the new master.
     pub(super) fn finish_subscription(&mut self, now: Now) {
         if let Some(subscription) = &mut self.subscription
             && let Some(sentinels) = &mut self.route.sentinels

@@ -16,7 +16,7 @@ use crate::core::time::Now;
 use crate::redis::command::SentScripts;
 use crate::redis::handshake::{Greeting, Handshake};
 
-/// The pause after the server was loading or busy. It equals the longest pause between two connection attempts.
+/// The delay before retrying the handshake on a loading or busy server. It equals the longest reconnect back-off.
 const PAUSE_MS: u64 = 1_000;
 
 /// The progress of a repeated handshake.
@@ -28,13 +28,13 @@ pub(super) struct SecondHandshake {
     owed_replies: usize,
 }
 
-/// What to do when the connection is idle.
+/// The next step of the repeated handshake, which is taken when no request is in flight.
 enum Step {
     Begin,
-    /// Send these further commands.
+    /// Send the handshake's next batch of commands.
     Continue(Box<Handshake>, Vec<u8>),
     Finish(Box<Greeting>),
-    /// Leave the connection as it is. If the server's error also affects requests, they report it.
+    /// Give up the handshake, but keep the connection. Requests will report the server's error if it affects them.
     Cancel,
 }
 
@@ -49,6 +49,7 @@ impl SecondHandshake {
         if self.owed_replies == 0 || frame.starts_with(b">") {
             return Ok(false);
         }
+
         self.owed_replies -= 1;
         if let Step::Continue(handshake, commands) = &mut self.next {
             match handshake.on_frame(frame, commands) {
@@ -56,7 +57,8 @@ impl SecondHandshake {
                 Ok(Some(greeting)) if greeting.elsewhere.is_none() => self.next = Step::Finish(Box::new(greeting)),
                 Err(fault) if fault.kind == FaultKind::Protocol => return Err(fault),
                 Err(fault) if fault.kind == FaultKind::Refused => {
-                    (self.next, self.begin_mono_ns) = (Step::Begin, now.mono_after_ms(PAUSE_MS));
+                    self.next = Step::Begin;
+                    self.begin_mono_ns = now.mono_after_ms(PAUSE_MS);
                 }
                 Ok(Some(_)) | Err(_) => self.next = Step::Cancel,
             }
@@ -81,11 +83,12 @@ impl Link {
         self.second_handshake_mono_ns().is_some_and(|due_mono_ns| due_mono_ns <= now.mono_ns)
     }
 
-    /// Takes the step that is due, and returns the resulting events.
+    /// Takes the next step of the repeated handshake, and returns the resulting connection events.
     #[cold]
     pub(crate) fn advance_second_handshake(&mut self, now: Now) -> Result<Vec<LinkEvent>, Fault> {
         let Some(connection) = &mut self.connection else { return Ok(Vec::new()) };
         let Some(mut second) = connection.second_handshake.take() else { return Ok(Vec::new()) };
+
         let handshake = match mem::replace(&mut second.next, Step::Cancel) {
             Step::Begin => {
                 second.begin_mono_ns = now.mono_ns;
@@ -104,10 +107,12 @@ impl Link {
             Step::Finish(greeting) => return self.finish_second_handshake(now, second.begin_mono_ns, *greeting),
             Step::Cancel => return Ok(Vec::new()),
         };
+
         second.owed_replies = handshake.awaited_replies();
         second.next = Step::Continue(handshake, Vec::new());
         connection.second_handshake = Some(second);
-        self.flush().map(|()| Vec::new())
+        self.flush()?;
+        Ok(Vec::new())
     }
 
     /// Applies what the handshake has learned. To the state machine, this is a reconnection that takes no time.
@@ -126,8 +131,13 @@ impl Link {
             connection.dialect = greeting.dialect;
             connection.sent_scripts = greeting.allows_digests.then(SentScripts::default);
             connection.identity = greeting.identity;
-            connection.redirect = greeting.may_be_moving.then(|| connection.redirect.take().unwrap_or_default());
+            if greeting.may_be_moving {
+                connection.redirect.get_or_insert_default();
+            } else {
+                connection.redirect = None;
+            }
         }
+
         let text = "repeated the handshake, because the user had lacked some permissions";
         Ok(vec![
             LinkEvent::Down(Fault::new(FaultKind::Unreachable, text)),

@@ -19,6 +19,7 @@ impl Link {
         let (Incoming::Reply(Reply::Refused(fault)), Some(connection)) = (&incoming, &self.connection) else {
             return incoming;
         };
+
         let was_untagged = connection.dialect != Dialect::LuaInCluster
             && !self.dialer.login.has_tag()
             && self.tagged_from.is_none_or(|first| connection.relogin.answered <= first);

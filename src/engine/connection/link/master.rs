@@ -1,5 +1,5 @@
-//! A link to one of several masters of a cluster. It passes on what its servers say about hash slots, and
-//! `core/router/assignment.rs` decides which master it is for.
+//! The cluster side of a link: passes redirections and topology updates to the router. `core/router/assignment.rs`
+//! decides which master each link connects to.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use crate::redis::reply::{self, Incoming};
 /// The minimum time between two refreshes of the topology, so that a resharding does not flood a master with them.
 const REFRESH_INTERVAL_MS: u64 = 1_000;
 
-/// For this long after an *importer* has answered MOVED for a slot, another such answer counts as an ordinary error. An
-/// importer is the importing master, to which ASK points.
+/// After the target of an ASK (the *importer*) has answered MOVED for a slot, further MOVED replies for that slot are
+/// not followed for this long.
 const IMPORTER_REFUSAL_MS: u64 = 1_000;
 
 /// The state that a link has only in a cluster.
@@ -24,14 +24,13 @@ const IMPORTER_REFUSAL_MS: u64 = 1_000;
 pub(super) struct ClusterLink {
     /// The link does not connect until a lock needs it.
     is_dormant: bool,
-    /// In a cluster with one master: the replicas of that master. MOVED to any other server shows a second master. `None`
-    /// for all other servers.
+    /// The master's replicas, if the cluster has only one master. A MOVED to any other server reveals a second master.
     replicas: Option<Vec<ServerAddress>>,
-    /// The server does not have the slot of the request that it is answering.
+    /// The MOVED or CLUSTERDOWN error in the current reply, until the router takes it.
     redirect: Option<SlotNotServed>,
-    /// That server is an importer.
+    /// `redirect` came from the target of an ASK, and not from the link's own server.
     is_from_importer: bool,
-    /// The answer to the last refresh.
+    /// The topology that the last refresh returned, until the router takes it.
     refreshed: Option<Arc<Topology>>,
     next_refresh_mono_ns: u64,
     /// The slot for which an importer has last answered MOVED, and until when that is remembered.
@@ -39,19 +38,27 @@ pub(super) struct ClusterLink {
 }
 
 impl ClusterLink {
-    /// Returns whether `frame`, an error, is a redirection that the router follows, and then keeps it.
+    /// Stores the error `frame` if it is a redirection for the router to follow. Returns whether it was stored.
     pub(super) fn note_redirect(&mut self, frame: &[u8], routes_by_slot: bool) -> bool {
         let is_second_master = |redirect: &SlotNotServed| match (&self.replicas, &redirect.moved) {
             (Some(replicas), Some((_, named))) => !replicas.iter().any(|replica| replica.is_named_by(named)),
             _ => false,
         };
-        let redirect = redirect::parse(frame).filter(|redirect| routes_by_slot || is_second_master(redirect));
-        redirect.map(|redirect| (self.redirect, self.is_from_importer) = (Some(redirect), false)).is_some()
+        let Some(redirect) = redirect::parse(frame) else { return false };
+        if !routes_by_slot && !is_second_master(&redirect) {
+            return false;
+        }
+
+        self.redirect = Some(redirect);
+        self.is_from_importer = false;
+        true
     }
 
-    /// Handles the answer of the server to which ASK has sent a request. If that server refuses the slot, the migration has
-    /// just ended or been aborted, so the request begins again. But if only the importer has ended it, the two servers name
-    /// each other until an operator steps in. Then the request fails, and the slot's existing keys stay usable.
+    /// Handles the reply of the server to which ASK has redirected a request.
+    ///
+    /// MOVED means that the migration has just ended or been aborted, so the request is routed again. If only the
+    /// importer has ended the migration, the two servers redirect to each other until an operator steps in. The request
+    /// then fails, but the slot's existing keys stay usable.
     pub(super) fn note_importers_answer(&mut self, now: Now, frame: &[u8], mut incoming: Incoming) -> Incoming {
         let Some(redirect @ SlotNotServed { moved: Some((slot, _)), .. }) = redirect::parse(frame) else {
             if let Incoming::Reply(Reply::Refused(fault) | Reply::Unclear(fault)) = &mut incoming {
@@ -59,22 +66,26 @@ impl ClusterLink {
             }
             return incoming;
         };
+
         if self.importer_refusal.is_none_or(|(last, until_mono_ns)| last != slot || until_mono_ns <= now.mono_ns) {
             self.importer_refusal = Some((slot, now.mono_after_ms(IMPORTER_REFUSAL_MS)));
-            (self.redirect, self.is_from_importer) = (Some(redirect), true);
+            self.redirect = Some(redirect);
+            self.is_from_importer = true;
         }
+
         let text = format!("the migration of slot {slot} was interrupted; docs/cluster.md says how to finish it");
         Incoming::Reply(Reply::Refused(Fault::new(FaultKind::Refused, text).because(Cause::Moved)))
     }
 
-    /// Keeps the answer to a refresh, unless it is an error or of no use.
+    /// Stores the topology in the reply to a refresh, unless the reply is an error or the topology is unusable.
     pub(super) fn note_refresh(&mut self, frame: &[u8], master_id: &str) {
         self.refreshed = reply::topology(frame, master_id).filter(|it| it.check_usable().is_ok()).map(Arc::new);
     }
 
-    /// Forgets what the connection that has ended has said.
+    /// Discards the redirection and the topology that were received on the connection that has ended.
     pub(super) fn disconnected(&mut self) {
-        (self.redirect, self.refreshed) = (None, None);
+        self.redirect = None;
+        self.refreshed = None;
     }
 
     /// Keeps a later request from waking a link whose handle is closed.
@@ -127,24 +138,25 @@ impl MasterLink for Link {
 }
 
 impl Link {
-    /// Lets the link accept a cluster of several masters. Only a handle's only node may.
+    /// Lets the link accept a cluster of several masters. This is allowed only if the handle has no other node.
     pub(in crate::engine) fn accepting_several_masters(mut self) -> Link {
         self.dialer.accepts_several_masters = true;
         self
     }
 
     pub(super) fn wake(&mut self, now: Now) {
-        if std::mem::take(&mut self.cluster.is_dormant) {
+        if self.cluster.is_dormant {
+            self.cluster.is_dormant = false;
             self.dialer.wake(now);
         }
     }
 
-    /// Where the cluster last said that the link's master is.
+    /// The last address that the cluster has reported for the link's master.
     pub(crate) fn last_address(&self) -> Option<&ServerAddress> {
         self.dialer.route.cluster.last_address.as_ref()
     }
 
-    /// Tells the link of another master, which it can ask if its own does not answer.
+    /// Adds another master as a fallback, which the link asks for the topology if its own master does not answer.
     pub(crate) fn remember_member(&mut self, master: ServerAddress) {
         self.dialer.route.remember_member(master);
     }
@@ -158,11 +170,14 @@ impl Link {
         self.last_address().map(|address| self.contact_for(address))
     }
 
-    /// Records what a server has said whose cluster has at most one master.
+    /// Records the master and its replicas from the topology of a cluster with at most one master.
     pub(crate) fn note_single_master(&mut self, topology: &Topology) {
-        let myself = topology.masters().find(|master| master.is_myself);
-        myself.into_iter().for_each(|myself| self.set_master(myself));
-        self.cluster.replicas = myself.map(|_| topology.own_replicas().cloned().collect());
+        let Some(myself) = topology.masters().find(|master| master.is_myself) else {
+            self.cluster.replicas = None;
+            return;
+        };
+        self.set_master(myself);
+        self.cluster.replicas = Some(topology.own_replicas().cloned().collect());
     }
 
     /// Closes the link and makes it dormant, because its master has no slots.
@@ -172,7 +187,7 @@ impl Link {
         self.cluster = ClusterLink { is_dormant: true, ..ClusterLink::default() };
     }
 
-    /// What the server of the last handshake has said about its cluster and about itself.
+    /// Takes the cluster topology and the server information from the last handshake.
     pub(crate) fn take_topology(&mut self) -> Option<Box<(Arc<Topology>, ServerInfo)>> {
         self.dialer.topology.take()
     }
@@ -182,41 +197,49 @@ impl Link {
         self.dialer.uses_cluster_slots
     }
 
-    /// Whether the next reply will come from an importer.
-    pub(crate) fn is_following_ask(&mut self) -> bool {
-        self.connection.as_mut().and_then(Connection::active_redirect).is_some()
+    /// Whether the next reply will come from the target of an ASK redirection.
+    pub(crate) fn is_following_ask(&self) -> bool {
+        matches!(&self.connection, Some(Connection { redirect: Some(redirect), .. }) if redirect.is_active())
     }
 
-    /// Set if the server does not have the slot of the request that it has just answered.
+    /// Takes the MOVED or CLUSTERDOWN error of the last reply, if the server does not serve the request's hash slot.
     pub(crate) fn take_redirect(&mut self) -> Option<SlotNotServed> {
         let mut redirect = self.cluster.redirect.take()?;
         if let (Some((_, named)), Some(own)) = (&mut redirect.moved, self.last_address())
             && named.host.is_empty()
         {
-            // An empty host stands for the one at which the client has reached this server.
+            // An empty host in MOVED means the host of the current connection.
             self.dialer.route.host_of(own).clone_into(&mut named.host);
         }
-        // A server never sends the client to itself. So this address leads to another server than the client has assumed,
-        // and only a new handshake can find the slot.
-        redirect.moved.take_if(|(_, named)| !self.cluster.is_from_importer && self.has_address(named));
+
+        // A server never redirects to itself. If MOVED names this link's address, the connection leads to a different
+        // server than assumed, and only a new handshake can find the slot.
+        if !self.cluster.is_from_importer && redirect.moved.as_ref().is_some_and(|(_, named)| self.has_address(named)) {
+            redirect.moved = None;
+        }
         Some(redirect)
     }
 
-    /// Asks the master for the topology, behind the requests in flight, unless it was asked recently and the refresh is
-    /// not urgent. Returns whether it did.
+    /// Queues a query for the cluster's topology. Unless `is_urgent`, this is rate-limited. Returns whether a query was
+    /// queued.
     pub(crate) fn refresh(&mut self, now: Now, is_urgent: bool) -> bool {
         let Some(Connection { channel, relogin, second_handshake: None, .. }) = &mut self.connection else {
             return false;
         };
+
         let is_due = is_urgent || self.cluster.next_refresh_mono_ns <= now.mono_ns;
-        let is_asked = is_due && relogin.refresh(self.dialer.uses_cluster_slots, &mut channel.outgoing);
-        if is_asked {
+        if !is_due {
+            return false;
+        }
+
+        let is_queued = relogin.refresh(self.dialer.uses_cluster_slots, &mut channel.outgoing);
+        if is_queued {
             self.cluster.next_refresh_mono_ns = now.mono_after_ms(REFRESH_INTERVAL_MS);
         }
-        is_asked
+        is_queued
     }
 
-    /// The answer to the refresh, once it has arrived.
+    /// Takes the refreshed topology, once it has arrived.
     pub(crate) fn take_refresh(&mut self) -> Option<Arc<Topology>> {
         self.cluster.refreshed.take()
     }

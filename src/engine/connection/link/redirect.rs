@@ -22,14 +22,14 @@ use crate::redis::handshake::Identity;
 use crate::redis::pack::{first_command_length, pack};
 use crate::redis::reply::{Incoming, asked, classify, farewell};
 
-/// How many connections to further importers stay open for the next `WAIT`.
+/// The maximum number of connections to earlier ASK targets that stay open for the next `WAIT`.
 const EARLIER_MAX: usize = 3;
 
-/// If connecting to an importer fails after this long, it has held up the old server's replies noticeably.
+/// A failed connection to an ASK target counts as a stall if it has delayed the old server's replies for this long.
 const STALL_NS: u64 = 100 * NS_PER_MS;
 
-/// For this long after such a failure, redirections to the same importer fail at once. Otherwise the polls of one waiter
-/// could hold up the old server's replies all the time, and its other locks would be lost.
+/// For this long after a stall, redirections to the same ASK target fail at once. Otherwise, one polling waiter could
+/// delay the old server's replies all the time, and the other locks on that server would be lost.
 const SKIP_MS: u64 = 2_000;
 
 /// The state for following ASK redirections while a hash slot migrates: the commands in flight on the server that still
@@ -45,12 +45,13 @@ pub(super) struct AskRedirect {
     stage: Stage,
     /// When the current redirection began, on the wait clock.
     began_mono_ns: u64,
-    /// An importer that has timed out, and until when it is skipped.
+    /// An ASK target whose connection has timed out, and the time until which redirections to it fail at once.
     skipped: Option<(ServerAddress, u64)>,
     other: Option<Other>,
-    /// The importers of other slots that have answered commands since the last `WAIT`, which must go to them too.
+    /// The connections to earlier ASK targets that have executed commands since the last `WAIT`. The next `WAIT` goes
+    /// to them too.
     earlier: Vec<Other>,
-    /// That `WAIT`, while it goes from one importer to the next.
+    /// The encoded `WAIT` command, while it is sent to each ASK target in turn.
     wait: Vec<u8>,
     /// What the handshake learned about the server that is importing the slot. It is kept here until it is passed to
     /// the state machine, whose restart guard needs it.
@@ -102,7 +103,7 @@ struct Other {
     /// The established connection; `None` while the dialer makes one.
     channel: Option<Channel>,
     identity: Option<Identity>,
-    /// A read error that occurred during the handshake. It is kept until `log_in` fails the connection attempt with it.
+    /// A read error during the handshake. It is kept until `continue_handshake` fails the connection attempt with it.
     fault: Option<Fault>,
 }
 
@@ -122,8 +123,10 @@ impl AskRedirect {
     /// server has answered that command.
     pub(super) fn answered(&mut self) -> &[u8] {
         if self.answered > self.sent.len() / 2 {
-            self.sent.drain(..std::mem::take(&mut self.answered));
+            self.sent.drain(..self.answered);
+            self.answered = 0;
         }
+
         let begin = self.answered;
         self.answered += first_command_length(&self.sent[begin..]).unwrap_or(0);
         &self.sent[begin..self.answered]
@@ -131,9 +134,11 @@ impl AskRedirect {
 
     /// Returns the importer to which the oldest command must go, now that the node's own server has answered it with `frame`.
     ///
-    /// That is the server which ASK names, except for the script of a queue on a routed connection. That script would drop
-    /// the waiters whose places have yet to arrive there, so it counts as refused, and its waiter keeps the place. A `WAIT`
-    /// goes to the last importer too, if that has answered redirected commands since the previous `WAIT`.
+    /// Normally that is the server which ASK names. With `routes_by_slot`, the queue script is not redirected, because
+    /// it would drop the waiters whose keys have not migrated yet. The script counts as refused, and its waiter stays
+    /// queued.
+    ///
+    /// A `WAIT` also goes to the last importer, if any command has been redirected since the previous `WAIT`.
     pub(super) fn importer_for(
         &mut self,
         frame: &[u8],
@@ -141,14 +146,15 @@ impl AskRedirect {
         routes_by_slot: bool,
     ) -> Result<Option<ServerAddress>, Fault> {
         if awaited == Some(RequestKind::Confirm)
-            && let Some(other) = self.other.as_ref().filter(|_| self.unconfirmed != Unconfirmed::None)
+            && self.unconfirmed != Unconfirmed::None
+            && let Some(other) = &self.other
             && let Incoming::Reply(Reply::Count(replicas)) = classify(awaited, frame)?
         {
             self.old_replicas = Some(replicas);
             return Ok(Some(other.place.clone()));
         }
-        Ok(asked(frame)
-            .filter(|_| !(routes_by_slot && matches!(awaited, Some(RequestKind::Enqueue | RequestKind::Leave)))))
+        let is_queue_script = matches!(awaited, Some(RequestKind::Enqueue | RequestKind::Leave));
+        Ok(if routes_by_slot && is_queue_script { None } else { asked(frame) })
     }
 
     /// The host and port of the server to which the last command was redirected.
@@ -169,20 +175,24 @@ impl AskRedirect {
         self.command = self.answered().to_vec();
         // The connection to the node's own server is not polled until the redirected command has been answered.
         registration.withdraw();
-        if std::mem::take(&mut self.has_old_login) {
+        if self.has_old_login {
+            self.has_old_login = false;
             self.other = None;
             self.earlier.clear();
         }
         if self.old_replicas.is_some() {
             self.wait.clone_from(&self.command);
         }
+
         let is_skipped = self.skipped.as_ref().is_some_and(|(it, until_ns)| *it == place && now.mono_ns < *until_ns);
         let is_kept = self.turn_to(&place);
         match &mut self.other {
             Some(other) if other.place == place => {
                 // The connection is left from an earlier redirection, and the server may have closed it since. A read
                 // detects such a close.
-                if other.channel.as_mut().is_some_and(|channel| channel.receive().is_err()) {
+                if let Some(channel) = &mut other.channel
+                    && channel.receive().is_err()
+                {
                     other.channel = None;
                     other.dialer.lost(now, None);
                 }
@@ -193,19 +203,22 @@ impl AskRedirect {
                 *other = Some(Other { place, dialer, channel: None, identity: None, fault: None });
             }
         }
+
         let is_unconnected = self.other.as_ref().is_some_and(|other| other.channel.is_none());
         if self.unconfirmed != Unconfirmed::None && is_unconnected && !is_kept {
             self.unconfirmed = Unconfirmed::Lost;
         }
-        (self.stage, self.began_mono_ns) = (Stage::Connecting, now.mono_ns);
+        self.stage = Stage::Connecting;
+        self.began_mono_ns = now.mono_ns;
         if is_skipped {
             self.stage = Stage::Failed(Fault::new(FaultKind::Unreachable, "has just timed out"));
         }
         self.advance(now, registration)
     }
 
-    /// If `place` is not the last importer, keeps the connection to that one for the next `WAIT`, and takes up an earlier
-    /// connection to `place`. Returns true if all unconfirmed commands were sent on connections that are kept.
+    /// Switches to the importer at `place`, reusing an earlier connection to it if there is one. The previous
+    /// importer's connection is kept for the next `WAIT`. Returns true if all unconfirmed commands were sent on
+    /// connections in `earlier`.
     fn turn_to(&mut self, place: &ServerAddress) -> bool {
         let is_needed = |last: &mut Other| last.place != *place && last.channel.is_some();
         let known = self.earlier.iter().position(|earlier| earlier.place == *place);
@@ -215,6 +228,7 @@ impl AskRedirect {
         else {
             return false;
         };
+
         self.other = known.map(|known| self.earlier.swap_remove(known));
         self.earlier.push(last);
         known.is_none()
@@ -237,6 +251,7 @@ impl AskRedirect {
             }
             return Ok(());
         }
+
         while let Some(dialled) = dialer.advance(now, registration) {
             if let Dialled::Failed(fault) = dialled {
                 self.stage = Stage::Failed(fault);
@@ -251,10 +266,13 @@ impl AskRedirect {
     pub(super) fn receive(&mut self) -> Result<bool, Fault> {
         let more = match &mut self.other {
             Some(Other { channel: Some(channel), .. }) => channel.receive()?,
-            Some(Other { dialer, fault, .. }) => dialer.receive().unwrap_or_else(|found| {
-                *fault = Some(found);
-                false
-            }),
+            Some(Other { dialer, fault, .. }) => match dialer.receive() {
+                Ok(more) => more,
+                Err(found) => {
+                    *fault = Some(found);
+                    false
+                }
+            },
             None => false,
         };
         Ok(more || self.has_more)
@@ -282,9 +300,10 @@ impl AskRedirect {
         self.log_in(now, registration)?;
         if let Stage::Failed(fault) = &self.stage {
             // The redirected command was never sent to the importing server, so it has certainly not been executed.
-            let (mut fault, importer) = (fault.clone(), self.importer_address());
+            let mut fault = fault.clone();
+            let importer = self.importer_address();
             if routes_by_slot && !fault.text.contains(&importer) {
-                // The router would blame the master that has answered ASK.
+                // Name the importer, or the router would attribute the error to the master that has answered ASK.
                 fault.text = format!("importer {importer}: {}", fault.text).into();
             }
             if now.mono_ns.saturating_sub(self.began_mono_ns) >= STALL_NS {
@@ -293,22 +312,26 @@ impl AskRedirect {
             let answer = Incoming::Reply(Reply::Refused(fault));
             return Ok(Some(self.end(registration, answer)));
         }
+
         let Some(Other { channel: Some(channel), .. }) = &mut self.other else { return Ok(None) };
         while let Some(length) = channel.next_frame()? {
             let frame = &channel.received()[..length];
             let is_push = frame.starts_with(b">");
             if is_push || self.stage == Stage::Asking {
-                self.stage = if is_push { self.stage.clone() } else { Stage::Awaited };
+                if !is_push {
+                    self.stage = Stage::Awaited;
+                }
                 channel.consume(length);
                 continue;
             }
-            if let Some((fault, _)) = farewell(frame, false, false, true).filter(|_| !routes_by_slot) {
+            if !routes_by_slot && let Some((fault, _)) = farewell(frame, false, false, true) {
                 // The importing server has answered MOVED. Either the migration has ended, or the slot is going to yet
                 // another server. The error makes the client reconnect to the node, which finds out where the slot is.
                 // The fault is `Unreachable` (outcome unknown) and not a definite refusal, because the node's own
                 // server may have executed the requests that were sent after the redirected one.
                 return Err(Fault::new(FaultKind::Unreachable, fault.text));
             }
+
             let answer = interpret(frame)?;
             channel.consume(length);
             self.unconfirmed = self.unconfirmed.max(Unconfirmed::Reachable);
@@ -317,8 +340,11 @@ impl AskRedirect {
             {
                 *least = (*least).min(*replicas);
                 registration.withdraw();
-                (self.other, self.command, self.stage) = (Some(next), self.wait.clone(), Stage::Connecting);
-                return self.advance(now, registration).map(|()| Some(Incoming::Ignored));
+                self.other = Some(next);
+                self.command.clone_from(&self.wait);
+                self.stage = Stage::Connecting;
+                self.advance(now, registration)?;
+                return Ok(Some(Incoming::Ignored));
             }
             return Ok(Some(self.end(registration, answer)));
         }
@@ -329,13 +355,18 @@ impl AskRedirect {
         let Some(Other { dialer, channel: channel @ None, identity, fault, .. }) = &mut self.other else {
             return Ok(());
         };
+
         let made = match fault.take() {
             Some(fault) => Err(fault),
             None => dialer.continue_handshake(now, registration),
         };
         match made {
             Ok(None) => {}
-            Ok(Some(made)) => (*channel, *identity, self.met) = (Some(made.channel), made.identity, Some(made.info)),
+            Ok(Some(made)) => {
+                *channel = Some(made.channel);
+                *identity = made.identity;
+                self.met = Some(made.info);
+            }
             Err(fault) => {
                 if let Some(Dialled::Failed(fault)) = dialer.fail(now, registration, fault) {
                     self.stage = Stage::Failed(fault);
@@ -348,6 +379,7 @@ impl AskRedirect {
     fn end(&mut self, registration: &mut Registration, answer: Incoming) -> Incoming {
         self.stage = Stage::Idle;
         registration.withdraw();
+
         let Some(old_replicas) = self.old_replicas.take() else { return answer };
         self.earlier.clear();
         match (std::mem::take(&mut self.unconfirmed), answer) {

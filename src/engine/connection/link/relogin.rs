@@ -35,7 +35,7 @@ pub(super) struct Relogin {
     from_file: Option<Secret>,
     /// The connection uses RESP3, so the HELLO that follows an AUTH must ask for RESP3 to keep the protocol.
     is_resp3: bool,
-    /// What is awaited is not a login, but the answer to a refresh.
+    /// The awaited reply belongs to a topology refresh instead of a login.
     is_refresh: bool,
 }
 
@@ -56,7 +56,8 @@ impl Relogin {
         let is_free = self.awaited_at.is_none();
         if is_free {
             pack(&[b"CLUSTER", if uses_cluster_slots { b"SLOTS" } else { b"NODES" }], out);
-            (self.awaited_at, self.is_refresh) = (Some(self.asked), true);
+            self.awaited_at = Some(self.asked);
+            self.is_refresh = true;
         }
         is_free
     }
@@ -108,7 +109,8 @@ impl Link {
     /// Returns whether the event loop must be told now that this node needs new credentials. The result is true only
     /// once for each request to the credential provider.
     pub(crate) fn announce_request(&mut self, now: Now) -> bool {
-        self.dialer.renewal.provider.as_mut().is_some_and(|provider| provider.announce(now))
+        let Some(provider) = &mut self.dialer.renewal.provider else { return false };
+        provider.announce(now)
     }
 
     /// Logs in again if the password file has changed. The password may be an access token, and some services close a
@@ -116,6 +118,7 @@ impl Link {
     #[inline]
     pub(crate) fn follow_password_file(&mut self, now: Now) {
         if self.dialer.renewal.is_file_check_due(now) {
+            self.dialer.renewal.schedule_file_check(now);
             self.send_password_in_file();
         }
     }
@@ -132,7 +135,8 @@ impl Link {
     /// Queues an AUTH if the credentials have changed since they were last sent. Does nothing if there is no
     /// connection, or while an earlier AUTH is in progress.
     pub(super) fn send_new_credentials(&mut self) {
-        if self.is_free_to_log_in() && std::mem::take(&mut self.dialer.renewal.is_unsent) {
+        if self.is_free_to_log_in() && self.dialer.renewal.is_unsent {
+            self.dialer.renewal.is_unsent = false;
             self.send_auth(None);
         }
     }
@@ -151,20 +155,23 @@ impl Link {
             connection.relogin.awaited_at = Some(connection.relogin.asked);
             connection.relogin.from_file = from_file;
         }
+
         if let Some(redirect) = &mut connection.redirect {
             redirect.has_old_login = true;
         }
     }
 
-    /// Handles the next frame, which has `length` bytes and answers a refresh, the AUTH of a new login, or the HELLO after
-    /// it. The text of the last two is left out of errors, because it may quote the password.
+    /// Handles the next frame, which has `length` bytes and answers a topology refresh, an AUTH, or the HELLO after an
+    /// AUTH. Replies to AUTH and HELLO are never quoted in errors, because they may contain the password.
     pub(super) fn take_relogin_reply(&mut self, now: Now, length: usize) {
         let Some(Connection { channel, relogin, .. }) = &mut self.connection else { return };
-        if std::mem::take(&mut relogin.is_refresh) {
+        if relogin.is_refresh {
+            relogin.is_refresh = false;
             relogin.awaited_at = None;
             channel.answer(length, |frame, _| self.cluster.note_refresh(frame, &self.dialer.sought.id));
             return self.send_new_credentials();
         }
+
         let (is_accepted, is_marker) = channel.answer(length, |it, _| (it.starts_with(b"+"), auth::is_marker(it)));
         let had_verdict = std::mem::replace(&mut relogin.has_verdict, true);
         if !had_verdict {
@@ -177,9 +184,11 @@ impl Link {
                 (None, false) => drop(renewal.refused(now, Fault::new(FaultKind::Permanent, auth::FAILED))),
             }
         }
+
         if had_verdict || is_marker {
             channel.is_secret = false;
-            (relogin.awaited_at, relogin.has_verdict) = (None, false);
+            relogin.awaited_at = None;
+            relogin.has_verdict = false;
             self.send_new_credentials();
         }
     }

@@ -16,7 +16,7 @@ impl Link {
         self.dialer.subscription.is_some()
     }
 
-    /// Reads the subscription if that is due. Returns true, once, if the connected master was replaced.
+    /// Reads the Sentinel's announcements if a poll is due. Returns true, once, if the connected master was replaced.
     pub(crate) fn poll_subscription(&mut self, now: Now) -> bool {
         self.dialer.poll_subscription(now)
     }

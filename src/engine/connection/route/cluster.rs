@@ -14,14 +14,14 @@ use crate::core::request::{Fault, FaultKind};
 use crate::core::router::{AddressSource, Member, Topology};
 use crate::redis::cluster::{REMEMBERED_MEMBERS_MAX, ServerAddress};
 
-/// How many members that are not in the URL one pass asks for one of several masters. The URL's host may have left the
-/// cluster, together with its replica and the master that is sought.
+/// How many remembered members one pass asks when it looks for one of several masters. One is too few, because the
+/// URL's host may have left the cluster together with its replica and the sought master.
 const MEMBERS_ASKED_MAX: usize = 4;
 
 /// Where the current connection attempt has begun.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
-    /// At one of the seeds.
+    /// At a host in the URL, or at a remembered member of the cluster.
     Seed,
     /// At the address in a MOVED of the last connection.
     Moved,
@@ -33,7 +33,7 @@ enum Origin {
 pub(in crate::engine) struct ClusterDiscovery {
     /// The addresses at which a connection can start: the hosts in the URL, and then the other members.
     seeds: Vec<Seed>,
-    /// How many of them are from the URL.
+    /// How many entries at the start of `seeds` come from the URL.
     url_hosts: usize,
     /// The index in `seeds` of the address that is dialled next. A pass through the list begins at 0.
     current: usize,
@@ -44,9 +44,9 @@ pub(in crate::engine) struct ClusterDiscovery {
     is_met: bool,
     /// The route is for one of several masters.
     routes_by_slot: bool,
-    /// Where the cluster last said that this master is.
+    /// The last address that the cluster has reported for this master.
     pub(in crate::engine) last_address: Option<ServerAddress>,
-    /// How the client has come by the address of the current connection.
+    /// Where the address of the current connection came from.
     pub(in crate::engine) source: AddressSource,
     /// The latest topology of the client's cluster. Empty if there is none.
     pub(in crate::engine) known_topology: Arc<Topology>,
@@ -150,7 +150,8 @@ impl ClusterDiscovery {
             return Ok(());
         }
 
-        // The cluster keeps naming a dead master until its failover, although it only remembers that address too.
+        // The cluster redirects to a dead master until its failover. That address may have been reassigned, so treat it
+        // as a hint.
         let mut dead = topology.members().iter().filter(|it| it.is_unreachable).filter_map(|it| it.address.as_ref());
         let is_dead = next.is_some_and(|next| dead.any(|address| address.is_named_by(next)));
         self.source = if is_dead { AddressSource::RememberedMember } else { AddressSource::Redirection };
@@ -181,7 +182,7 @@ impl ClusterDiscovery {
         }
     }
 
-    /// Makes `member` the first of the other members to ask, unless it is among them.
+    /// Inserts `member` as the first seed after the URL's hosts, unless it is already listed.
     pub(super) fn prepend_member(&mut self, member: Seed) {
         if !self.knows(&member) {
             self.seeds.insert(self.url_hosts, member);
@@ -193,14 +194,14 @@ impl ClusterDiscovery {
         self.seeds.iter().any(|seed| seed.is_at(member))
     }
 
-    /// From now on, dials the member that has failed at `failed` at its `other` host.
+    /// Replaces the seed `failed` with `other`, the alternative host of the same member.
     pub(super) fn switch_host(&mut self, failed: &Seed, other: Seed) {
         if let Some(member) = self.seeds[self.url_hosts..].iter_mut().find(|member| member.is_at(failed)) {
             *member = other;
         }
     }
 
-    /// Selects the next seed after the failure of one. Returns false if the pass is over.
+    /// Selects the next seed after a failure. Returns false if this pass through the seeds is over.
     pub(super) fn select_next_seed(&mut self) -> bool {
         if !self.has_next_seed() {
             self.end_pass();
@@ -218,7 +219,7 @@ impl ClusterDiscovery {
         self.current + 1 < self.seeds.len().min(self.url_hosts + members)
     }
 
-    /// Ends a pass that has not led to the node.
+    /// Ends a pass through the seeds that has not found the node's server.
     pub(super) fn end_pass(&mut self) {
         if self.is_start_remembered {
             // A different member is asked next time. The one that was just tried may be cut off from the cluster, and

@@ -13,11 +13,11 @@ use crate::redis::handshake::Login;
 /// How to connect to a server as the library does.
 #[derive(Clone)]
 pub struct Contact {
-    /// Its address, with the TLS settings and the names that its certificate may have.
+    /// The server's address, with the TLS settings and the names that its certificate may have.
     pub endpoint: Arc<Endpoint>,
     /// The current credentials, and the database.
     pub login: Login,
-    /// Set for a member of a cluster, which the endpoint may fail to reach.
+    /// The data for trying another host or following MOVED, if the server is a cluster member.
     member: Option<Member>,
 }
 
@@ -29,7 +29,7 @@ struct Member {
     announced: Option<ServerAddress>,
 }
 
-/// A blocking connection that [`Contact::connect`] can ask where it has arrived.
+/// A blocking connection, on which [`Contact::connect`] checks which server it has reached.
 pub trait Query {
     /// Sends a command, and returns its error reply or its reply as text. Fails if the connection does.
     fn query(&mut self, command: [&[u8]; 2]) -> Result<Result<String, String>, String>;
@@ -67,7 +67,8 @@ impl Contact {
     }
 }
 
-/// If a member has two hosts, either may fail, accept the connection and stay silent, or lead to another member.
+/// Connects to a member at its first host, or else at its alternative host. Either may fail, stay silent, or lead to
+/// another member.
 fn connect_at_either_host<C: Query>(
     member: &Member,
     announced: &ServerAddress,
@@ -83,7 +84,8 @@ fn connect_at_either_host<C: Query>(
 
     let first = match open_and_identify(&member.seed) {
         Ok((connection, true)) => return Ok(connection),
-        // A member that has restarted with another IP address can look like another one.
+        // Keep the connection as a last resort: a member that has restarted with a new IP address can look like a
+        // different member.
         doubtful => doubtful,
     };
 

@@ -1,4 +1,5 @@
-//! Chooses the host at which a server is dialled that another one has named (`redis/cluster/endpoints.rs` has the rule).
+//! Chooses whether to dial a redirection's target by IP address or by host name (`redis/cluster/endpoints.rs` has the
+//! rule).
 //!
 //! Two endpoint types take turns after failures. The client asks the cluster again between two tries, so that it notices
 //! a failover as early as with a single type. In all methods, `dialled` is the address of the current connection.
@@ -12,16 +13,17 @@ use crate::redis::cluster::{EndpointType, ServerAddress, endpoints};
 
 /// The endpoint types of one route, and how they have failed.
 pub(in crate::engine) struct HostChoice {
-    /// The host names in the URL. A named server's TLS certificate is also accepted if it is valid for one of them.
+    /// The host names in the URL. The TLS certificate of a redirection's target may be for any of them.
     url_names: Arc<[String]>,
-    /// The TLS settings for named servers. `None`: those connections do not use TLS.
+    /// The TLS settings for the targets of redirections. `None`: those connections do not use TLS.
     tls: Option<Arc<TlsContext>>,
-    /// The type to try first, and the one to try if that fails. They are equal once the URL's own type has led to the
-    /// master. `None` until a handshake has chosen them.
+    /// The endpoint type to try first, and the one to try if that fails. They are equal once the URL's own type has led
+    /// to the master. `None` until a handshake has chosen them.
     types: Option<[EndpointType; 2]>,
-    /// The last address that has failed although it has a fallback.
+    /// The last failed address that has an alternative host. The next redirection to it uses the alternative.
     failed: Option<Seed>,
-    /// A failure that is reported only if the other type fails too, and whether it is that of the first type.
+    /// A fault that is reported only if the server's other host fails too. The flag is true if it occurred at the
+    /// preferred host.
     unreported: Option<(Fault, bool)>,
 }
 
@@ -48,12 +50,12 @@ impl HostChoice {
         self.types.unwrap_or_else(|| endpoints::default_types(&dialled.host))
     }
 
-    /// The host at which a server that a Sentinel or a cluster has named is dialled first.
+    /// Chooses the host to dial first for an `address` that a Sentinel or a cluster has reported.
     pub(super) fn host_of<'a>(&self, address: &'a ServerAddress, dialled: &'a Seed) -> &'a str {
         self.endpoint_types(dialled)[0].host(address, &dialled.host)
     }
 
-    /// Returns the seed for that host.
+    /// Returns the dial target for `address`: its preferred host, with any alternative host as the fallback.
     pub(super) fn seed_at(&self, address: &ServerAddress, dialled: &Seed) -> Seed {
         let types = self.endpoint_types(dialled);
         let [host, other] = types.map(|it| it.host(address, &dialled.host));
@@ -68,7 +70,8 @@ impl HostChoice {
         Some(Seed { fallback, ..Seed::known_as(host, seed.port, self.tls.clone(), &self.url_names) })
     }
 
-    /// Returns the seed whose turn it is for a server to which the client is redirected.
+    /// Returns the dial target for a redirection to `address`: the preferred host, or the alternative if that host
+    /// failed last.
     pub(super) fn next_seed_at(&self, address: &ServerAddress, dialled: &Seed) -> Seed {
         let seed = self.seed_at(address, dialled);
         let has_failed = self.failed.as_ref().is_some_and(|failed| failed.is_at(&seed));
@@ -82,7 +85,8 @@ impl HostChoice {
         }
     }
 
-    /// Holds back the report of that failure if the server's other host has yet to be tried. Returns whether it did.
+    /// Postpones reporting `fault` if the server's alternative host has not been tried yet. Returns whether it was
+    /// postponed.
     pub(super) fn defer_failure(&mut self, fault: Fault, dialled: &Seed) -> bool {
         let Some(Fallback { types: [own, _], .. }) = dialled.fallback else { return false };
         if self.unreported.is_some() {
@@ -93,8 +97,8 @@ impl HostChoice {
         true
     }
 
-    /// Adds the unreported failure at the other host to `fault`, if that is the failure of a server with two hosts. The
-    /// first type decides whether the result is a configuration error, because the second is only a guess.
+    /// Combines `fault` with the postponed fault of the server's other host, if it has two. The preferred host's fault
+    /// decides whether the result is a configuration error, because the alternative host is only a guess.
     pub(super) fn add_unreported(&mut self, fault: Fault, has_two_hosts: bool) -> Fault {
         let Some((earlier, is_first)) = self.unreported.take() else { return fault };
         if !has_two_hosts {

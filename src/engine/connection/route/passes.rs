@@ -6,13 +6,13 @@
 
 use crate::core::time::{NS_PER_MS, Now};
 
-/// How many addresses of one host name an attempt tries after they have answered.
+/// The maximum number of a host name's IP addresses that one attempt tries, if they answer but are unusable.
 pub(super) const ADDRESSES_TRIED_MAX: usize = 3;
 
 /// An attempt is a retry if it begins within this time after a failure. That is twice the longest back-off.
 const RETRY_NS: u64 = 2_000 * NS_PER_MS;
 
-/// The passes of the current connection attempt.
+/// Counts how often the current connection attempt has started again at the URL. Each start is a *pass*.
 #[derive(Default)]
 pub(super) struct Passes {
     /// When the last attempt failed, on the wait clock, until the next one begins.
@@ -39,7 +39,8 @@ impl Passes {
         self.is_retry
     }
 
-    /// Whether another pass may follow, if `useful` passes in all can have different results.
+    /// Whether the attempt may start again at the URL. `useful` is the total number of passes that could have different
+    /// results.
     pub(super) fn has_another(&self, useful: usize) -> bool {
         !self.is_retry && self.repeated + 1 < useful.min(ADDRESSES_TRIED_MAX)
     }

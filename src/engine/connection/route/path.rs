@@ -51,7 +51,7 @@ impl Path {
         Ok(())
     }
 
-    /// Records that the path has led to the node, so that later redirections are no loop.
+    /// Resets the count of redirections after a successful handshake, so that later ones are not mistaken for a loop.
     pub(super) fn arrive(&mut self) {
         self.hops = 0;
     }

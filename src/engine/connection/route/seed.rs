@@ -16,11 +16,11 @@ pub(in crate::engine) struct Seed {
     pub(super) fallback: Option<Fallback>,
 }
 
-/// The other host of a member, for as long as the client does not know which of the two it can reach.
+/// A member's alternative host (its name or IP address), until the client knows which of the two hosts is reachable.
 #[derive(Clone)]
 pub(super) struct Fallback {
     pub(super) host: String,
-    /// The endpoint types of the seed's own host and of this one.
+    /// The endpoint types of the seed's own host and of the alternative host, in this order.
     pub(super) types: [EndpointType; 2],
 }
 
@@ -29,8 +29,8 @@ impl Seed {
         Seed::known_as(host, port, tls, &Arc::default())
     }
 
-    /// One of the `hosts` of a URL. Several hosts are members of a cluster, which may share one certificate that has only
-    /// the name of the cluster's endpoint. So the certificate of each may be for any of them.
+    /// Creates the seed for one of a URL's `hosts`. Its TLS certificate may be for any of those hosts, because the
+    /// members of a cluster may share one certificate that names only the cluster's endpoint.
     pub(in crate::engine) fn among(
         host: &str,
         port: u16,
@@ -41,7 +41,7 @@ impl Seed {
         Seed::known_as(host, port, tls, &names)
     }
 
-    /// A server whose certificate may also be for one of these names.
+    /// Creates the seed for a server whose TLS certificate may be for `host` or for one of `names`.
     pub(super) fn known_as(host: &str, port: u16, tls: Option<Arc<TlsContext>>, names: &Arc<[String]>) -> Seed {
         let endpoint = Arc::new(Endpoint::with_certificate_names(host, port, tls, names));
         Seed { host: host.to_owned(), port, endpoint, fallback: None }

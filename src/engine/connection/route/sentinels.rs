@@ -14,7 +14,8 @@ pub(in crate::engine) use choice::{Answer, Failover};
 
 mod choice;
 
-/// A new client gives a second opinion this many times as long as its first answer took, but at least the minimum.
+/// A new client waits for a second Sentinel for this multiple of the first Sentinel's response time, but at least
+/// `SECOND_OPINION_MIN_NS`.
 const SECOND_OPINION_FACTOR: u64 = 3;
 const SECOND_OPINION_MIN_NS: u64 = 100 * NS_PER_MS;
 
@@ -27,23 +28,23 @@ pub(in crate::engine) struct SentinelDiscovery {
     current: usize,
     pass: Pass,
     prior: Prior,
-    /// The last pass has stopped at the first answer, or its answers have differed.
+    /// The chosen master was named by only one Sentinel, or the Sentinels have disagreed.
     is_choice_uncertain: bool,
 }
 
-/// The results of the current pass.
+/// The results of the current pass through the list of Sentinels.
 #[derive(Default)]
 struct Pass {
     answers: Vec<Answer>,
-    /// How many Sentinels have had their turn.
+    /// How many Sentinels have been tried.
     asked: usize,
-    /// How many of them have not even answered with an error.
+    /// How many Sentinels have sent no reply at all, not even an error.
     unreachable: usize,
     /// How long the last answer took.
     took_ns: u64,
 }
 
-/// What follows a Sentinel's turn.
+/// The next step after a Sentinel has answered or failed.
 pub(super) enum Next {
     /// Another Sentinel is asked.
     Sentinel,
@@ -58,7 +59,8 @@ impl SentinelDiscovery {
         SentinelDiscovery { login, seeds, current: 0, pass: Pass::default(), prior, is_choice_uncertain: false }
     }
 
-    /// The most questions of a pass, for a URL with this many hosts. A single one usually stands for several Sentinels.
+    /// The maximum number of Sentinels to ask in one pass, for a URL with this many hosts. A single host usually stands
+    /// for several Sentinels.
     pub(in crate::engine) fn questions_max(hosts: usize) -> usize {
         if hosts == 1 { ADDRESSES_TRIED_MAX } else { hosts }
     }
@@ -104,13 +106,14 @@ impl SentinelDiscovery {
         !self.pass.answers.is_empty() || self.has_turn_after(self.pass.asked + 1, self.pass.unreachable + 1)
     }
 
-    /// A single host is asked again only while it answers, or has further addresses.
+    /// Whether another Sentinel can be tried after `asked` tries, of which `unreachable` got no reply. A URL's only
+    /// host is tried again only while it answers, or has further IP addresses.
     fn has_turn_after(&self, asked: usize, unreachable: usize) -> bool {
         let is_anybody_left = self.has_several_hosts() || unreachable < self.seeds[0].endpoint.address_count();
         is_anybody_left && asked < SentinelDiscovery::questions_max(self.seeds.len())
     }
 
-    /// Ends the current Sentinel's turn with its answer.
+    /// Records the current Sentinel's answer, and decides whether to ask another Sentinel or to connect to a master.
     pub(super) fn note_answer(&mut self, answer: Answer, took_ns: u64) -> Next {
         self.end_turn();
         if self.prior.is_conclusive(&self.pass.answers, &answer) {
@@ -123,7 +126,7 @@ impl SentinelDiscovery {
         self.continue_pass()
     }
 
-    /// Ends the current Sentinel's turn with its failure.
+    /// Records that the current Sentinel has failed, and decides what to try next.
     pub(super) fn note_failure(&mut self, has_answered: bool) -> Next {
         self.end_turn();
         if !has_answered {
@@ -134,7 +137,7 @@ impl SentinelDiscovery {
 
     fn end_turn(&mut self) {
         if !self.has_several_hosts() {
-            // The addresses of a single name take turns like the hosts of a list.
+            // If the URL has only one host, rotate through its IP addresses instead.
             self.seeds[0].endpoint.rotate_to_next_address();
         }
         self.current = (self.current + 1) % self.seeds.len();
@@ -168,7 +171,7 @@ impl SentinelDiscovery {
         Ok(())
     }
 
-    /// Records that the chosen server was of no use.
+    /// Records that connecting to the chosen master has failed.
     pub(super) fn note_failed_master(&mut self) {
         self.prior.has_failed = true;
     }
@@ -178,7 +181,8 @@ impl SentinelDiscovery {
         self.is_choice_uncertain
     }
 
-    /// Records what the Sentinel with the index `announcer` has said. It is asked first, because the others may lag.
+    /// Records a failover that the Sentinel with the index `announcer` has announced. That Sentinel is asked first,
+    /// because the others may lag.
     pub(in crate::engine) fn note_failover(&mut self, failover: Failover, announcer: usize) {
         self.prior.failover = Some(failover);
         self.current = announcer;

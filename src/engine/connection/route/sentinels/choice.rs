@@ -14,7 +14,7 @@ pub(in crate::engine) struct Answer {
     pub(super) master_for_s: u64,
     /// See [`Description::epoch`].
     epoch: u64,
-    /// The Sentinel knows no others.
+    /// The Sentinel knows no other Sentinels for this master.
     is_alone: bool,
     /// The Sentinel cannot reach the master that it names.
     is_down: bool,
@@ -27,7 +27,7 @@ impl Answer {
         Answer { master, master_for_s, epoch: description.epoch, is_alone, is_down }
     }
 
-    /// Whether the answer itself gives no reason for doubt.
+    /// Whether the Sentinel has peers, and can reach the master that it names.
     pub(super) fn is_sound(&self) -> bool {
         !self.is_alone && !self.is_down
     }
@@ -40,7 +40,7 @@ impl Answer {
     }
 }
 
-/// A failover of which the subscription has told.
+/// A failover that the client has learned of through its subscription to a Sentinel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::engine) enum Failover {
     /// This server has replaced the client's master.
@@ -52,9 +52,9 @@ pub(in crate::engine) enum Failover {
 /// What the client knows before it asks the Sentinels.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Prior {
-    /// The answer that it has chosen last. `None` for a new client.
+    /// The Sentinel's answer that the client followed last. `None` for a new client.
     pub(super) chosen: Option<Answer>,
-    /// The failover that was announced since.
+    /// A failover that has been announced since the client chose its master.
     pub(super) failover: Option<Failover>,
     /// The connection attempt to the chosen master has failed.
     pub(super) has_failed: bool,
@@ -67,7 +67,8 @@ pub(super) struct Prior {
 impl Prior {
     /// Whether the `new` answer can be believed without asking further. `earlier` are the other answers of this pass.
     pub(super) fn is_conclusive(&self, earlier: &[Answer], new: &Answer) -> bool {
-        // A pod can return as a set of its own, even at the address of the master that the client expects.
+        // Distrust a Sentinel without peers: a restarted pod can form a deployment of its own, even at the expected
+        // master's address.
         if new.is_alone && self.chosen.as_ref().is_some_and(|chosen| !chosen.is_alone) {
             return false;
         }
@@ -86,13 +87,14 @@ impl Prior {
         }
     }
 
-    /// The answer to believe if none is conclusive. Of equal ones, it is the first.
+    /// Chooses the most credible answer if none is conclusive. The earliest answer wins a tie.
     pub(super) fn best<'a>(&self, answers: &'a [Answer]) -> Option<&'a Answer> {
         let rank = |answer: &&Answer| {
             let votes =
                 answers.iter().filter(|it| it.master == answer.master && it.is_alone == answer.is_alone).count();
             let is_expected = self.is_unchanged(answer) != (self.has_failed || self.failover.is_some());
-            // Lone Sentinels are no majority, but may be the same one behind a load balancer.
+            // Answers of Sentinels without peers form no majority, because they may all come from one Sentinel behind a
+            // load balancer.
             let votes_of_peers = if answer.is_alone { 0 } else { votes };
             (!answer.is_alone, answer.epoch, votes_of_peers, !answer.is_down, is_expected, votes)
         };
