@@ -47,13 +47,13 @@ impl Channel {
     /// Whether the socket has accepted everything that was flushed so far. False while bytes wait for it to become
     /// writable.
     #[inline]
-    pub(super) fn is_flowing(&self) -> bool {
+    pub(super) fn is_write_unblocked(&self) -> bool {
         !self.is_blocked && !self.stream.wants_write()
     }
 
     /// Sends bytes that the stream has buffered, such as TLS records. The returned flag is true if the events for which
     /// the socket must be polled have changed.
-    pub(super) fn drive(&mut self) -> (bool, Result<(), Fault>) {
+    pub(super) fn flush_tls(&mut self) -> (bool, Result<(), Fault>) {
         let driven = if self.stream.wants_write() { self.stream.drive() } else { Ok(Progress::Open) };
         // The channel polls for a writable socket only while bytes are left over from a write that found the socket
         // full. Bytes that were queued since the last flush need no poll, because some thread is about to flush them.
@@ -94,7 +94,7 @@ impl Channel {
 
     /// Calls `answer` with the next received frame, which has `length` bytes, and with the send buffer, to which the
     /// closure may append commands. Then removes the frame from the receive buffer.
-    pub(super) fn answer<R>(&mut self, length: usize, answer: impl FnOnce(&[u8], &mut Vec<u8>) -> R) -> R {
+    pub(super) fn consume_frame_with<R>(&mut self, length: usize, answer: impl FnOnce(&[u8], &mut Vec<u8>) -> R) -> R {
         let answered = answer(&self.incoming[self.consumed..][..length], &mut self.outgoing);
         self.consume(length);
         answered
@@ -104,14 +104,14 @@ impl Channel {
     pub(super) fn consume(&mut self, length: usize) {
         self.consumed += length;
         if self.consumed == self.incoming.len() {
-            reset(&mut self.incoming);
+            clear_and_shrink(&mut self.incoming);
             self.consumed = 0;
         }
     }
 
     /// Removes a frame that the caller has parsed without [`Channel::next_frame`], and resets the frame parser, which
     /// may have scanned a part of that frame.
-    pub(super) fn consume_uncut(&mut self, length: usize) {
+    pub(super) fn consume_and_reset_parser(&mut self, length: usize) {
         if self.cutter.has_begun() {
             self.cutter.restart();
         }
@@ -133,7 +133,7 @@ impl Channel {
             if self.is_secret {
                 self.outgoing.zeroize();
             }
-            reset(&mut self.outgoing);
+            clear_and_shrink(&mut self.outgoing);
             self.sent = 0;
         } else if self.outgoing.len() - self.sent > OUTGOING_BYTES_MAX {
             return Err(Fault::new(FaultKind::Unreachable, "does not accept more requests"));
@@ -194,7 +194,7 @@ impl Drop for Channel {
 }
 
 /// Empties a buffer, and shrinks it if its capacity is far larger than the data that it held.
-fn reset(buffer: &mut Vec<u8>) {
+fn clear_and_shrink(buffer: &mut Vec<u8>) {
     let wanted = BUFFER_KEPT_BYTES.max(2 * buffer.len());
     buffer.clear();
     if buffer.capacity() > 2 * wanted {

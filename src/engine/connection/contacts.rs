@@ -69,7 +69,7 @@ pub(super) struct Answered {
 
 impl Answered {
     /// Records that this endpoint has answered a command of the handshake.
-    pub(super) fn note(&mut self, endpoint: &Arc<Endpoint>, is_sentinel: bool) {
+    pub(super) fn record_endpoint(&mut self, endpoint: &Arc<Endpoint>, is_sentinel: bool) {
         let last = if is_sentinel { &mut self.sentinel } else { &mut self.server };
         *last = Some(Arc::clone(endpoint));
     }

@@ -66,12 +66,12 @@ impl Provider {
 
     /// Returns the time at which the event loop must be told that new credentials are needed. `None` if the loop has
     /// already been told, or if no request to the provider is planned.
-    pub(super) fn unannounced_mono_ns(&self) -> Option<u64> {
+    pub(super) fn credentials_event_due_mono_ns(&self) -> Option<u64> {
         (!self.is_announced && self.due_ns != u64::MAX).then_some(self.due_ns)
     }
 
     /// Returns true once for each request to the provider that has become due, so that the event loop is told once.
-    pub(super) fn announce(&mut self, now: Now) -> bool {
+    pub(super) fn take_due_request(&mut self, now: Now) -> bool {
         if self.is_announced || now.mono_ns < self.due_ns {
             return false;
         }
@@ -81,7 +81,7 @@ impl Provider {
 
     /// Records that the provider has supplied credentials, and schedules the next request according to their
     /// `lifetime`.
-    pub(super) fn supplied(&mut self, now: Now, lifetime: Lifetime) {
+    pub(super) fn on_credentials_supplied(&mut self, now: Now, lifetime: Lifetime) {
         let next_ns = match lifetime {
             Lifetime::Unknown => UNKNOWN_LIFETIME_NS,
             Lifetime::Remaining(left) => u64::try_from(left.as_nanos()).unwrap_or(u64::MAX) / 5 * 4,
@@ -93,28 +93,28 @@ impl Provider {
             self.failing_since_ns = None;
         }
         self.failure = None;
-        let delay_ns = if self.failing_since_ns.is_some() { next_ns.max(pause_ns(now, since_ns)) } else { next_ns };
-        self.answered(now, delay_ns);
+        let delay_ns = if self.failing_since_ns.is_some() { next_ns.max(back_off_ns(now, since_ns)) } else { next_ns };
+        self.schedule_next_request(now, delay_ns);
     }
 
     /// Records that the provider has failed, and schedules the next request after a back-off.
-    pub(super) fn failed(&mut self, now: Now, reason: &str) {
+    pub(super) fn on_failure(&mut self, now: Now, reason: &str) {
         let since_ns = *self.failing_since_ns.get_or_insert(now.mono_ns);
         self.failure = Some(reason.into());
-        self.answered(now, pause_ns(now, since_ns));
+        self.schedule_next_request(now, back_off_ns(now, since_ns));
     }
 
     /// Schedules an earlier request for new credentials, because the server has been refusing the current ones since
     /// `since_ns`. Has no effect if the provider's last answer was a failure.
-    pub(super) fn refused(&mut self, now: Now, since_ns: u64) {
-        let due_ns = self.answered_ns.saturating_add(pause_ns(now, since_ns));
+    pub(super) fn on_login_refused(&mut self, now: Now, since_ns: u64) {
+        let due_ns = self.answered_ns.saturating_add(back_off_ns(now, since_ns));
         if due_ns < self.due_ns && self.failure.is_none() {
             self.due_ns = due_ns;
             self.notifier.notify();
         }
     }
 
-    fn answered(&mut self, now: Now, next_ns: u64) {
+    fn schedule_next_request(&mut self, now: Now, next_ns: u64) {
         self.answered_ns = now.mono_ns;
         self.due_ns = now.mono_ns.saturating_add(next_ns);
         self.is_announced = false;
@@ -124,7 +124,7 @@ impl Provider {
 
 /// Returns the back-off before the credential provider is asked again. `since_ns` is when the provider or the logins
 /// began to fail. The back-off is half of the time since then, so it grows exponentially without a retry counter.
-fn pause_ns(now: Now, since_ns: u64) -> u64 {
+fn back_off_ns(now: Now, since_ns: u64) -> u64 {
     (now.mono_ns.saturating_sub(since_ns) / 2).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS)
 }
 
@@ -145,28 +145,28 @@ mod tests {
     #[test]
     fn credentials_are_requested_at_the_start_and_before_they_expire() {
         let mut provider = Provider::new(Arc::default());
-        assert!(provider.announce(at_ms(0)) && !provider.announce(at_ms(1)));
-        provider.supplied(at_ms(1_000), Lifetime::Remaining(Duration::from_secs(900)));
+        assert!(provider.take_due_request(at_ms(0)) && !provider.take_due_request(at_ms(1)));
+        provider.on_credentials_supplied(at_ms(1_000), Lifetime::Remaining(Duration::from_secs(900)));
         assert_eq!(due_ms(&provider), 721_000);
-        assert!(!provider.announce(at_ms(720_999)) && provider.announce(at_ms(721_000)));
+        assert!(!provider.take_due_request(at_ms(720_999)) && provider.take_due_request(at_ms(721_000)));
 
-        provider.supplied(at_ms(1_000), Lifetime::Unknown);
+        provider.on_credentials_supplied(at_ms(1_000), Lifetime::Unknown);
         assert_eq!(due_ms(&provider), 301_000);
 
-        provider.supplied(at_ms(1_000), Lifetime::Unlimited);
-        assert_eq!(provider.unannounced_mono_ns(), None);
-        provider.refused(at_ms(5_000), 5_000 * NS_PER_MS);
-        assert!(provider.announce(at_ms(5_000)));
+        provider.on_credentials_supplied(at_ms(1_000), Lifetime::Unlimited);
+        assert_eq!(provider.credentials_event_due_mono_ns(), None);
+        provider.on_login_refused(at_ms(5_000), 5_000 * NS_PER_MS);
+        assert!(provider.take_due_request(at_ms(5_000)));
     }
 
     #[test]
     fn a_provider_that_keeps_failing_is_asked_less_and_less_often() {
         let answers: [fn(&mut Provider, Now); 3] = [
-            |provider, now| provider.failed(now, "no route"),
-            |provider, now| provider.supplied(now, Lifetime::Remaining(Duration::ZERO)),
+            |provider, now| provider.on_failure(now, "no route"),
+            |provider, now| provider.on_credentials_supplied(now, Lifetime::Remaining(Duration::ZERO)),
             |provider, now| {
-                provider.supplied(now, Lifetime::Unlimited);
-                provider.refused(now, 0);
+                provider.on_credentials_supplied(now, Lifetime::Unlimited);
+                provider.on_login_refused(now, 0);
             },
         ];
         for answer in answers {

@@ -23,13 +23,13 @@ impl Registration {
     }
 
     /// Records that the connection must be polled for other events, while its descriptor stays the same.
-    pub(super) fn interest_changed(&mut self) {
+    pub(super) fn mark_interest_changed(&mut self) {
         self.generation += 1;
     }
 
     /// Removes the descriptor from the epoll set. Call this before closing the descriptor: closing does not remove the
     /// entry from the set while a forked child has a duplicate of the descriptor.
-    pub(super) fn withdraw(&mut self) {
+    pub(super) fn deregister(&mut self) {
         self.generation += 1;
         if let (Some((fd, _)), Some(epoll)) = (self.current.take(), &self.epoll) {
             // The error is harmless: it can only mean that the descriptor is already absent from the set.
@@ -79,7 +79,7 @@ mod tests {
         assert!(!registration.update(&epoll, wanted) && !registration.update(&epoll, wanted));
         epoll.delete(event.fd()).unwrap();
         assert!(registration.update(&epoll, wanted) && registration.update(&epoll, wanted));
-        registration.withdraw();
+        registration.deregister();
         assert!(epoll.delete(event.fd()).is_err(), "it is gone");
     }
 }

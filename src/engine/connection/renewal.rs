@@ -61,12 +61,12 @@ impl Renewal {
     /// importing the node's hash slot. The extra connection uses the node's password file, but never asks the
     /// credential provider: only the node's main connection does.
     pub(super) fn for_importer(&self) -> Renewal {
-        Renewal { file: self.file().cloned(), ..Renewal::default() }
+        Renewal { file: self.active_password_file().cloned(), ..Renewal::default() }
     }
 
     /// Returns the state for the connection to another master of the cluster. It has the same schedule, and every answer of
     /// the provider goes to all masters, so the provider is asked once for all of them.
-    pub(super) fn sibling(&self) -> Renewal {
+    pub(super) fn for_another_master(&self) -> Renewal {
         Renewal {
             configured: self.configured.clone(),
             file: self.file.clone(),
@@ -78,7 +78,7 @@ impl Renewal {
         }
     }
 
-    fn file(&self) -> Option<&PasswordFile> {
+    fn active_password_file(&self) -> Option<&PasswordFile> {
         if self.is_file_replaced { None } else { self.file.as_ref() }
     }
 
@@ -89,9 +89,9 @@ impl Renewal {
 
     /// Stores in `login` the `credentials` that the application has supplied. A missing user name or password falls
     /// back to the configured one.
-    pub(super) fn set(&mut self, now: Now, login: &mut Login, credentials: &Credentials) {
+    pub(super) fn apply_credentials(&mut self, now: Now, login: &mut Login, credentials: &Credentials) {
         let username = credentials.username.clone().or_else(|| self.configured.0.clone());
-        let password = match (&credentials.password, self.file()) {
+        let password = match (&credentials.password, self.active_password_file()) {
             (Some(password), _) => Some(password.clone()),
             (None, Some(_)) => login.password.clone(),
             (None, None) => self.configured.1.clone(),
@@ -104,13 +104,13 @@ impl Renewal {
 
         self.set_ns = Some(now.mono_ns);
         if let Some(provider) = &mut self.provider {
-            provider.supplied(now, credentials.lifetime);
+            provider.on_credentials_supplied(now, credentials.lifetime);
         }
     }
 
     /// Returns the password in the file if it is not the one in use.
     pub(super) fn new_password_in_file(&self, login: &Login) -> Option<Secret> {
-        self.file()?.other_than(login.password.as_ref())
+        self.active_password_file()?.read_if_changed(login.password.as_ref())
     }
 
     /// Whether it is time to read the password file again.
@@ -126,24 +126,24 @@ impl Renewal {
     }
 
     /// Delays the next check of the password file, because the server does not accept the file's new password yet.
-    pub(super) fn file_is_ahead(&mut self, now: Now) {
+    pub(super) fn postpone_file_check(&mut self, now: Now) {
         self.next_file_check_ns = now.mono_after_ms(FILE_RETRY_MS);
     }
 
     /// Records that the server has accepted a login, which ends any series of refusals.
-    pub(super) fn accepted(&mut self) {
+    pub(super) fn on_login_accepted(&mut self) {
         self.has_logged_in = true;
         self.refused_since_ns = None;
     }
 
     /// The server has refused the login. Brings the next request to the credential provider forward, and returns the
     /// fault to report, which is temporary while fresh credentials may still arrive.
-    pub(super) fn refused(&mut self, now: Now, fault: Fault) -> Fault {
+    pub(super) fn on_login_refused(&mut self, now: Now, fault: Fault) -> Fault {
         let since_ns = *self.refused_since_ns.get_or_insert(now.mono_ns);
         let is_recent = self.has_logged_in && now.mono_ns.saturating_sub(since_ns) < FAILOVER_NS;
         let is_temporary = match &mut self.provider {
             Some(provider) => {
-                provider.refused(now, since_ns);
+                provider.on_login_refused(now, since_ns);
                 // A refused login stays a temporary failure at least until the credential provider has supplied new
                 // credentials after the first refusal, and the server has refused those too.
                 is_recent || provider.failure.is_some() || self.set_ns.is_none_or(|set_ns| set_ns <= since_ns)
@@ -169,14 +169,14 @@ impl Renewal {
     /// An attempt waits in two cases: the provider has not supplied any credentials yet, or the server has just begun
     /// to refuse logins. It never waits if the provider's last answer was a failure. Waiting lets a lock call succeed
     /// after an access token has expired, even if the call has no retries.
-    pub(super) fn patience_mono_ns(&self, now: Now) -> Option<u64> {
+    pub(super) fn provider_wait_deadline_mono_ns(&self, now: Now) -> Option<u64> {
         let is_hopeful = self.provider.as_ref().is_some_and(|provider| provider.failure.is_none());
         let is_first = self.set_ns.is_none() || self.refused_since_ns == Some(now.mono_ns);
         (is_hopeful && is_first).then(|| now.mono_ns.saturating_add(PROVIDER_WAIT_MS * NS_PER_MS))
     }
 
     /// Appends the credential provider's error message to `fault`, if the provider's last answer was a failure.
-    pub(super) fn with_failure(&self, fault: Fault) -> Fault {
+    pub(super) fn append_provider_error(&self, fault: Fault) -> Fault {
         let Some(reason) = self.provider.as_ref().and_then(|provider| provider.failure.as_ref()) else { return fault };
         Fault {
             text: truncate_fault_text(format!("{}; the credential provider failed: {reason}", fault.text)),
@@ -194,17 +194,17 @@ mod tests {
     }
 
     fn refusal(renewal: &mut Renewal, s: u64) -> FaultKind {
-        renewal.refused(at_s(s), Fault::new(FaultKind::Permanent, "WRONGPASS")).kind
+        renewal.on_login_refused(at_s(s), Fault::new(FaultKind::Permanent, "WRONGPASS")).kind
     }
 
     fn supply(renewal: &mut Renewal, s: u64) {
-        renewal.set(at_s(s), &mut Login::default(), &Credentials::password("token"));
+        renewal.apply_credentials(at_s(s), &mut Login::default(), &Credentials::password("token"));
     }
 
     #[test]
     fn a_refusal_is_permanent_only_when_no_fresh_credentials_can_be_expected() {
         let mut fixed = Renewal::default();
-        fixed.accepted();
+        fixed.on_login_accepted();
         assert_eq!(refusal(&mut fixed, 1), FaultKind::Permanent);
 
         let mut renewal = Renewal::new(&Login::default(), None, Some(Arc::default()));
@@ -213,13 +213,13 @@ mod tests {
         supply(&mut renewal, 3);
         assert_eq!(refusal(&mut renewal, 4), FaultKind::Permanent, "the node has never accepted a login");
 
-        renewal.accepted();
+        renewal.on_login_accepted();
         assert_eq!(refusal(&mut renewal, 100), FaultKind::Refused);
         supply(&mut renewal, 101);
         assert_eq!(refusal(&mut renewal, 129), FaultKind::Refused);
         assert_eq!(refusal(&mut renewal, 130), FaultKind::Permanent);
 
-        renewal.accepted();
+        renewal.on_login_accepted();
         assert_eq!(refusal(&mut renewal, 200), FaultKind::Refused);
         assert_eq!(refusal(&mut renewal, 900), FaultKind::Refused, "the provider has not answered");
     }

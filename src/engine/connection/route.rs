@@ -57,26 +57,26 @@ pub(super) struct Route {
 impl Route {
     /// Creates a route whose connections start at the addresses in `seeds`. `tls` applies to the servers to which the
     /// client is redirected from there.
-    pub(super) fn through(seeds: Vec<Seed>, tls: Option<Arc<TlsContext>>) -> Route {
+    pub(super) fn from_seeds(seeds: Vec<Seed>, tls: Option<Arc<TlsContext>>) -> Route {
         let hosts = HostChoice::new(seeds.iter().map(|seed| seed.host.clone()).collect(), tls);
         Route::new(ClusterDiscovery::new(seeds), hosts)
     }
 
-    /// Like [`Route::through`], but the addresses are those of Sentinels, at which the client logs in with `login`.
-    pub(super) fn through_sentinels(seeds: Vec<Seed>, login: Login, tls: Option<Arc<TlsContext>>) -> Route {
+    /// Like [`Route::from_seeds`], but the addresses are those of Sentinels, at which the client logs in with `login`.
+    pub(super) fn from_sentinels(seeds: Vec<Seed>, login: Login, tls: Option<Arc<TlsContext>>) -> Route {
         let sentinels = Box::new(SentinelDiscovery::new(seeds.clone(), login));
-        Route { sentinels: Some(sentinels), ..Route::through(seeds, tls) }
+        Route { sentinels: Some(sentinels), ..Route::from_seeds(seeds, tls) }
     }
 
     /// Returns a route with the same start addresses, for another master of the cluster.
-    pub(super) fn sibling(&self) -> Route {
-        Route::new(self.cluster.sibling(), self.hosts.sibling())
+    pub(super) fn for_another_master(&self) -> Route {
+        Route::new(self.cluster.for_another_master(), self.hosts.for_another_master())
     }
 
     /// Returns a route that leads only to `place`, the cluster server that an ASK redirection names. The connection to
     /// that server uses this route's TLS settings.
     pub(super) fn for_importer(&self, place: ServerAddress) -> Route {
-        Route::through(vec![self.seed_at(&place)], None)
+        Route::from_seeds(vec![self.seed_at(&place)], None)
     }
 
     fn new(mut cluster: ClusterDiscovery, hosts: HostChoice) -> Route {
@@ -94,8 +94,8 @@ impl Route {
 
     /// Returns the endpoint for a new connection attempt: the target of a pending redirection, or else the start
     /// address (seed) whose turn it is.
-    pub(super) fn depart(&mut self, now: Now) -> Arc<Endpoint> {
-        self.passes.note_dial(now);
+    pub(super) fn select_next_endpoint(&mut self, now: Now) -> Arc<Endpoint> {
+        self.passes.record_dial(now);
         if let Some(pending) = self.path.pending.take() {
             return pending;
         }
@@ -114,9 +114,10 @@ impl Route {
     }
 
     /// The time limit for the current connection, given the connect timeout.
-    pub(super) fn time_limit_ns(&self, connect_timeout_ns: u64) -> u64 {
-        let second_opinion_ns = self.sentinels.as_ref().and_then(|sentinels| sentinels.second_opinion_ns());
-        connect_timeout_ns.min(second_opinion_ns.unwrap_or(u64::MAX))
+    pub(super) fn attempt_timeout_ns(&self, connect_timeout_ns: u64) -> u64 {
+        let second_sentinel_timeout_ns =
+            self.sentinels.as_ref().and_then(|sentinels| sentinels.second_sentinel_timeout_ns());
+        connect_timeout_ns.min(second_sentinel_timeout_ns.unwrap_or(u64::MAX))
     }
 
     /// Directs the next connection to the cluster master's last known address. If that fails, the URL is tried at once.
@@ -136,7 +137,7 @@ impl Route {
     /// Directs the next connection to the address that a member of a cluster has named in its handshake. Fails after too
     /// many redirections in a row.
     pub(super) fn follow_member(&mut self, address: &ServerAddress) -> Result<(), Fault> {
-        self.path.check_hops()?;
+        self.path.check_redirect_limit()?;
         self.redirect(address);
         Ok(())
     }
@@ -144,7 +145,7 @@ impl Route {
     /// Directs the next connection to a master or to another Sentinel, after an answer that took `took_ns`.
     pub(super) fn follow_sentinel(&mut self, answer: Answer, took_ns: u64) {
         if let Some(sentinels) = &mut self.sentinels
-            && let Next::Master(master) = sentinels.note_answer(answer, took_ns)
+            && let Next::Master(master) = sentinels.record_answer(answer, took_ns)
         {
             self.redirect(&master);
         }
@@ -161,7 +162,7 @@ impl Route {
 
     /// Whether a cluster says where the node is.
     pub(super) fn is_in_cluster(&self) -> bool {
-        self.sentinels.is_none() && (self.cluster.is_met() || self.is_redirected())
+        self.sentinels.is_none() && (self.cluster.is_cluster_confirmed() || self.is_redirected())
     }
 
     /// Whether the current connection goes to an address that another server has named.
@@ -184,7 +185,7 @@ impl Route {
 
     /// The id of the member that the latest topology lists at the address to which the client was redirected.
     pub(super) fn expected_id(&self) -> Option<String> {
-        if self.is_redirected() { self.cluster.id_at(&self.dialled_address()) } else { None }
+        if self.is_redirected() { self.cluster.member_id_at(&self.dialled_address()) } else { None }
     }
 
     /// Whether the server that is being dialled may not be the one that the client means, so that even a permanent error
@@ -199,8 +200,8 @@ impl Route {
     }
 
     /// Chooses the host to dial first for an `address` that a Sentinel or a cluster has reported.
-    pub(super) fn host_of<'a>(&'a self, address: &'a ServerAddress) -> &'a str {
-        self.hosts.host_of(address, self.path.dialled())
+    pub(super) fn preferred_host<'a>(&'a self, address: &'a ServerAddress) -> &'a str {
+        self.hosts.preferred_host(address, self.path.dialled())
     }
 
     /// Returns the dial target for an `address` that a Sentinel or a cluster has reported.
@@ -253,13 +254,13 @@ impl Route {
     /// server is a replica, or because the URL lists several hosts although the server is not in a cluster. `members`
     /// are the cluster's other servers, which are kept as fallback addresses; `None` outside a cluster. Also records in
     /// `info` for how long the Sentinels have known the server as the master.
-    pub(super) fn arrive(
+    pub(super) fn on_handshake_complete(
         &mut self,
         now: Now,
         info: &mut ServerInfo,
         members: Option<Vec<ServerAddress>>,
     ) -> Result<(), Fault> {
-        self.path.arrive();
+        self.path.reset_redirect_count();
         self.hosts.keep_endpoint_type(self.path.dialled());
         match &self.sentinels {
             Some(sentinels) => sentinels.accept_master(info)?,
@@ -275,7 +276,7 @@ impl Route {
             // The user probably meant the hosts as independent nodes, so using only one of them would be unsafe.
             return Err(Fault::new(FaultKind::Permanent, SEVERAL));
         }
-        self.cluster.arrive(members.map(|members| self.seeds_at(members)));
+        self.cluster.record_handshake(members.map(|members| self.seeds_at(members)));
         self.check_role(now, info)
     }
 
@@ -302,7 +303,7 @@ impl Route {
 
     /// After a failed connection, selects the address of the next one. Returns true if that address is to be tried at once,
     /// and false if the failure must be reported first.
-    pub(super) fn select_another(&mut self, fault: &Fault, has_timed_out: bool) -> bool {
+    pub(super) fn select_next_after_failure(&mut self, fault: &Fault, has_timed_out: bool) -> bool {
         // A host name may resolve to several servers. If the one that answered was unusable, move on to the next IP
         // address. The endpoint does this by itself when an address does not answer.
         let has_start_answered = if self.is_redirected() {
@@ -321,19 +322,19 @@ impl Route {
             return true;
         }
         // Do not start again at the URL after a timeout, because the waiting calls have no time left.
-        has_start_answered && !has_timed_out && self.passes.repeat(self.path.start.endpoint.address_count())
+        has_start_answered && !has_timed_out && self.passes.try_begin_another(self.path.start.endpoint.address_count())
     }
 
     fn select_another_sentinel(&mut self, has_answered: bool) -> bool {
         let Some(sentinels) = &mut self.sentinels else { return false };
         if self.path.is_redirected() {
-            sentinels.note_failed_master();
+            sentinels.record_failed_master();
             // Two passes suffice, because the second needs more than one Sentinel's answer to choose the failed master
             // again.
-            return sentinels.is_choice_uncertain() && self.passes.repeat(2);
+            return sentinels.is_choice_uncertain() && self.passes.try_begin_another(2);
         }
 
-        match sentinels.note_failure(has_answered) {
+        match sentinels.record_failure(has_answered) {
             Next::Sentinel => true,
             Next::Master(master) => {
                 self.redirect(&master);
@@ -352,15 +353,17 @@ impl Route {
         };
 
         self.cluster.end_pass();
-        self.hosts.note_failure(target);
-        if !self.cluster.source.is_remembered() && self.hosts.defer_failure(self.explain(fault.clone()), target) {
+        self.hosts.record_failure(target);
+        if !self.cluster.source.is_remembered()
+            && self.hosts.defer_failure(self.add_address_to_fault(fault.clone()), target)
+        {
             return true;
         }
         self.cluster.has_started_at_hint()
     }
 
     /// Whether another Sentinel or cluster member would be tried at once if the current connection attempt timed out.
-    pub(super) fn has_another(&self) -> bool {
+    pub(super) fn has_another_server(&self) -> bool {
         match &self.sentinels {
             _ if self.is_redirected() => false,
             Some(sentinels) => sentinels.has_alternative(),
@@ -369,14 +372,14 @@ impl Route {
     }
 
     /// Returns the failure to report when there is nothing left to try after `fault`.
-    pub(super) fn conclude(&mut self, now: Now, fault: Fault) -> Fault {
+    pub(super) fn finish_failed_attempt(&mut self, now: Now, fault: Fault) -> Fault {
         self.passes = Passes::after_failure(now);
-        self.hosts.add_unreported(self.explain(fault), self.has_fallback())
+        self.hosts.merge_deferred_failure(self.add_address_to_fault(fault), self.has_fallback())
     }
 
     /// Adds the address of the server that failed to the text of `fault`, unless the route has only one address. If all
     /// Sentinels have failed, the text says so, but gives only the last Sentinel's address and error.
-    pub(super) fn explain(&self, fault: Fault) -> Fault {
+    pub(super) fn add_address_to_fault(&self, fault: Fault) -> Fault {
         let has_several_seeds = self.cluster.has_several_hosts() || self.cluster.has_other_members();
         if !self.is_redirected() && self.sentinels.is_none() && !has_several_seeds {
             return fault;
@@ -387,13 +390,13 @@ impl Route {
         let is_named = fault.text.contains(&place);
         let text = if is_named { format!("{intro}{}", fault.text) } else { format!("{intro}{place}: {}", fault.text) };
         Fault::new(
-            if self.cluster.source.is_remembered() { temporary(fault.kind) } else { fault.kind },
+            if self.cluster.source.is_remembered() { to_temporary_kind(fault.kind) } else { fault.kind },
             truncate_fault_text(text),
         )
     }
 }
 
-fn temporary(kind: FaultKind) -> FaultKind {
+fn to_temporary_kind(kind: FaultKind) -> FaultKind {
     if matches!(kind, FaultKind::Permanent | FaultKind::Protocol) { FaultKind::Refused } else { kind }
 }
 

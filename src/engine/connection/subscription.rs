@@ -62,9 +62,9 @@ enum Stage {
 impl Subscription {
     /// Records the index of the Sentinel that has named the master. `channel` is its connection, unless the dialer
     /// keeps it.
-    pub(super) fn prepare(&mut self, sentinel: usize, channel: Option<Channel>) {
+    pub(super) fn set_sentinel(&mut self, sentinel: usize, channel: Option<Channel>) {
         self.sentinel = sentinel;
-        self.abort_for(channel.map_or(Stage::Off, Stage::Prepared));
+        self.abort_and_enter(channel.map_or(Stage::Off, Stage::Prepared));
     }
 
     /// Begins to listen for failovers. `kept` is the connection to the Sentinel that named the master, if the dialer
@@ -88,12 +88,12 @@ impl Subscription {
 
     /// Stops listening until [`Subscription::begin`] is called again.
     pub(super) fn end(&mut self) {
-        self.abort_for(Stage::Off);
+        self.abort_and_enter(Stage::Off);
     }
 
     /// Aborts the connection, and enters the `next` stage. The Sentinel sees the close even if a forked child shares
     /// the descriptor.
-    fn abort_for(&mut self, next: Stage) {
+    fn abort_and_enter(&mut self, next: Stage) {
         match mem::replace(&mut self.stage, next) {
             Stage::Off | Stage::Resting => {}
             Stage::Connecting(mut stream) => stream.abandon(),
@@ -139,7 +139,7 @@ impl Subscription {
     /// true.
     pub(super) fn read(&mut self, now: Now, sentinels: &mut SentinelDiscovery) -> bool {
         let Stage::Open(listener) = &mut self.stage else { return false };
-        let Some(chosen) = sentinels.choice() else { return false };
+        let Some(chosen) = sentinels.preferred_answer() else { return false };
         let result = listener.read(&sentinels.login, chosen);
 
         if listener.is_forbidden {
@@ -147,12 +147,12 @@ impl Subscription {
             self.next_dial_mono_ns = self.forbidden_until_mono_ns;
         }
         if let Some(failover) = listener.failover.take() {
-            sentinels.note_failover(failover, self.sentinel);
+            sentinels.record_failover(failover, self.sentinel);
             self.end();
             return true;
         }
         if result.is_err() {
-            self.abort_for(Stage::Resting);
+            self.abort_and_enter(Stage::Resting);
         }
         false
     }
@@ -166,7 +166,7 @@ impl Subscription {
         let seeds = sentinels.seeds();
         seeds[self.sentinel].endpoint.rotate_to_next_address();
         self.sentinel = (self.sentinel + 1) % seeds.len();
-        self.abort_for(Stage::Connecting(Stream::dial(&seeds[self.sentinel].endpoint)));
+        self.abort_and_enter(Stage::Connecting(Stream::dial(&seeds[self.sentinel].endpoint)));
         self.continue_connecting(now, &sentinels.login);
     }
 
@@ -174,17 +174,17 @@ impl Subscription {
         let Stage::Connecting(stream) = &mut self.stage else { return };
         let before = (stream.interest(), stream.tls_bytes_received());
         match stream.drive() {
-            Err(_) => return self.abort_for(Stage::Resting),
+            Err(_) => return self.abort_and_enter(Stage::Resting),
             Ok(Progress::Pending) if before == (stream.interest(), stream.tls_bytes_received()) => return,
             Ok(Progress::Pending) => {}
-            Ok(Progress::Open) => self.log_in(login),
+            Ok(Progress::Open) => self.log_in_and_subscribe(login),
         }
 
         // Progress restarts the timeout. Otherwise, a client that rarely polls could never finish connecting in time.
         self.next_dial_mono_ns = now.mono_after_ms(self.pause_ms);
     }
 
-    fn log_in(&mut self, login: &Login) {
+    fn log_in_and_subscribe(&mut self, login: &Login) {
         let Stage::Connecting(mut stream) = mem::take(&mut self.stage) else { return };
         stream.close_retired();
 
@@ -219,8 +219,8 @@ impl Listener {
     /// Processes the pending messages. `chosen` names the client's current master. Fails if the subscription is broken
     /// or useless.
     fn read(&mut self, login: &Login, chosen: &Answer) -> Result<(), Fault> {
-        if !self.channel.is_flowing() {
-            let (_, driven) = self.channel.drive();
+        if !self.channel.is_write_unblocked() {
+            let (_, driven) = self.channel.flush_tls();
             driven?;
             self.channel.flush()?;
         }
@@ -228,8 +228,9 @@ impl Listener {
         for _ in 0..READS_PER_POLL {
             let has_more = self.channel.receive()?;
             while let Some(length) = self.channel.next_frame()? {
-                let message = self.channel.answer(length, |frame, _| Message::parse(frame, master_name(login)));
-                self.note(message, chosen)?;
+                let message =
+                    self.channel.consume_frame_with(length, |frame, _| Message::parse(frame, master_name(login)));
+                self.handle_message(message, chosen)?;
             }
             if !has_more {
                 break;
@@ -238,7 +239,7 @@ impl Listener {
         Ok(())
     }
 
-    fn note(&mut self, message: Message, chosen: &Answer) -> Result<(), Fault> {
+    fn handle_message(&mut self, message: Message, chosen: &Answer) -> Result<(), Fault> {
         // Several failovers may have queued up while the client was idle, so compare with the last promoted master.
         let master = match &self.failover {
             Some(Failover::To(promoted)) => promoted,

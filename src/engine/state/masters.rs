@@ -18,7 +18,7 @@ impl State {
     #[cold]
     pub(super) fn on_topology(&mut self, now: Now, link: LinkId, topology: &Arc<Topology>, info: &ServerInfo) {
         if !self.router.routes_by_slot() && topology.masters().count() <= 1 {
-            return self.links[link].note_single_master(topology);
+            return self.links[link].record_single_master(topology);
         }
 
         let step = self.router.on_handshake(&mut self.entropy.context(now), &mut self.links, link, topology, info);
@@ -35,7 +35,7 @@ impl State {
     /// Handles a reply which says that the master does not have the request's slot.
     #[cold]
     pub(super) fn on_redirect(&mut self, now: Now, link: LinkId, redirect: SlotNotServed, reply: Reply) {
-        self.links[link].answered(&reply);
+        self.links[link].record_reply(&reply);
         let step = self.router.on_redirect(&mut self.entropy.context(now), &mut self.links, link, redirect, reply);
         self.apply_link_step(now, link, step);
     }
@@ -61,7 +61,7 @@ impl State {
         self.perform_actions(now);
         match step {
             LinkStep::Refresh { is_urgent } => {
-                if self.links[link].refresh(now, is_urgent) {
+                if self.links[link].request_topology(now, is_urgent) {
                     self.router.begin_refresh(link);
                 }
             }

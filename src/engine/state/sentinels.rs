@@ -22,6 +22,6 @@ impl State {
     #[inline(never)]
     pub(super) fn deadline_with_subscriptions(&self) -> Option<u64> {
         let of_machine = self.router.next_deadline()?;
-        Some(self.links.iter().filter_map(Link::subscription_mono_ns).fold(of_machine, u64::min))
+        Some(self.links.iter().filter_map(Link::subscription_poll_due_mono_ns).fold(of_machine, u64::min))
     }
 }

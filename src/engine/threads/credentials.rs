@@ -105,7 +105,7 @@ impl Shared {
                 return Ok(wanted);
             }
 
-            let due_ns = state.links.iter().map(Link::wants_credentials_mono_ns).fold(until_ns, u64::min);
+            let due_ns = state.links.iter().map(Link::credentials_due_mono_ns).fold(until_ns, u64::min);
             drop(state);
             let polled = sys::poll(&mut [PollFd::new(kick.fd(), Interest::READ)], Some(sleep_ns(now, due_ns)));
             if self.is_interruptible && matches!(polled, Ok(Polled::Interrupted)) {
@@ -119,7 +119,7 @@ impl State {
     fn nodes_wanting_credentials(&self, now: Now) -> u32 {
         let mut nodes = 0;
         for (id, link) in self.links.iter().enumerate() {
-            if link.wants_credentials_mono_ns() <= now.mono_ns {
+            if link.credentials_due_mono_ns() <= now.mono_ns {
                 let (_, node) = self.router.machine_of_link(id);
                 nodes |= 1 << node;
             }

@@ -13,10 +13,10 @@ use crate::redis::handshake::{Greeting, MasterSearch, Membership};
 
 impl Dialer {
     /// Returns a dialer for another master, which does nothing until [`Dialer::wake`] is called.
-    pub(in crate::engine) fn sibling(&self) -> Dialer {
-        let dialer = Dialer::new(self.route.sibling(), self.login.clone(), self.timeouts);
+    pub(in crate::engine) fn for_another_master(&self) -> Dialer {
+        let dialer = Dialer::new(self.route.for_another_master(), self.login.clone(), self.timeouts);
         let phase = Phase::Resting { until_mono_ns: u64::MAX };
-        Dialer { renewal: self.renewal.sibling(), accepts_several_masters: true, phase, ..dialer }
+        Dialer { renewal: self.renewal.for_another_master(), accepts_several_masters: true, phase, ..dialer }
     }
 
     /// Whether the client knows of several masters.
@@ -36,7 +36,7 @@ impl Dialer {
     }
 
     /// Records what the server of a handshake has said about its cluster. Fails if that is not the client's cluster.
-    pub(super) fn follow_cluster(&mut self, membership: Membership, greeting: &mut Greeting) -> Result<(), Fault> {
+    pub(super) fn accept_membership(&mut self, membership: Membership, greeting: &mut Greeting) -> Result<(), Fault> {
         let topology = Arc::new(membership.topology);
         // A member may refuse to report the topology. Accept that if it redirects us, because the next server will be
         // checked, or if another member has just redirected us to it.

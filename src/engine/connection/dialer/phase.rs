@@ -18,7 +18,7 @@ pub(super) enum Phase {
     },
     /// The connection attempt waits for the application's credential provider. If no new credentials arrive by
     /// `until_mono_ns`, the connection attempt fails with `fault`.
-    Unprovided {
+    AwaitingCredentials {
         fault: Fault,
         until_mono_ns: u64,
     },
@@ -52,7 +52,7 @@ impl Phase {
     /// Aborts the connection.
     pub(super) fn abandon(&mut self) {
         match self {
-            Phase::Resting { .. } | Phase::Unprovided { .. } => {}
+            Phase::Resting { .. } | Phase::AwaitingCredentials { .. } => {}
             Phase::Connecting { stream, .. } => stream.abandon(),
             Phase::Greeting { channel, .. } => channel.abandon(),
             Phase::Probing { probe, .. } => probe.abandon(),
@@ -64,7 +64,7 @@ impl Phase {
         match self {
             Phase::Connecting { stream, .. } => stream.tls_address(endpoint),
             Phase::Greeting { channel, .. } => channel.stream().tls_address(endpoint),
-            Phase::Resting { .. } | Phase::Unprovided { .. } | Phase::Probing { .. } => None,
+            Phase::Resting { .. } | Phase::AwaitingCredentials { .. } | Phase::Probing { .. } => None,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! A port check connects to the server's last address, without a name look-up. If the server accepts, the connection goes on
 //! as an ordinary attempt. A check that fails is not reported, and does not delay the next attempt.
 
-use super::{Dialer, Dialled, Phase};
+use super::{DialEvent, Dialer, Phase};
 use crate::core::request::{Fault, FaultKind};
 use crate::core::time::Now;
 use crate::engine::connection::registration::Registration;
@@ -42,7 +42,7 @@ impl Dialer {
         now: Now,
         registration: &mut Registration,
         until_mono_ns: u64,
-    ) -> Option<Dialled> {
+    ) -> Option<DialEvent> {
         let Some(interval_ms) = self.port_check_interval_ms else {
             self.end_port_checks(registration);
             return None;
@@ -52,7 +52,7 @@ impl Dialer {
         if check.stream.is_none() && check.next_mono_ns <= now.mono_ns {
             check.stream = Some(Stream::dial_last_address(&self.endpoint));
             check.next_mono_ns = now.mono_after_ms(interval_ms);
-            registration.interest_changed();
+            registration.mark_interest_changed();
         }
         let stream = check.stream.as_mut()?;
         let driven = stream.drive();
@@ -61,7 +61,7 @@ impl Dialer {
         }
 
         let stream = check.stream.take()?;
-        registration.withdraw();
+        registration.deregister();
         if !stream.was_refused() {
             self.port_check = None;
         }
@@ -75,14 +75,14 @@ impl Dialer {
 
     /// Makes a permanent fault temporary if a port check has started the attempt early. A server that has only just
     /// opened its port may still lack its users and settings, so the next regular attempt decides.
-    pub(super) fn leave_open_if_early(&self, fault: Fault) -> Fault {
+    pub(super) fn make_temporary_if_early(&self, fault: Fault) -> Fault {
         let is_premature = self.interrupted_back_off.is_some() && fault.kind == FaultKind::Permanent;
         if is_premature { Fault { kind: FaultKind::Refused, ..fault } } else { fault }
     }
 
     /// Makes a request's NOPERM temporary if a port check has connected early, until the next regular attempt would
     /// have been due.
-    pub(in crate::engine) fn leave_permission_open_if_early(&self, now: Now, fault: &mut Fault) {
+    pub(in crate::engine) fn make_noperm_temporary_if_early(&self, now: Now, fault: &mut Fault) {
         if now.mono_ns < self.early_until_mono_ns && fault.text.starts_with("NOPERM") {
             fault.kind = FaultKind::Refused;
         }
@@ -91,7 +91,7 @@ impl Dialer {
     /// Aborts the check in progress, and schedules no further one.
     pub(super) fn end_port_checks(&mut self, registration: &mut Registration) {
         if let Some(mut stream) = self.port_check.take().and_then(|check| check.stream) {
-            registration.withdraw();
+            registration.deregister();
             stream.abandon();
         }
     }
@@ -115,7 +115,7 @@ mod tests {
 
     /// Returns a holder's dialer after six failed attempts, and the end of its back-off.
     fn backing_off(path: &Path, registration: &mut Registration) -> (Dialer, u64) {
-        let route = Route::through(vec![Seed::unix(Endpoint::unix(path.to_owned()))], None);
+        let route = Route::from_seeds(vec![Seed::unix(Endpoint::unix(path.to_owned()))], None);
         let mut dialer = Dialer::new(route, Login::default(), Timeouts::new(&Config::new(1), Patience::None));
         dialer.port_check_interval_ms = Some(50);
         while dialer.redial.failures() < 6 {
@@ -136,7 +136,7 @@ mod tests {
 
         let _listener = UnixListener::bind(&path).unwrap();
         let now = due(&dialer);
-        assert!(now.mono_ns < until_mono_ns && matches!(dialer.advance(now, registration), Some(Dialled::Begun)));
+        assert!(now.mono_ns < until_mono_ns && matches!(dialer.advance(now, registration), Some(DialEvent::Begun)));
     }
 
     #[test]
@@ -152,8 +152,8 @@ mod tests {
 
         socket.listen(1).unwrap();
         let now = due(&dialer);
-        assert!(now.mono_ns < until_mono_ns && matches!(dialer.advance(now, registration), Some(Dialled::Begun)));
-        dialer.down(now, registration, Fault::new(FaultKind::Unreachable, "closed"));
+        assert!(now.mono_ns < until_mono_ns && matches!(dialer.advance(now, registration), Some(DialEvent::Begun)));
+        dialer.report_failure_and_back_off(now, registration, Fault::new(FaultKind::Unreachable, "closed"));
         assert_eq!((dialer.deadline_mono_ns(), dialer.redial.failures()), (Some(until_mono_ns), 6));
     }
 }

@@ -8,7 +8,7 @@ use crate::redis::cluster::ServerAddress;
 
 impl Dialer {
     /// Passes the answer of the Sentinel whose handshake has just ended to the route.
-    pub(super) fn hear_sentinel(
+    pub(super) fn on_sentinel_answer(
         &mut self,
         now: Now,
         registration: &mut Registration,
@@ -16,14 +16,14 @@ impl Dialer {
         master_for_s: u64,
     ) {
         let Phase::Greeting { handshake, since_mono_ns, .. } = &self.phase else { return };
-        let Some(sentinel) = self.route.sentinels.as_ref().map(|sentinels| sentinels.current()) else { return };
+        let Some(sentinel) = self.route.sentinels.as_ref().map(|sentinels| sentinels.current_index()) else { return };
         let answer = Answer::new(master.clone(), master_for_s, handshake.master_description());
         let took_ns = now.mono_ns.saturating_sub(*since_mono_ns);
 
-        self.keep_sentinel(now);
+        self.keep_sentinel_connection(now);
         self.route.follow_sentinel(answer, took_ns);
 
-        let choice = self.route.sentinels.as_ref().and_then(|sentinels| sentinels.choice());
+        let choice = self.route.sentinels.as_ref().and_then(|sentinels| sentinels.preferred_answer());
         if self.subscription.is_some() && choice.is_some_and(|choice| choice.master == *master) {
             self.reserve_for_subscription(registration, sentinel);
         }
@@ -33,14 +33,14 @@ impl Dialer {
     fn reserve_for_subscription(&mut self, registration: &mut Registration, sentinel: usize) {
         let mut spare = None;
         if !self.kept.reserve_current() {
-            registration.withdraw();
+            registration.deregister();
             if let Phase::Greeting { channel, .. } = self.take_phase() {
                 spare = Some(channel);
             }
         }
 
         if let Some(subscription) = &mut self.subscription {
-            subscription.prepare(sentinel, spare);
+            subscription.set_sentinel(sentinel, spare);
         }
     }
 
@@ -63,7 +63,7 @@ impl Dialer {
 
     /// Ends the subscription after the master's connection has ended. Pending announcements are read first, because
     /// they may name the new master.
-    pub(super) fn finish_subscription(&mut self, now: Now) {
+    pub(super) fn drain_and_end_subscription(&mut self, now: Now) {
         if let Some(subscription) = &mut self.subscription
             && let Some(sentinels) = &mut self.route.sentinels
         {

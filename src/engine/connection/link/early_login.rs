@@ -39,13 +39,13 @@ enum Step {
 }
 
 impl SecondHandshake {
-    pub(super) fn at(begin_mono_ns: u64) -> Box<SecondHandshake> {
+    pub(super) fn scheduled_at(begin_mono_ns: u64) -> Box<SecondHandshake> {
         Box::new(SecondHandshake { next: Step::Begin, begin_mono_ns, owed_replies: 0 })
     }
 
     /// Processes `frame` if it is a reply to the handshake, and returns whether it is one.
     #[cold]
-    pub(super) fn takes(&mut self, now: Now, frame: &[u8]) -> Result<bool, Fault> {
+    pub(super) fn consume_if_handshake_reply(&mut self, now: Now, frame: &[u8]) -> Result<bool, Fault> {
         if self.owed_replies == 0 || frame.starts_with(b">") {
             return Ok(false);
         }
@@ -70,17 +70,17 @@ impl SecondHandshake {
 impl Link {
     /// When the next step of the second handshake is due, on the wait clock. `None` also while the server owes any replies.
     #[inline]
-    pub(super) fn second_handshake_mono_ns(&self) -> Option<u64> {
+    pub(super) fn second_handshake_due_mono_ns(&self) -> Option<u64> {
         let Connection { second_handshake, relogin, .. } = self.connection.as_ref()?;
         let second = second_handshake.as_ref()?;
-        let is_idle = second.owed_replies == 0 && relogin.asked == relogin.answered && !relogin.is_next();
+        let is_idle = second.owed_replies == 0 && relogin.asked == relogin.answered && !relogin.owns_next_reply();
         is_idle.then_some(second.begin_mono_ns)
     }
 
     /// Whether [`Link::advance_second_handshake`] must be called now.
     #[inline]
     pub(crate) fn is_second_handshake_due(&self, now: Now) -> bool {
-        self.second_handshake_mono_ns().is_some_and(|due_mono_ns| due_mono_ns <= now.mono_ns)
+        self.second_handshake_due_mono_ns().is_some_and(|due_mono_ns| due_mono_ns <= now.mono_ns)
     }
 
     /// Takes the next step of the repeated handshake, and returns the resulting connection events.
@@ -92,7 +92,7 @@ impl Link {
         let handshake = match mem::replace(&mut second.next, Step::Cancel) {
             Step::Begin => {
                 second.begin_mono_ns = now.mono_ns;
-                let leave_out = self.dialer.capabilities.leave_out(now.mono_ns);
+                let leave_out = self.dialer.capabilities.commands_to_omit(now.mono_ns);
                 let handshake =
                     Handshake::on_open_connection(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
                 Box::new(handshake.with_master_search(
@@ -126,7 +126,7 @@ impl Link {
             // The reading of the server's clock may be old. A request that needs the clock asks for it again.
             greeting.info.time_us = 0;
         }
-        self.dialer.accept(now, begin_mono_ns, &mut greeting)?;
+        self.dialer.accept_greeting(now, begin_mono_ns, &mut greeting)?;
         if let Some(connection) = &mut self.connection {
             connection.dialect = greeting.dialect;
             connection.sent_scripts = greeting.allows_digests.then(SentScripts::default);

@@ -15,7 +15,7 @@ impl Link {
     /// If `incoming` is a CROSSSLOT error for a request whose keys had no hash tags, returns an instruction to retry
     /// the request with hash tags. Otherwise returns `incoming` unchanged. `awaited` is the kind of the answered
     /// request.
-    pub(super) fn retry_with_tags(&self, awaited: Option<RequestKind>, incoming: Incoming) -> Incoming {
+    pub(super) fn retry_if_cross_slot(&self, awaited: Option<RequestKind>, incoming: Incoming) -> Incoming {
         let (Incoming::Reply(Reply::Refused(fault)), Some(connection)) = (&incoming, &self.connection) else {
             return incoming;
         };

@@ -39,7 +39,7 @@ pub(super) struct ClusterLink {
 
 impl ClusterLink {
     /// Stores the error `frame` if it is a redirection for the router to follow. Returns whether it was stored.
-    pub(super) fn note_redirect(&mut self, frame: &[u8], routes_by_slot: bool) -> bool {
+    pub(super) fn try_store_redirect(&mut self, frame: &[u8], routes_by_slot: bool) -> bool {
         let is_second_master = |redirect: &SlotNotServed| match (&self.replicas, &redirect.moved) {
             (Some(replicas), Some((_, named))) => !replicas.iter().any(|replica| replica.is_named_by(named)),
             _ => false,
@@ -59,7 +59,7 @@ impl ClusterLink {
     /// MOVED means that the migration has just ended or been aborted, so the request is routed again. If only the
     /// importer has ended the migration, the two servers redirect to each other until an operator steps in. The request
     /// then fails, but the slot's existing keys stay usable.
-    pub(super) fn note_importers_answer(&mut self, now: Now, frame: &[u8], mut incoming: Incoming) -> Incoming {
+    pub(super) fn on_importer_reply(&mut self, now: Now, frame: &[u8], mut incoming: Incoming) -> Incoming {
         let Some(redirect @ SlotNotServed { moved: Some((slot, _)), .. }) = redirect::parse(frame) else {
             if let Incoming::Reply(Reply::Refused(fault) | Reply::Unclear(fault)) = &mut incoming {
                 redirect::mark_if_migrating(fault);
@@ -78,25 +78,25 @@ impl ClusterLink {
     }
 
     /// Stores the topology in the reply to a refresh, unless the reply is an error or the topology is unusable.
-    pub(super) fn note_refresh(&mut self, frame: &[u8], master_id: &str) {
+    pub(super) fn store_refreshed_topology(&mut self, frame: &[u8], master_id: &str) {
         self.refreshed = reply::topology(frame, master_id).filter(|it| it.check_usable().is_ok()).map(Arc::new);
     }
 
     /// Discards the redirection and the topology that were received on the connection that has ended.
-    pub(super) fn disconnected(&mut self) {
+    pub(super) fn on_disconnect(&mut self) {
         self.redirect = None;
         self.refreshed = None;
     }
 
     /// Keeps a later request from waking a link whose handle is closed.
-    pub(super) fn closed(&mut self) {
+    pub(super) fn on_handle_closed(&mut self) {
         self.is_dormant = false;
     }
 }
 
 impl MasterLink for Link {
     fn new_sibling(&self) -> Link {
-        let mut link = Link::with_dialer(self.dialer.sibling());
+        let mut link = Link::with_dialer(self.dialer.for_another_master());
         link.cluster.is_dormant = true;
         link
     }
@@ -124,7 +124,7 @@ impl MasterLink for Link {
 
     fn has_address(&self, named: &ServerAddress) -> bool {
         let is_dialled_at =
-            |own: &ServerAddress| own.port == named.port && self.dialer.route.host_of(own) == named.host;
+            |own: &ServerAddress| own.port == named.port && self.dialer.route.preferred_host(own) == named.host;
         self.last_address().is_some_and(|own| own.is_named_by(named) || is_dialled_at(own))
     }
 
@@ -171,7 +171,7 @@ impl Link {
     }
 
     /// Records the master and its replicas from the topology of a cluster with at most one master.
-    pub(crate) fn note_single_master(&mut self, topology: &Topology) {
+    pub(crate) fn record_single_master(&mut self, topology: &Topology) {
         let Some(myself) = topology.masters().find(|master| master.is_myself) else {
             self.cluster.replicas = None;
             return;
@@ -182,7 +182,7 @@ impl Link {
 
     /// Closes the link and makes it dormant, because its master has no slots.
     pub(crate) fn retire(&mut self, now: Now) {
-        self.give_up(now);
+        self.abort_and_back_off(now);
         self.dialer.retire(&mut self.registration);
         self.cluster = ClusterLink { is_dormant: true, ..ClusterLink::default() };
     }
@@ -209,7 +209,7 @@ impl Link {
             && named.host.is_empty()
         {
             // An empty host in MOVED means the host of the current connection.
-            self.dialer.route.host_of(own).clone_into(&mut named.host);
+            self.dialer.route.preferred_host(own).clone_into(&mut named.host);
         }
 
         // A server never redirects to itself. If MOVED names this link's address, the connection leads to a different
@@ -222,7 +222,7 @@ impl Link {
 
     /// Queues a query for the cluster's topology. Unless `is_urgent`, this is rate-limited. Returns whether a query was
     /// queued.
-    pub(crate) fn refresh(&mut self, now: Now, is_urgent: bool) -> bool {
+    pub(crate) fn request_topology(&mut self, now: Now, is_urgent: bool) -> bool {
         let Some(Connection { channel, relogin, second_handshake: None, .. }) = &mut self.connection else {
             return false;
         };
@@ -232,7 +232,7 @@ impl Link {
             return false;
         }
 
-        let is_queued = relogin.refresh(self.dialer.uses_cluster_slots, &mut channel.outgoing);
+        let is_queued = relogin.request_topology(self.dialer.uses_cluster_slots, &mut channel.outgoing);
         if is_queued {
             self.cluster.next_refresh_mono_ns = now.mono_after_ms(REFRESH_INTERVAL_MS);
         }
@@ -240,7 +240,7 @@ impl Link {
     }
 
     /// Takes the refreshed topology, once it has arrived.
-    pub(crate) fn take_refresh(&mut self) -> Option<Arc<Topology>> {
+    pub(crate) fn take_refreshed_topology(&mut self) -> Option<Arc<Topology>> {
         self.cluster.refreshed.take()
     }
 }

@@ -11,7 +11,7 @@
 //! `WAIT` is sent to all servers involved, and the smallest of their replica counts is used.
 
 use super::super::channel::Channel;
-use super::super::dialer::{Dialer, Dialled};
+use super::super::dialer::{DialEvent, Dialer};
 use super::super::registration::Registration;
 use crate::core::request::{Fault, FaultKind, Reply, RequestKind, ServerInfo};
 use crate::core::time::{NS_PER_MS, Now};
@@ -47,10 +47,10 @@ pub(super) struct AskRedirect {
     began_mono_ns: u64,
     /// An ASK target whose connection has timed out, and the time until which redirections to it fail at once.
     skipped: Option<(ServerAddress, u64)>,
-    other: Option<Other>,
+    other: Option<Importer>,
     /// The connections to earlier ASK targets that have executed commands since the last `WAIT`. The next `WAIT` goes
     /// to them too.
-    earlier: Vec<Other>,
+    earlier: Vec<Importer>,
     /// The encoded `WAIT` command, while it is sent to each ASK target in turn.
     wait: Vec<u8>,
     /// What the handshake learned about the server that is importing the slot. It is kept here until it is passed to
@@ -97,7 +97,7 @@ enum Unconfirmed {
 }
 
 /// The connection to the cluster server that is importing the hash slot, to which ASK redirects commands.
-struct Other {
+struct Importer {
     place: ServerAddress,
     dialer: Dialer,
     /// The established connection; `None` while the dialer makes one.
@@ -115,13 +115,13 @@ impl AskRedirect {
 
     /// Keeps a copy of encoded commands that were queued for the node's own server, so that they can be sent to another
     /// server after an ASK reply.
-    pub(super) fn note(&mut self, commands: &[u8]) {
+    pub(super) fn record_sent_commands(&mut self, commands: &[u8]) {
         self.sent.extend_from_slice(commands);
     }
 
     /// Removes the oldest command from the record of unanswered commands, and returns it. Called when the node's own
     /// server has answered that command.
-    pub(super) fn answered(&mut self) -> &[u8] {
+    pub(super) fn pop_answered_command(&mut self) -> &[u8] {
         if self.answered > self.sent.len() / 2 {
             self.sent.drain(..self.answered);
             self.answered = 0;
@@ -159,22 +159,22 @@ impl AskRedirect {
 
     /// The host and port of the server to which the last command was redirected.
     pub(super) fn importer_address(&self) -> String {
-        self.other.as_ref().map(|Other { place, .. }| format!("{}:{}", place.host, place.port)).unwrap_or_default()
+        self.other.as_ref().map(|Importer { place, .. }| format!("{}:{}", place.host, place.port)).unwrap_or_default()
     }
 
     /// Starts to redirect the oldest unanswered command to the server at `place`. The node's own server has answered
     /// that command with ASK, or the command is a `WAIT` that both servers must answer. `dial` creates a dialer for
     /// `place` if one is needed.
-    pub(super) fn begin(
+    pub(super) fn redirect_oldest_command(
         &mut self,
         now: Now,
         registration: &mut Registration,
         place: ServerAddress,
         dial: impl FnOnce(&ServerAddress) -> Dialer,
     ) -> Result<(), Fault> {
-        self.command = self.answered().to_vec();
+        self.command = self.pop_answered_command().to_vec();
         // The connection to the node's own server is not polled until the redirected command has been answered.
-        registration.withdraw();
+        registration.deregister();
         if self.has_old_login {
             self.has_old_login = false;
             self.other = None;
@@ -185,7 +185,7 @@ impl AskRedirect {
         }
 
         let is_skipped = self.skipped.as_ref().is_some_and(|(it, until_ns)| *it == place && now.mono_ns < *until_ns);
-        let is_kept = self.turn_to(&place);
+        let is_kept = self.switch_importer(&place);
         match &mut self.other {
             Some(other) if other.place == place => {
                 // The connection is left from an earlier redirection, and the server may have closed it since. A read
@@ -194,13 +194,13 @@ impl AskRedirect {
                     && channel.receive().is_err()
                 {
                     other.channel = None;
-                    other.dialer.lost(now, None);
+                    other.dialer.on_connection_lost(now, None);
                 }
-                other.dialer.hurry(now);
+                other.dialer.shorten_back_off(now);
             }
             other => {
                 let dialer = dial(&place);
-                *other = Some(Other { place, dialer, channel: None, identity: None, fault: None });
+                *other = Some(Importer { place, dialer, channel: None, identity: None, fault: None });
             }
         }
 
@@ -219,8 +219,8 @@ impl AskRedirect {
     /// Switches to the importer at `place`, reusing an earlier connection to it if there is one. The previous
     /// importer's connection is kept for the next `WAIT`. Returns true if all unconfirmed commands were sent on
     /// connections in `earlier`.
-    fn turn_to(&mut self, place: &ServerAddress) -> bool {
-        let is_needed = |last: &mut Other| last.place != *place && last.channel.is_some();
+    fn switch_importer(&mut self, place: &ServerAddress) -> bool {
+        let is_needed = |last: &mut Importer| last.place != *place && last.channel.is_some();
         let known = self.earlier.iter().position(|earlier| earlier.place == *place);
         let has_room = known.is_some() || self.earlier.len() < EARLIER_MAX;
         let Some(last) =
@@ -237,23 +237,23 @@ impl AskRedirect {
     /// Continues connecting to the importing server or, once connected, sends the redirected command to that server.
     /// Does not block.
     pub(super) fn advance(&mut self, now: Now, registration: &mut Registration) -> Result<(), Fault> {
-        let Some(Other { dialer, channel, .. }) = &mut self.other else { return Ok(()) };
+        let Some(Importer { dialer, channel, .. }) = &mut self.other else { return Ok(()) };
         if let Some(channel) = channel {
             if self.stage == Stage::Connecting {
                 pack(&[b"ASKING"], &mut channel.outgoing);
                 channel.outgoing.append(&mut self.command);
                 self.stage = Stage::Asking;
             }
-            let (has_changed, driven) = channel.drive();
+            let (has_changed, driven) = channel.flush_tls();
             driven?;
             if channel.flush()? || has_changed {
-                registration.interest_changed();
+                registration.mark_interest_changed();
             }
             return Ok(());
         }
 
         while let Some(dialled) = dialer.advance(now, registration) {
-            if let Dialled::Failed(fault) = dialled {
+            if let DialEvent::Failed(fault) = dialled {
                 self.stage = Stage::Failed(fault);
                 break;
             }
@@ -265,8 +265,8 @@ impl AskRedirect {
     /// to read, either from that server or from the server that answered ASK.
     pub(super) fn receive(&mut self) -> Result<bool, Fault> {
         let more = match &mut self.other {
-            Some(Other { channel: Some(channel), .. }) => channel.receive()?,
-            Some(Other { dialer, fault, .. }) => match dialer.receive() {
+            Some(Importer { channel: Some(channel), .. }) => channel.receive()?,
+            Some(Importer { dialer, fault, .. }) => match dialer.receive() {
                 Ok(more) => more,
                 Err(found) => {
                     *fault = Some(found);
@@ -279,9 +279,9 @@ impl AskRedirect {
     }
 
     /// Fails the redirected command if logging in to the importing server takes too long.
-    pub(super) fn limit_login(&mut self, now: Now, registration: &mut Registration) {
-        if let Some(Other { dialer, channel: None, .. }) = &mut self.other
-            && let Some(Dialled::Failed(fault)) = dialer.limit_login(now, registration)
+    pub(super) fn enforce_handshake_timeout(&mut self, now: Now, registration: &mut Registration) {
+        if let Some(Importer { dialer, channel: None, .. }) = &mut self.other
+            && let Some(DialEvent::Failed(fault)) = dialer.enforce_handshake_timeout(now, registration)
         {
             self.stage = Stage::Failed(fault);
         }
@@ -290,14 +290,14 @@ impl AskRedirect {
     /// Returns the importing server's answer to the redirected command, once that answer has arrived. The redirection
     /// then ends, and the replies of the node's own server are processed again. If the connection `routes_by_slot`, `interpret`
     /// also gets the answer MOVED.
-    pub(super) fn answer(
+    pub(super) fn take_importer_reply(
         &mut self,
         now: Now,
         registration: &mut Registration,
         routes_by_slot: bool,
         interpret: impl FnOnce(&[u8]) -> Result<Incoming, Fault>,
     ) -> Result<Option<Incoming>, Fault> {
-        self.log_in(now, registration)?;
+        self.continue_handshake(now, registration)?;
         if let Stage::Failed(fault) = &self.stage {
             // The redirected command was never sent to the importing server, so it has certainly not been executed.
             let mut fault = fault.clone();
@@ -310,10 +310,10 @@ impl AskRedirect {
                 self.skipped = self.other.as_ref().map(|other| (other.place.clone(), now.mono_after_ms(SKIP_MS)));
             }
             let answer = Incoming::Reply(Reply::Refused(fault));
-            return Ok(Some(self.end(registration, answer)));
+            return Ok(Some(self.finish_redirect(registration, answer)));
         }
 
-        let Some(Other { channel: Some(channel), .. }) = &mut self.other else { return Ok(None) };
+        let Some(Importer { channel: Some(channel), .. }) = &mut self.other else { return Ok(None) };
         while let Some(length) = channel.next_frame()? {
             let frame = &channel.received()[..length];
             let is_push = frame.starts_with(b">");
@@ -339,20 +339,20 @@ impl AskRedirect {
                 && let Some(next) = self.earlier.pop()
             {
                 *least = (*least).min(*replicas);
-                registration.withdraw();
+                registration.deregister();
                 self.other = Some(next);
                 self.command.clone_from(&self.wait);
                 self.stage = Stage::Connecting;
                 self.advance(now, registration)?;
                 return Ok(Some(Incoming::Ignored));
             }
-            return Ok(Some(self.end(registration, answer)));
+            return Ok(Some(self.finish_redirect(registration, answer)));
         }
         Ok(None)
     }
 
-    fn log_in(&mut self, now: Now, registration: &mut Registration) -> Result<(), Fault> {
-        let Some(Other { dialer, channel: channel @ None, identity, fault, .. }) = &mut self.other else {
+    fn continue_handshake(&mut self, now: Now, registration: &mut Registration) -> Result<(), Fault> {
+        let Some(Importer { dialer, channel: channel @ None, identity, fault, .. }) = &mut self.other else {
             return Ok(());
         };
 
@@ -368,7 +368,7 @@ impl AskRedirect {
                 self.met = Some(made.info);
             }
             Err(fault) => {
-                if let Some(Dialled::Failed(fault)) = dialer.fail(now, registration, fault) {
+                if let Some(DialEvent::Failed(fault)) = dialer.fail(now, registration, fault) {
                     self.stage = Stage::Failed(fault);
                 }
             }
@@ -376,9 +376,9 @@ impl AskRedirect {
         self.advance(now, registration)
     }
 
-    fn end(&mut self, registration: &mut Registration, answer: Incoming) -> Incoming {
+    fn finish_redirect(&mut self, registration: &mut Registration, answer: Incoming) -> Incoming {
         self.stage = Stage::Idle;
-        registration.withdraw();
+        registration.deregister();
 
         let Some(old_replicas) = self.old_replicas.take() else { return answer };
         self.earlier.clear();
@@ -393,8 +393,8 @@ impl AskRedirect {
     /// for. `None` if there is nothing to poll.
     pub(super) fn interest(&self) -> Option<(Fd, Interest)> {
         match self.other.as_ref()? {
-            Other { channel: Some(channel), .. } => channel.interest(),
-            Other { dialer, .. } => dialer.interest(),
+            Importer { channel: Some(channel), .. } => channel.interest(),
+            Importer { dialer, .. } => dialer.interest(),
         }
     }
 
@@ -404,7 +404,7 @@ impl AskRedirect {
     pub(super) fn deadline_mono_ns(&self) -> Option<u64> {
         match (&self.stage, &self.other) {
             (Stage::Failed(_), _) => Some(0),
-            (Stage::Connecting, Some(Other { dialer, channel: None, .. })) => dialer.deadline_mono_ns(),
+            (Stage::Connecting, Some(Importer { dialer, channel: None, .. })) => dialer.deadline_mono_ns(),
             _ => None,
         }
     }
@@ -412,7 +412,7 @@ impl AskRedirect {
     /// Aborts the connection to the importing server. Returns the connection's identity, so that a later handshake can
     /// close the server's end with `CLIENT KILL`, because the server may not notice the abort.
     pub(super) fn abandon(&mut self) -> Option<Identity> {
-        let Some(Other { channel: Some(channel), identity, .. }) = &mut self.other else { return None };
+        let Some(Importer { channel: Some(channel), identity, .. }) = &mut self.other else { return None };
         channel.abandon();
         identity.take()
     }

@@ -46,13 +46,13 @@ impl Relogin {
 
     /// Whether the next reply answers one of the two commands that log in again: the AUTH, or the HELLO after it.
     #[inline]
-    pub(super) fn is_next(&self) -> bool {
+    pub(super) fn owns_next_reply(&self) -> bool {
         self.awaited_at == Some(self.answered)
     }
 
     /// Appends `CLUSTER NODES` or `CLUSTER SLOTS` to `out`, unless a login or an earlier refresh is unanswered. Returns
     /// whether it did.
-    pub(super) fn refresh(&mut self, uses_cluster_slots: bool, out: &mut Vec<u8>) -> bool {
+    pub(super) fn request_topology(&mut self, uses_cluster_slots: bool, out: &mut Vec<u8>) -> bool {
         let is_free = self.awaited_at.is_none();
         if is_free {
             pack(&[b"CLUSTER", if uses_cluster_slots { b"SLOTS" } else { b"NODES" }], out);
@@ -64,7 +64,7 @@ impl Relogin {
 
     /// Increments the count of answered requests if `incoming` is the final answer to a request. Returns `incoming`
     /// unchanged.
-    pub(super) fn count(&mut self, incoming: Incoming) -> Incoming {
+    pub(super) fn count_if_reply(&mut self, incoming: Incoming) -> Incoming {
         self.answered += u64::from(matches!(incoming, Incoming::Reply(_) | Incoming::Retry(..)));
         incoming
     }
@@ -85,47 +85,47 @@ impl Link {
 
     /// Records that the credential provider has failed. Returns true if the node's credentials are missing or have been
     /// refused. In that case, `reason` becomes part of the error that is reported for the node.
-    pub(crate) fn provider_failed(&mut self, now: Now, reason: &str) -> bool {
-        self.dialer.provider_failed(now, reason);
+    pub(crate) fn on_provider_failure(&mut self, now: Now, reason: &str) -> bool {
+        self.dialer.on_provider_failure(now, reason);
         let is_failing = self.dialer.renewal.is_failing();
         if is_failing {
-            self.dialer.hurry(now);
+            self.dialer.shorten_back_off(now);
         }
         is_failing
     }
 
     /// When this node's next request to the credential provider is due. A time in the past: the request is still
     /// unanswered. `u64::MAX`: never.
-    pub(crate) fn wants_credentials_mono_ns(&self) -> u64 {
+    pub(crate) fn credentials_due_mono_ns(&self) -> u64 {
         self.dialer.renewal.provider.as_ref().map_or(u64::MAX, |provider| provider.due_mono_ns())
     }
 
     /// Returns the time at which the event loop must be told that this node needs new credentials. `None` if the loop
     /// has already been told, or if no request to the credential provider is planned.
-    pub(crate) fn unannounced_mono_ns(&self) -> Option<u64> {
-        self.dialer.renewal.provider.as_ref()?.unannounced_mono_ns()
+    pub(crate) fn credentials_event_due_mono_ns(&self) -> Option<u64> {
+        self.dialer.renewal.provider.as_ref()?.credentials_event_due_mono_ns()
     }
 
     /// Returns whether the event loop must be told now that this node needs new credentials. The result is true only
     /// once for each request to the credential provider.
-    pub(crate) fn announce_request(&mut self, now: Now) -> bool {
+    pub(crate) fn take_credentials_event(&mut self, now: Now) -> bool {
         let Some(provider) = &mut self.dialer.renewal.provider else { return false };
-        provider.announce(now)
+        provider.take_due_request(now)
     }
 
     /// Logs in again if the password file has changed. The password may be an access token, and some services close a
     /// connection when the token of its last login expires.
     #[inline]
-    pub(crate) fn follow_password_file(&mut self, now: Now) {
+    pub(crate) fn poll_password_file(&mut self, now: Now) {
         if self.dialer.renewal.is_file_check_due(now) {
             self.dialer.renewal.schedule_file_check(now);
-            self.send_password_in_file();
+            self.log_in_if_password_file_changed();
         }
     }
 
     #[cold]
-    fn send_password_in_file(&mut self) {
-        if self.is_free_to_log_in()
+    fn log_in_if_password_file_changed(&mut self) {
+        if self.can_send_auth()
             && let Some(password) = self.dialer.renewal.new_password_in_file(&self.dialer.login)
         {
             self.send_auth(Some(password));
@@ -135,13 +135,13 @@ impl Link {
     /// Queues an AUTH if the credentials have changed since they were last sent. Does nothing if there is no
     /// connection, or while an earlier AUTH is in progress.
     pub(super) fn send_new_credentials(&mut self) {
-        if self.is_free_to_log_in() && self.dialer.renewal.is_unsent {
+        if self.can_send_auth() && self.dialer.renewal.is_unsent {
             self.dialer.renewal.is_unsent = false;
             self.send_auth(None);
         }
     }
 
-    fn is_free_to_log_in(&self) -> bool {
+    fn can_send_auth(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| connection.relogin.awaited_at.is_none())
     }
 
@@ -163,25 +163,28 @@ impl Link {
 
     /// Handles the next frame, which has `length` bytes and answers a topology refresh, an AUTH, or the HELLO after an
     /// AUTH. Replies to AUTH and HELLO are never quoted in errors, because they may contain the password.
-    pub(super) fn take_relogin_reply(&mut self, now: Now, length: usize) {
+    pub(super) fn handle_auth_or_topology_reply(&mut self, now: Now, length: usize) {
         let Some(Connection { channel, relogin, .. }) = &mut self.connection else { return };
         if relogin.is_refresh {
             relogin.is_refresh = false;
             relogin.awaited_at = None;
-            channel.answer(length, |frame, _| self.cluster.note_refresh(frame, &self.dialer.sought.id));
+            channel.consume_frame_with(length, |frame, _| {
+                self.cluster.store_refreshed_topology(frame, &self.dialer.sought.id)
+            });
             return self.send_new_credentials();
         }
 
-        let (is_accepted, is_marker) = channel.answer(length, |it, _| (it.starts_with(b"+"), auth::is_marker(it)));
+        let (is_accepted, is_marker) =
+            channel.consume_frame_with(length, |it, _| (it.starts_with(b"+"), auth::is_marker(it)));
         let had_verdict = std::mem::replace(&mut relogin.has_verdict, true);
         if !had_verdict {
             let renewal = &mut self.dialer.renewal;
             match (relogin.from_file.take(), is_accepted) {
                 (Some(password), true) => self.dialer.login.password = Some(password),
-                (Some(_), false) => renewal.file_is_ahead(now),
-                (None, true) => renewal.accepted(),
+                (Some(_), false) => renewal.postpone_file_check(now),
+                (None, true) => renewal.on_login_accepted(),
                 (None, false) if renewal.is_unsent => {}
-                (None, false) => drop(renewal.refused(now, Fault::new(FaultKind::Permanent, auth::FAILED))),
+                (None, false) => drop(renewal.on_login_refused(now, Fault::new(FaultKind::Permanent, auth::FAILED))),
             }
         }
 

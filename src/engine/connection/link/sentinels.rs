@@ -22,7 +22,7 @@ impl Link {
     }
 
     /// When a client that is not idle must call [`Link::poll_subscription`], on the wait clock.
-    pub(crate) fn subscription_mono_ns(&self) -> Option<u64> {
+    pub(crate) fn subscription_poll_due_mono_ns(&self) -> Option<u64> {
         self.dialer.subscription.as_ref()?.wake_mono_ns()
     }
 }

@@ -70,7 +70,7 @@ impl ClusterDiscovery {
     }
 
     /// Returns the state for another master of the same cluster.
-    pub(super) fn sibling(&self) -> ClusterDiscovery {
+    pub(super) fn for_another_master(&self) -> ClusterDiscovery {
         ClusterDiscovery {
             url_hosts: self.url_hosts,
             known_topology: Arc::clone(&self.known_topology),
@@ -80,7 +80,7 @@ impl ClusterDiscovery {
     }
 
     /// Whether a server has said that it is in a cluster.
-    pub(super) fn is_met(&self) -> bool {
+    pub(super) fn is_cluster_confirmed(&self) -> bool {
         self.is_met
     }
 
@@ -127,7 +127,7 @@ impl ClusterDiscovery {
     }
 
     /// The id of the member that the latest topology lists at `address`.
-    pub(super) fn id_at(&self, address: &ServerAddress) -> Option<String> {
+    pub(super) fn member_id_at(&self, address: &ServerAddress) -> Option<String> {
         let is_there = |member: &&Member| member.address.as_ref().is_some_and(|own| own.is_named_by(address));
         self.known_topology.members().iter().find(is_there).map(|member| member.id.clone())
     }
@@ -160,7 +160,7 @@ impl ClusterDiscovery {
     }
 
     /// Records a handshake with the node. `members` are the cluster's other servers; `None` outside a cluster.
-    pub(super) fn arrive(&mut self, members: Option<Vec<Seed>>) {
+    pub(super) fn record_handshake(&mut self, members: Option<Vec<Seed>>) {
         self.origin = Origin::Seed;
         if let Some(members) = members {
             self.is_met = true;
@@ -172,11 +172,11 @@ impl ClusterDiscovery {
     /// has the node's hash slot.
     pub(super) fn replace_members(&mut self, members: Vec<Seed>) {
         self.is_start_remembered = false;
-        self.start_over();
+        self.rewind_to_first_seed();
 
         self.seeds.truncate(self.url_hosts);
         for member in members {
-            if !self.knows(&member) {
+            if !self.has_seed(&member) {
                 self.seeds.push(member);
             }
         }
@@ -184,19 +184,19 @@ impl ClusterDiscovery {
 
     /// Inserts `member` as the first seed after the URL's hosts, unless it is already listed.
     pub(super) fn prepend_member(&mut self, member: Seed) {
-        if !self.knows(&member) {
+        if !self.has_seed(&member) {
             self.seeds.insert(self.url_hosts, member);
             self.seeds.truncate(self.url_hosts + REMEMBERED_MEMBERS_MAX);
         }
     }
 
-    fn knows(&self, member: &Seed) -> bool {
-        self.seeds.iter().any(|seed| seed.is_at(member))
+    fn has_seed(&self, member: &Seed) -> bool {
+        self.seeds.iter().any(|seed| seed.has_same_address(member))
     }
 
     /// Replaces the seed `failed` with `other`, the alternative host of the same member.
     pub(super) fn switch_host(&mut self, failed: &Seed, other: Seed) {
-        if let Some(member) = self.seeds[self.url_hosts..].iter_mut().find(|member| member.is_at(failed)) {
+        if let Some(member) = self.seeds[self.url_hosts..].iter_mut().find(|member| member.has_same_address(failed)) {
             *member = other;
         }
     }
@@ -226,11 +226,11 @@ impl ClusterDiscovery {
             // may keep reporting a master that is down.
             self.seeds[self.url_hosts..].rotate_left(1);
         }
-        self.start_over();
+        self.rewind_to_first_seed();
     }
 
     /// Lets the next pass begin, at the first host in the URL.
-    pub(in crate::engine) fn start_over(&mut self) {
+    pub(in crate::engine) fn rewind_to_first_seed(&mut self) {
         self.current = 0;
     }
 }

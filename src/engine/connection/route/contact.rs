@@ -52,7 +52,7 @@ impl Contact {
         announced: Option<ServerAddress>,
         login: &Login,
     ) -> Contact {
-        Member { seed, hosts: Arc::new(hosts.sibling()), announced }.into_contact(login)
+        Member { seed, hosts: Arc::new(hosts.for_another_master()), announced }.into_contact(login)
     }
 
     /// Returns a connection to the server. `open` connects to the endpoint of the contact that it gets, and logs in.
@@ -106,7 +106,7 @@ fn follow_moved<C: Query>(
         let error = connection.query([b"PTTL", key])?.err().unwrap_or_default();
         let Some(master) = redirect::parse_target(b"MOVED", error.as_bytes()) else { return Ok(connection) };
 
-        path.check_hops().map_err(|fault| fault.text)?;
+        path.check_redirect_limit().map_err(|fault| fault.text)?;
         path.redirect(member.hosts.seed_at(&master, path.dialled()));
     }
 }

@@ -33,7 +33,7 @@ impl HostChoice {
     }
 
     /// Returns the same choice without its failures, for another master of the cluster.
-    pub(super) fn sibling(&self) -> HostChoice {
+    pub(super) fn for_another_master(&self) -> HostChoice {
         HostChoice { types: self.types, ..HostChoice::new(Arc::clone(&self.url_names), self.tls.clone()) }
     }
 
@@ -51,7 +51,7 @@ impl HostChoice {
     }
 
     /// Chooses the host to dial first for an `address` that a Sentinel or a cluster has reported.
-    pub(super) fn host_of<'a>(&self, address: &'a ServerAddress, dialled: &'a Seed) -> &'a str {
+    pub(super) fn preferred_host<'a>(&self, address: &'a ServerAddress, dialled: &'a Seed) -> &'a str {
         self.endpoint_types(dialled)[0].host(address, &dialled.host)
     }
 
@@ -60,26 +60,26 @@ impl HostChoice {
         let types = self.endpoint_types(dialled);
         let [host, other] = types.map(|it| it.host(address, &dialled.host));
         let fallback = (other != host).then(|| Fallback { host: other.to_owned(), types });
-        Seed { fallback, ..Seed::known_as(host, address.port, self.tls.clone(), &self.url_names) }
+        Seed { fallback, ..Seed::with_certificate_names(host, address.port, self.tls.clone(), &self.url_names) }
     }
 
     /// Returns the seed for the other host of the same server, if it has one.
     pub(in crate::engine) fn fallback_of(&self, seed: &Seed) -> Option<Seed> {
         let Fallback { host, types: [own, other] } = seed.fallback.as_ref()?;
         let fallback = Some(Fallback { host: seed.host.clone(), types: [*other, *own] });
-        Some(Seed { fallback, ..Seed::known_as(host, seed.port, self.tls.clone(), &self.url_names) })
+        Some(Seed { fallback, ..Seed::with_certificate_names(host, seed.port, self.tls.clone(), &self.url_names) })
     }
 
     /// Returns the dial target for a redirection to `address`: the preferred host, or the alternative if that host
     /// failed last.
     pub(super) fn next_seed_at(&self, address: &ServerAddress, dialled: &Seed) -> Seed {
         let seed = self.seed_at(address, dialled);
-        let has_failed = self.failed.as_ref().is_some_and(|failed| failed.is_at(&seed));
+        let has_failed = self.failed.as_ref().is_some_and(|failed| failed.has_same_address(&seed));
         if has_failed { self.fallback_of(&seed).unwrap_or(seed) } else { seed }
     }
 
     /// Records that the server to which the client was redirected has failed, so that its other host has the next turn.
-    pub(super) fn note_failure(&mut self, dialled: &Seed) {
+    pub(super) fn record_failure(&mut self, dialled: &Seed) {
         if dialled.fallback.is_some() {
             self.failed = Some(dialled.clone());
         }
@@ -99,7 +99,7 @@ impl HostChoice {
 
     /// Combines `fault` with the postponed fault of the server's other host, if it has two. The preferred host's fault
     /// decides whether the result is a configuration error, because the alternative host is only a guess.
-    pub(super) fn add_unreported(&mut self, fault: Fault, has_two_hosts: bool) -> Fault {
+    pub(super) fn merge_deferred_failure(&mut self, fault: Fault, has_two_hosts: bool) -> Fault {
         let Some((earlier, is_first)) = self.unreported.take() else { return fault };
         if !has_two_hosts {
             return fault;

@@ -29,7 +29,7 @@ impl Passes {
     }
 
     /// Records that a connection is being opened.
-    pub(super) fn note_dial(&mut self, now: Now) {
+    pub(super) fn record_dial(&mut self, now: Now) {
         if let Some(failed_mono_ns) = self.failed_mono_ns.take() {
             self.is_retry = now.mono_ns.saturating_sub(failed_mono_ns) < RETRY_NS;
         }
@@ -46,7 +46,7 @@ impl Passes {
     }
 
     /// Begins another pass if there is one. Returns whether it did.
-    pub(super) fn repeat(&mut self, useful: usize) -> bool {
+    pub(super) fn try_begin_another(&mut self, useful: usize) -> bool {
         if !self.has_another(useful) {
             return false;
         }

@@ -44,7 +44,7 @@ impl Path {
     }
 
     /// Fails if one more redirection would be too many.
-    pub(super) fn check_hops(&self) -> Result<(), Fault> {
+    pub(super) fn check_redirect_limit(&self) -> Result<(), Fault> {
         if self.hops >= HOPS_MAX {
             return Err(Fault::new(FaultKind::Refused, "the servers of the cluster redirect the client in a loop"));
         }
@@ -52,7 +52,7 @@ impl Path {
     }
 
     /// Resets the count of redirections after a successful handshake, so that later ones are not mistaken for a loop.
-    pub(super) fn arrive(&mut self) {
+    pub(super) fn reset_redirect_count(&mut self) {
         self.hops = 0;
     }
 }

@@ -26,23 +26,28 @@ pub(super) struct Fallback {
 
 impl Seed {
     pub(in crate::engine) fn tcp(host: &str, port: u16, tls: Option<Arc<TlsContext>>) -> Seed {
-        Seed::known_as(host, port, tls, &Arc::default())
+        Seed::with_certificate_names(host, port, tls, &Arc::default())
     }
 
     /// Creates the seed for one of a URL's `hosts`. Its TLS certificate may be for any of those hosts, because the
     /// members of a cluster may share one certificate that names only the cluster's endpoint.
-    pub(in crate::engine) fn among(
+    pub(in crate::engine) fn for_url_host(
         host: &str,
         port: u16,
         tls: Option<Arc<TlsContext>>,
         hosts: &[(String, u16)],
     ) -> Seed {
         let names = hosts.iter().map(|(name, _)| name.clone()).filter(|name| name != host).collect();
-        Seed::known_as(host, port, tls, &names)
+        Seed::with_certificate_names(host, port, tls, &names)
     }
 
     /// Creates the seed for a server whose TLS certificate may be for `host` or for one of `names`.
-    pub(super) fn known_as(host: &str, port: u16, tls: Option<Arc<TlsContext>>, names: &Arc<[String]>) -> Seed {
+    pub(super) fn with_certificate_names(
+        host: &str,
+        port: u16,
+        tls: Option<Arc<TlsContext>>,
+        names: &Arc<[String]>,
+    ) -> Seed {
         let endpoint = Arc::new(Endpoint::with_certificate_names(host, port, tls, names));
         Seed { host: host.to_owned(), port, endpoint, fallback: None }
     }
@@ -56,7 +61,7 @@ impl Seed {
         format!("{}:{}", self.host, self.port)
     }
 
-    pub(super) fn is_at(&self, other: &Seed) -> bool {
+    pub(super) fn has_same_address(&self, other: &Seed) -> bool {
         self.host == other.host && self.port == other.port
     }
 }

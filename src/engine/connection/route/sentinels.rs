@@ -61,7 +61,7 @@ impl SentinelDiscovery {
 
     /// The maximum number of Sentinels to ask in one pass, for a URL with this many hosts. A single host usually stands
     /// for several Sentinels.
-    pub(in crate::engine) fn questions_max(hosts: usize) -> usize {
+    pub(in crate::engine) fn max_queries_per_pass(hosts: usize) -> usize {
         if hosts == 1 { ADDRESSES_TRIED_MAX } else { hosts }
     }
 
@@ -76,13 +76,13 @@ impl SentinelDiscovery {
     }
 
     /// The index of the Sentinel whose turn it is.
-    pub(in crate::engine) fn current(&self) -> usize {
+    pub(in crate::engine) fn current_index(&self) -> usize {
         self.current
     }
 
     /// The answer that the client believes, or would believe if the current pass ended now.
-    pub(in crate::engine) fn choice(&self) -> Option<&Answer> {
-        self.prior.best(&self.pass.answers).or(self.prior.chosen.as_ref())
+    pub(in crate::engine) fn preferred_answer(&self) -> Option<&Answer> {
+        self.prior.best_answer(&self.pass.answers).or(self.prior.chosen.as_ref())
     }
 
     /// Begins the next Sentinel's turn, and returns its address. `is_retry`: the attempt follows a failed one.
@@ -92,9 +92,9 @@ impl SentinelDiscovery {
     }
 
     /// The time limit for the next Sentinel, if a new client has one answer and no reason to doubt it.
-    pub(super) fn second_opinion_ns(&self) -> Option<u64> {
+    pub(super) fn second_sentinel_timeout_ns(&self) -> Option<u64> {
         match &self.pass.answers[..] {
-            [only] if only.is_sound() && self.prior.chosen.is_none() => {
+            [only] if only.is_trustworthy() && self.prior.chosen.is_none() => {
                 Some(self.pass.took_ns.saturating_mul(SECOND_OPINION_FACTOR).max(SECOND_OPINION_MIN_NS))
             }
             _ => None,
@@ -103,39 +103,39 @@ impl SentinelDiscovery {
 
     /// Whether the pass would go on to another Sentinel or to a master if the current Sentinel timed out.
     pub(super) fn has_alternative(&self) -> bool {
-        !self.pass.answers.is_empty() || self.has_turn_after(self.pass.asked + 1, self.pass.unreachable + 1)
+        !self.pass.answers.is_empty() || self.can_ask_another_after(self.pass.asked + 1, self.pass.unreachable + 1)
     }
 
     /// Whether another Sentinel can be tried after `asked` tries, of which `unreachable` got no reply. A URL's only
     /// host is tried again only while it answers, or has further IP addresses.
-    fn has_turn_after(&self, asked: usize, unreachable: usize) -> bool {
+    fn can_ask_another_after(&self, asked: usize, unreachable: usize) -> bool {
         let is_anybody_left = self.has_several_hosts() || unreachable < self.seeds[0].endpoint.address_count();
-        is_anybody_left && asked < SentinelDiscovery::questions_max(self.seeds.len())
+        is_anybody_left && asked < SentinelDiscovery::max_queries_per_pass(self.seeds.len())
     }
 
     /// Records the current Sentinel's answer, and decides whether to ask another Sentinel or to connect to a master.
-    pub(super) fn note_answer(&mut self, answer: Answer, took_ns: u64) -> Next {
-        self.end_turn();
+    pub(super) fn record_answer(&mut self, answer: Answer, took_ns: u64) -> Next {
+        self.advance_to_next_sentinel();
         if self.prior.is_conclusive(&self.pass.answers, &answer) {
             self.is_choice_uncertain = self.pass.answers.iter().all(|other| other.master != answer.master);
-            return self.choose(answer);
+            return self.choose_master(answer);
         }
 
         self.pass.answers.push(answer);
         self.pass.took_ns = took_ns;
-        self.continue_pass()
+        self.ask_next_or_choose_master()
     }
 
     /// Records that the current Sentinel has failed, and decides what to try next.
-    pub(super) fn note_failure(&mut self, has_answered: bool) -> Next {
-        self.end_turn();
+    pub(super) fn record_failure(&mut self, has_answered: bool) -> Next {
+        self.advance_to_next_sentinel();
         if !has_answered {
             self.pass.unreachable += 1;
         }
-        self.continue_pass()
+        self.ask_next_or_choose_master()
     }
 
-    fn end_turn(&mut self) {
+    fn advance_to_next_sentinel(&mut self) {
         if !self.has_several_hosts() {
             // If the URL has only one host, rotate through its IP addresses instead.
             self.seeds[0].endpoint.rotate_to_next_address();
@@ -144,18 +144,18 @@ impl SentinelDiscovery {
         self.pass.asked += 1;
     }
 
-    fn continue_pass(&mut self) -> Next {
-        if self.has_turn_after(self.pass.asked, self.pass.unreachable) {
+    fn ask_next_or_choose_master(&mut self) -> Next {
+        if self.can_ask_another_after(self.pass.asked, self.pass.unreachable) {
             return Next::Sentinel;
         }
 
         let answers = std::mem::take(&mut self.pass).answers;
-        let Some(best) = self.prior.best(&answers) else { return Next::Failure };
+        let Some(best) = self.prior.best_answer(&answers) else { return Next::Failure };
         self.is_choice_uncertain = answers.iter().any(|other| other.master != best.master);
-        self.choose(best.clone())
+        self.choose_master(best.clone())
     }
 
-    fn choose(&mut self, answer: Answer) -> Next {
+    fn choose_master(&mut self, answer: Answer) -> Next {
         let master = answer.master.clone();
         self.pass = Pass::default();
         self.prior = Prior { chosen: Some(answer), failover: None, has_failed: false, ..self.prior };
@@ -172,7 +172,7 @@ impl SentinelDiscovery {
     }
 
     /// Records that connecting to the chosen master has failed.
-    pub(super) fn note_failed_master(&mut self) {
+    pub(super) fn record_failed_master(&mut self) {
         self.prior.has_failed = true;
     }
 
@@ -183,7 +183,7 @@ impl SentinelDiscovery {
 
     /// Records a failover that the Sentinel with the index `announcer` has announced. That Sentinel is asked first,
     /// because the others may lag.
-    pub(in crate::engine) fn note_failover(&mut self, failover: Failover, announcer: usize) {
+    pub(in crate::engine) fn record_failover(&mut self, failover: Failover, announcer: usize) {
         self.prior.failover = Some(failover);
         self.current = announcer;
     }

@@ -13,7 +13,7 @@ fn seeds(ports: std::ops::Range<u16>) -> Vec<Seed> {
 }
 
 fn through(ports: std::ops::Range<u16>) -> Route {
-    Route::through(seeds(ports), None)
+    Route::from_seeds(seeds(ports), None)
 }
 
 fn refusal() -> Fault {
@@ -22,7 +22,7 @@ fn refusal() -> Fault {
 
 /// The port to which the next connection goes.
 fn port(route: &mut Route) -> u16 {
-    let shown = format!("{:?}", route.depart(Now::default()));
+    let shown = format!("{:?}", route.select_next_endpoint(Now::default()));
     let port = shown.split_once("port: ").and_then(|(_, rest)| rest.split([',', ' ']).next()?.parse().ok());
     port.unwrap_or_else(|| panic!("{shown}"))
 }
@@ -44,9 +44,9 @@ fn every_connection_starts_at_the_url_and_is_sent_on_a_few_times() {
 fn a_server_that_does_not_name_the_host_means_its_own() {
     let mut route = through(1..2);
     for (host, expected) in [("", "127.0.0.1"), ("10.0.0.1", "10.0.0.1"), ("", "127.0.0.1")] {
-        route.depart(Now::default());
+        route.select_next_endpoint(Now::default());
         route.follow_member(&ServerAddress { host: host.into(), name: None, port: 2 }).unwrap();
-        let next = format!("{:?}", route.depart(Now::default()));
+        let next = format!("{:?}", route.select_next_endpoint(Now::default()));
         assert!(next.contains(&format!("{expected:?}")), "{next}");
     }
 }
@@ -69,17 +69,17 @@ fn a_replica_is_taken_for_a_mistake_when_a_failover_would_be_over() {
 
 #[test]
 fn each_sentinel_is_asked_once_before_a_failure_is_reported() {
-    let mut route = Route::through_sentinels(seeds(1..4), Login::default(), None);
+    let mut route = Route::from_sentinels(seeds(1..4), Login::default(), None);
     let refused = Fault::new(FaultKind::Unreachable, "connection refused (127.0.0.1:3)");
     for (sentinel, is_last) in [(1, false), (2, false), (3, true), (1, false)] {
         assert!(port(&mut route) == sentinel && route.sentinel_login().is_some());
-        assert_eq!(route.select_another(&refusal(), false), !is_last);
+        assert_eq!(route.select_next_after_failure(&refusal(), false), !is_last);
         if is_last {
-            let text = route.explain(refused.clone()).text;
+            let text = route.add_address_to_fault(refused.clone()).text;
             assert_eq!(&*text, "no Sentinel reports the master's address; connection refused (127.0.0.1:3)");
             let silent = Fault::new(FaultKind::Unreachable, "no answer");
             assert_eq!(
-                &*route.explain(silent).text,
+                &*route.add_address_to_fault(silent).text,
                 "no Sentinel reports the master's address; 127.0.0.1:3: no answer"
             );
         }
@@ -91,9 +91,9 @@ fn each_sentinel_is_asked_once_before_a_failure_is_reported() {
     }
     assert_eq!(port(&mut route), 7);
     let mut master = ServerInfo::default();
-    route.arrive(Now::default(), &mut master, None).expect("a master");
+    route.on_handshake_complete(Now::default(), &mut master, None).expect("a master");
     assert_eq!(master.master_for_s, 61);
-    assert!(route.sentinel_login().is_none() && !route.select_another(&refusal(), false));
+    assert!(route.sentinel_login().is_none() && !route.select_next_after_failure(&refusal(), false));
     assert_eq!(port(&mut route), 1);
 }
 
@@ -103,15 +103,15 @@ fn members_of_a_cluster_are_asked_while_nobody_in_the_url_answers() {
     let mut master = ServerInfo::default();
     assert_eq!(port(&mut route), 1);
     let members = [5, 1, 6].map(place).to_vec();
-    route.arrive(Now::default(), &mut master, Some(members)).expect("a master");
+    route.on_handshake_complete(Now::default(), &mut master, Some(members)).expect("a master");
     let fail = |route: &mut Route, expected: u16, is_last: bool| {
-        assert_eq!((port(route), route.select_another(&refusal(), false)), (expected, !is_last));
+        assert_eq!((port(route), route.select_next_after_failure(&refusal(), false)), (expected, !is_last));
     };
     for member in [5, 6] {
         fail(&mut route, 1, false);
         fail(&mut route, 2, false);
         fail(&mut route, member, true);
-        let fault = route.explain(Fault::new(FaultKind::Unreachable, "no answer"));
+        let fault = route.add_address_to_fault(Fault::new(FaultKind::Unreachable, "no answer"));
         assert_eq!(*fault.text, format!("127.0.0.1:{member}: no answer"));
     }
     fail(&mut route, 1, false);
@@ -123,25 +123,26 @@ fn members_of_a_cluster_are_asked_while_nobody_in_the_url_answers() {
     fail(&mut route, 1, false);
     fail(&mut route, 2, false);
     assert_eq!(port(&mut route), 6);
-    route.arrive(Now::default(), &mut master, Some(Vec::new())).expect("a master");
+    route.on_handshake_complete(Now::default(), &mut master, Some(Vec::new())).expect("a master");
     assert_eq!(port(&mut route), 1, "it begins at the URL again");
 }
 
 #[test]
 fn several_hosts_that_are_no_cluster_are_refused() {
     let mut route = through(1..3);
-    route.depart(Now::default());
-    let fault = route.arrive(Now::default(), &mut ServerInfo::default(), None).expect_err("independent servers");
+    route.select_next_endpoint(Now::default());
+    let fault =
+        route.on_handshake_complete(Now::default(), &mut ServerInfo::default(), None).expect_err("independent servers");
     assert!(fault.kind == FaultKind::Permanent && fault.text.contains("one URL for each"), "{fault:?}");
 }
 
 #[test]
 fn members_are_called_by_name_if_the_url_has_one() {
     for (host, expected) in [("10.0.0.9", "10.0.0.1"), ("cluster.example", "one.example")] {
-        let mut route = Route::through(vec![Seed::tcp(host, 1, None)], None);
+        let mut route = Route::from_seeds(vec![Seed::tcp(host, 1, None)], None);
         let member = ServerAddress { host: "10.0.0.1".into(), name: Some("one.example".into()), port: 1 };
         assert_eq!(route.seed_at(&member).host, expected);
         route.follow_member(&member).unwrap();
-        assert!(format!("{:?}", route.depart(Now::default())).contains(expected));
+        assert!(format!("{:?}", route.select_next_endpoint(Now::default())).contains(expected));
     }
 }

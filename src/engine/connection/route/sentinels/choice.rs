@@ -28,7 +28,7 @@ impl Answer {
     }
 
     /// Whether the Sentinel has peers, and can reach the master that it names.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn is_trustworthy(&self) -> bool {
         !self.is_alone && !self.is_down
     }
 
@@ -78,21 +78,21 @@ impl Prior {
         match &self.failover {
             Some(Failover::To(master)) if *master == new.master => true,
             // This Sentinel may not have heard of the failover yet.
-            Some(_) if self.is_unchanged(new) => false,
-            None if earlier.is_empty() && self.is_unchanged(new) && may_return => true,
-            _ if !new.is_sound() => false,
+            Some(_) if self.names_previous_master(new) => false,
+            None if earlier.is_empty() && self.names_previous_master(new) && may_return => true,
+            _ if !new.is_trustworthy() => false,
             // A load balancer may choose the same Sentinel again, so a second answer would prove little.
             _ if self.chosen.is_none() && self.has_single_host => true,
-            _ => earlier.iter().any(|other| other.master == new.master && other.is_sound()),
+            _ => earlier.iter().any(|other| other.master == new.master && other.is_trustworthy()),
         }
     }
 
     /// Chooses the most credible answer if none is conclusive. The earliest answer wins a tie.
-    pub(super) fn best<'a>(&self, answers: &'a [Answer]) -> Option<&'a Answer> {
+    pub(super) fn best_answer<'a>(&self, answers: &'a [Answer]) -> Option<&'a Answer> {
         let rank = |answer: &&Answer| {
             let votes =
                 answers.iter().filter(|it| it.master == answer.master && it.is_alone == answer.is_alone).count();
-            let is_expected = self.is_unchanged(answer) != (self.has_failed || self.failover.is_some());
+            let is_expected = self.names_previous_master(answer) != (self.has_failed || self.failover.is_some());
             // Answers of Sentinels without peers form no majority, because they may all come from one Sentinel behind a
             // load balancer.
             let votes_of_peers = if answer.is_alone { 0 } else { votes };
@@ -101,7 +101,7 @@ impl Prior {
         answers.iter().rev().max_by_key(rank)
     }
 
-    fn is_unchanged(&self, answer: &Answer) -> bool {
+    fn names_previous_master(&self, answer: &Answer) -> bool {
         self.chosen.as_ref().is_some_and(|chosen| chosen.master == answer.master)
     }
 }

@@ -36,7 +36,7 @@ fn prior(rng: &mut Rng) -> Prior {
 fn choose<'a>(prior: &Prior, answers: &'a [Answer]) -> (&'a Answer, usize) {
     match (0..answers.len()).find(|&at| prior.is_conclusive(&answers[..at], &answers[at])) {
         Some(at) => (&answers[at], at + 1),
-        None => (prior.best(answers).unwrap(), answers.len()),
+        None => (prior.best_answer(answers).unwrap(), answers.len()),
     }
 }
 
@@ -59,7 +59,7 @@ fn one_sentinel_of_three_never_leads_to_another_master() {
         let (chosen, _) = choose(&prior, &answers);
         if chosen.master != right.master {
             // It can only keep a client at its own master, and only until that one fails.
-            assert!(prior.is_unchanged(chosen) && !chosen.is_alone, "seed {seed}");
+            assert!(prior.names_previous_master(chosen) && !chosen.is_alone, "seed {seed}");
             let after_failure = Prior { has_failed: true, is_retry: false, ..prior };
             assert_eq!(choose(&after_failure, &answers).0.master, right.master, "seed {seed}");
         }
