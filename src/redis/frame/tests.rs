@@ -213,10 +213,12 @@ fn nesting_is_bounded() {
 fn endless_lines_and_frames_are_refused() {
     refused(&[b"+".to_vec(), vec![b'a'; LINE_BYTES_MAX + 1]].concat());
     refused(&[b":".to_vec(), vec![b'1'; NUMBER_BYTES_MAX + 1]].concat());
+
     let part = [format!("${}\r\n", 100_000).into_bytes(), vec![b'a'; 100_000], b"\r\n".to_vec()].concat();
     refused(&[b"*3\r\n".to_vec(), part.clone(), part.clone(), part].concat());
     let line = [b"+".as_slice(), &[b'a'; LINE_BYTES_MAX], b"\r\n"].concat();
     refused(&[b"*4000\r\n".to_vec(), line.repeat(FRAME_BYTES_MAX / LINE_BYTES_MAX + 1)].concat());
+
     let longest = FRAME_BYTES_MAX - "$262144\r\n\r\n".len();
     assert_eq!(cut(format!("${longest}\r\n").as_bytes()), Ok(None));
     refused(format!("${}\r\n", longest + 1).as_bytes());

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use super::*;
 use crate::redis::pack::pack;
 
-/// Its wakers count their calls.
+/// A node whose wakers count how often they are called.
 type TestNode = Node<Cell<u32>>;
 
 const CHANGED: &str = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n";
@@ -31,6 +31,7 @@ fn only_a_connection_that_has_asked_is_told_of_a_change_and_only_once() {
     send(&mut node, watcher, 0, &["CLIENT CACHING YES", "PTTL k", "PTTL other"]);
     send(&mut node, reader, 0, &["PTTL k"]);
     assert_eq!([watcher, reader].map(|id| read(&mut node, id)), ["+OK\r\n:-2\r\n:-2\r\n", ":-2\r\n"]);
+
     send(&mut node, writer, 0, &["SET other v NX PX 5", "SET k v NX PX 5", "DEL k"]);
     assert_eq!([watcher, reader, writer].map(|id| read(&mut node, id)), [CHANGED, "", "+OK\r\n+OK\r\n:1\r\n"]);
     let wake_ups: Vec<u32> = node.sessions.iter().flatten().map(|session| session.waker.get()).collect();
@@ -57,6 +58,7 @@ fn a_node_is_needed_while_it_has_a_connection_or_a_key() {
     assert_eq!(node.needed_until_ms(100_000), Some(i64::MAX));
     node.close(second);
     assert_eq!([100_000, 150_000].map(|time_us| node.needed_until_ms(time_us)), [Some(150), Some(170)]);
+
     let third = node.open(Cell::default());
     assert_eq!(read(&mut node, third), "", "the replies to a closed connection are gone");
     send(&mut node, third, 150, &["SET d v NX PX 90", "DEL d"]);
@@ -71,6 +73,7 @@ fn a_reset_announces_its_deletions_and_keeps_only_the_fencing_counters() {
     send(&mut node, id, 0, &["SET {k}:redlock-fence 7 NX PX 5", "SET prefix:redlock-fence token NX PX 5"]);
     send(&mut node, id, 0, &["SET k 7 NX PX 5", "SET k:redlock-queue v NX PX 5", "CLIENT CACHING YES", "GET k"]);
     read(&mut node, id);
+
     node.reset(|_| ());
     assert_eq!(read(&mut node, id), CHANGED);
     assert!(node.keys.values.entries().map(|entry| &entry.name).eq([b"{k}:redlock-fence"]));

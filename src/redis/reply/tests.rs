@@ -50,6 +50,7 @@ fn answers_mean_what_their_command_says() {
         (Waiters, b":-2\r\n", Reply::Remaining(super::Remaining::Absent)),
         (Grant(Granter::Set), b"|1\r\n+ttl\r\n:3\r\n+OK\r\n", Reply::Done),
     ];
+
     for (kind, frame, expected) in table {
         assert_eq!(reply(kind, frame), expected, "{kind:?} {:?}", String::from_utf8_lossy(frame));
         let attributed = [b"|0\r\n".as_slice(), frame].concat();
@@ -148,9 +149,11 @@ fn answers_of_another_type_close_the_connection() {
         (Holder, b":1\r\n"),
         (Holder, b"*1\r\n$1\r\na\r\n"),
     ];
+
     for (kind, frame) in table {
         fault(Some(kind), frame);
     }
+
     assert_eq!(&*fault(Some(Grant(Granter::Set)), b":1\r\n"), "not an answer to Grant(Set): :1");
     let long = [b"$272\r\n".as_slice(), &[b'a'; 272], b"\r\n"].concat();
     fault(Some(Holder), &long);
@@ -248,11 +251,13 @@ fn invalidations_are_told_from_other_pushes_whatever_is_awaited() {
         (b">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n", Incoming::Ignored),
         (b">0\r\n", Incoming::Ignored),
     ];
+
     for (frame, expected) in table {
         for awaited in [None, Some(RequestKind::Grant(Granter::Set)), Some(RequestKind::Holder)] {
             assert_eq!(classify(awaited, frame), Ok(expected.clone()));
         }
     }
+
     for frame in [&b">1\r\n$10\r\ninvalidate\r\n"[..], b">2\r\n$10\r\ninvalidate\r\n:1\r\n", b">1\r\n:1\r\n"] {
         fault(Some(RequestKind::Grant(Granter::Set)), frame);
     }
@@ -310,6 +315,7 @@ fn a_server_that_is_not_the_master_any_more_is_left() {
         let is_left_early = farewell(frame.as_bytes(), true, false, false).is_some();
         assert_eq!(is_left_early, is_left_later && !frame.starts_with("-LOADING"), "{frame}");
     }
+
     for has_tag in [false, true] {
         let (fault, place) = farewell(b"-MOVED 3999 127.0.0.1:6381\r\n", true, true, has_tag).expect("it moved");
         assert_eq!((fault.text.contains("set key_prefix"), place.map(|place| place.port)), (!has_tag, Some(6381)));

@@ -102,6 +102,7 @@ fn only_a_clear_yes_weakens_tls() {
     ] {
         assert_eq!(parse(&format!("rediss://h?{query}")).unwrap().tls_settings.insecure, insecure, "{query}");
     }
+
     let sentinels = parse("rediss+sentinel://h/m?sentinel_ssl=&sentinel_skip_verify=").unwrap().sentinels.unwrap();
     assert_eq!((sentinels.tls, sentinels.tls_settings.insecure), (true, None));
 }
@@ -225,6 +226,7 @@ fn sentinels_and_their_master() {
     let node = node.unwrap();
     assert_eq!((node.username.as_deref(), node.password, node.db), (Some("bob"), Some(Secret::new("one")), 2));
     assert_eq!(node.label, "redis+sentinel://a:1,[::1]:26379,c:26379/my%20master/2");
+
     let sentinels = node.sentinels.unwrap();
     assert_eq!(sentinels.addresses, [("a".into(), 1), ("::1".into(), 26379), ("c".into(), 26379)]);
     assert_eq!((&*sentinels.master, sentinels.username.as_deref()), ("my master", Some("s")));
@@ -374,6 +376,7 @@ fn bad_urls_are_refused_without_repeating_them() {
         assert!(reason.contains(part_of_reason), "{url}: {reason}");
         assert!(!reason.contains("hunter2") && !reason.contains('\n'), "{url}: {reason}");
     }
+
     assert!(parse(&format!("redis://:{}@h", "p".repeat(5000))).unwrap_err().contains("longer"));
 }
 
@@ -403,6 +406,7 @@ fn arbitrary_text_never_panics() {
         "=",
         "::1",
     ];
+
     let mut state = 1_usize;
     for _ in 0..50_000 {
         let mut url = String::new();

@@ -60,6 +60,7 @@ fn a_replica_is_taken_for_a_mistake_when_a_failover_would_be_over() {
         let answer = route.check_role(at(7 + passed_ns), &replica);
         assert_eq!(answer.is_err_and(|fault| fault.kind == FaultKind::Refused), is_refused);
     }
+
     // If a master was seen at the address before, the core decides about the replica, because it may have leases
     // there.
     let mut route = through(1..2);
@@ -84,12 +85,14 @@ fn each_sentinel_is_asked_once_before_a_failure_is_reported() {
             );
         }
     }
+
     // Two Sentinels answer. The next connection asks another one, in case these answers are out of date.
     for sentinel in [2, 3] {
         assert_eq!(port(&mut route), sentinel);
         route.follow_sentinel(Answer::new(place(7), 61, &Description::default()), 0);
     }
     assert_eq!(port(&mut route), 7);
+
     let mut master = ServerInfo::default();
     route.on_handshake_complete(Now::default(), &mut master, None).expect("a master");
     assert_eq!(master.master_for_s, 61);
@@ -104,6 +107,7 @@ fn members_of_a_cluster_are_asked_while_nobody_in_the_url_answers() {
     assert_eq!(port(&mut route), 1);
     let members = [5, 1, 6].map(place).to_vec();
     route.on_handshake_complete(Now::default(), &mut master, Some(members)).expect("a master");
+
     let fail = |route: &mut Route, expected: u16, is_last: bool| {
         assert_eq!((port(route), route.select_next_after_failure(&refusal(), false)), (expected, !is_last));
     };
@@ -114,6 +118,7 @@ fn members_of_a_cluster_are_asked_while_nobody_in_the_url_answers() {
         let fault = route.add_address_to_fault(Fault::new(FaultKind::Unreachable, "no answer"));
         assert_eq!(*fault.text, format!("127.0.0.1:{member}: no answer"));
     }
+
     fail(&mut route, 1, false);
     fail(&mut route, 2, false);
     // The member names a dead master. The next time, another member is asked.
@@ -123,6 +128,7 @@ fn members_of_a_cluster_are_asked_while_nobody_in_the_url_answers() {
     fail(&mut route, 1, false);
     fail(&mut route, 2, false);
     assert_eq!(port(&mut route), 6);
+
     route.on_handshake_complete(Now::default(), &mut master, Some(Vec::new())).expect("a master");
     assert_eq!(port(&mut route), 1, "it begins at the URL again");
 }

@@ -32,7 +32,7 @@ fn prior(rng: &mut Rng) -> Prior {
     Prior { chosen: Some(sound_answer(rng)), has_failed: rng.one_in(2), is_retry: rng.one_in(2), ..Prior::default() }
 }
 
-/// Asks in this order. Returns the chosen answer, and the number of questions.
+/// Feeds `answers` to the rules in order. Returns the chosen answer, and the number of Sentinels asked.
 fn choose<'a>(prior: &Prior, answers: &'a [Answer]) -> (&'a Answer, usize) {
     match (0..answers.len()).find(|&at| prior.is_conclusive(&answers[..at], &answers[at])) {
         Some(at) => (&answers[at], at + 1),
@@ -58,7 +58,7 @@ fn one_sentinel_of_three_never_leads_to_another_master() {
 
         let (chosen, _) = choose(&prior, &answers);
         if chosen.master != right.master {
-            // It can only keep a client at its own master, and only until that one fails.
+            // A dissenting Sentinel can only keep a client at its previous master, and only until that master fails.
             assert!(prior.names_previous_master(chosen) && !chosen.is_alone, "seed {seed}");
             let after_failure = Prior { has_failed: true, is_retry: false, ..prior };
             assert_eq!(choose(&after_failure, &answers).0.master, right.master, "seed {seed}");
