@@ -28,6 +28,22 @@ pub struct Move {
 }
 
 impl World {
+    /// A client has just acquired a lock. Failovers at random times would seldom fall between a grant and its release.
+    pub fn plan_failover_under_holder(&mut self) {
+        if self.knobs.announces && self.rng.one_in(2) {
+            self.at(self.now, Event::PlannedFailover);
+        }
+    }
+
+    /// A replica that has received everything takes over, and its master goes on.
+    pub fn fail_over_without_pause(&mut self) {
+        let node = self.rng.index(self.nodes.len());
+        if !self.is_calm && self.nodes[node].is_up {
+            self.nodes[node].replicate();
+            self.replace(node);
+        }
+    }
+
     /// The node's master has just been replaced. Each of its clients hears of that at a time of its own.
     pub fn plan_announcements(&mut self, node: usize) {
         for conn in 0..self.conns.len() {
@@ -90,7 +106,9 @@ impl World {
             let is_unchanged =
                 successor.is_up && successor.started_ns == on.announced_move.promoted_ns && !successor.was_stepped;
             on.announced_move.released.iter().find(|&&(resource, token)| {
-                let is_repeatable = token.client == client && !of.fates[token.count].is_chosen;
+                let fate = &self.clients[token.client].fates[token.count];
+                let is_repeatable =
+                    token.client == client && !(fate.is_chosen || fate.is_ambiguous || fate.is_released_by_token);
                 is_unchanged && is_repeatable && successor.holds_until(self.now, resource, token) > self.now
             })
         });

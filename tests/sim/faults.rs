@@ -313,7 +313,7 @@ impl World {
 
     /// The replica takes over although the master is alive. Whoever is connected to the master goes on there, until it notices
     /// that it has lost its replica. Then there are two servers with the vote of one node.
-    fn replace(&mut self, node: usize) {
+    pub fn replace(&mut self, node: usize) {
         let replaced = &mut self.nodes[node];
         if !replaced.is_up || replaced.is_paused || replaced.former.is_some() {
             return;

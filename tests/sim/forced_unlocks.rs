@@ -102,6 +102,7 @@ impl World {
         if nodes.len() >= self.quorum() {
             self.expose(token);
             self.clients[token.client].fate(token).may_be_released = true;
+            self.clients[token.client].fate(token).is_released_by_token = true;
         }
     }
 

@@ -42,6 +42,8 @@ pub enum Event {
     Demote(u8),
     /// A Sentinel tells the client of this connection that its master was replaced.
     Announce(u32),
+    /// An operator replaces a master without pausing it.
+    PlannedFailover,
     /// A `WAIT` on this connection may be over.
     Unblock(u32),
     /// The faults end.
@@ -287,6 +289,7 @@ impl World {
             Event::NodeStart(node) => self.start_node(node as usize),
             Event::NodeResume(node) => self.resume_node(node as usize),
             Event::Expire(node) => self.expire(node as usize),
+            Event::PlannedFailover => self.fail_over_without_pause(),
             Event::Announce(conn) => self.announce_move(conn as usize),
             Event::Demote(node) => self.demote(node as usize),
             Event::Unblock(conn) => self.end_wait(conn as usize),
