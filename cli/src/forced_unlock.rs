@@ -1,4 +1,4 @@
-//! `redlock unlock --force`: frees a lock by its name, and prints whom it has removed.
+//! `redlock unlock --force`: frees a lock by its name, and prints the removed holders.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -15,7 +15,8 @@ use crate::settings::Settings;
 pub fn unlock(connection: &Connection, name: &str) -> Outcome {
     let redlock = Settings::gather(connection)?.connect()?;
 
-    // The library outlasts the outage itself, because a second call would look again and might find the next holder.
+    // The library does the retries, because a second call would inspect the lock again and might remove the next
+    // holder.
     let retry_ms = release::retry_time(&redlock).as_millis() as u64;
     let result = redlock.force_unlock_with_retries(name.as_bytes(), retry_ms);
     if result.is_err() && retry_ms > 0 {

@@ -20,7 +20,7 @@ pub enum State {
     Held,
     /// No quorum can have the same token.
     Free,
-    /// This depends on nodes that have not answered.
+    /// Too few nodes have answered to tell the lock's state.
     Unknown,
 }
 

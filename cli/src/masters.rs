@@ -20,7 +20,7 @@ const SAMPLES: usize = 32;
 
 /// A master that has slots.
 pub struct Master {
-    /// Its host and port, or its id if the cluster does not know them.
+    /// The master's host and port, or its id if the cluster does not know them.
     pub address: String,
     pub contact: Option<MasterContact>,
     /// Empty if the master has not answered.
@@ -32,7 +32,7 @@ pub struct Master {
 /// The slots whose keys a master may have.
 #[derive(Default, PartialEq, Eq)]
 pub struct Share {
-    /// Its own slots, in ascending order.
+    /// The master's own slots, in ascending order.
     pub slots: Vec<HashSlot>,
     /// The slots that it is importing or giving away, each with the id of the other master.
     moving: BTreeMap<HashSlot, String>,
@@ -87,7 +87,7 @@ pub fn discover_once(client: &Client, known: Vec<MasterContact>) -> Vec<(Master,
     discover(client, known.into_iter().map(|master| (master, None)).collect(), |probe| probe)
 }
 
-/// Returns today's masters, sorted by address, each with a connection or the reason why it has none. The discovery begins
+/// Returns the current masters, sorted by address, each with a connection or the reason why it has none. The discovery begins
 /// with the `known` servers, and keeps their connections. `wrap` makes a new connection from a probe.
 pub fn discover<C: AsMut<Probe> + Send>(
     client: &Client,

@@ -21,8 +21,8 @@ const HOST_BYTES_MAX: usize = 255;
 /// The answer to `SENTINEL MASTER`. The default stands for a Sentinel that does not permit that command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Description {
-    /// The server that is described. From a promotion until all replicas follow, the leader of the failover describes the
-    /// old master, although it already names the new one and has its epoch.
+    /// The master's address in this reply. Until all replicas follow a new master, the Sentinel that leads the failover
+    /// reports the old address here, but already the new epoch. Its `GET-MASTER-ADDR-BY-NAME` returns the new address.
     pub address: Option<ServerAddress>,
     /// `config-epoch`. It grows with each failover, so it orders the answers of one set of Sentinels.
     pub epoch: u64,
@@ -37,7 +37,7 @@ pub struct Description {
 }
 
 impl Description {
-    /// Reads the list of names and values. A field that is missing or invalid gets its default.
+    /// Parses the reply to `SENTINEL MASTER`. A field that is missing or invalid gets its default.
     #[must_use]
     pub fn parse(value: &Value) -> Description {
         let words = array_strings(value);
@@ -54,7 +54,7 @@ impl Description {
         }
     }
 
-    /// Whether `server` is the one that is described.
+    /// Whether this reply is about `server`.
     #[must_use]
     pub fn is_of(&self, server: &ServerAddress) -> bool {
         self.address.as_ref() == Some(server)

@@ -1,4 +1,4 @@
-//! The clients that find a node's server, and take the locks of its trial.
+//! The two clients with which `redlock doctor` connects to a node and takes test locks there.
 
 use redlock::core::report::Outcome;
 use redlock::core::request::Fault;
@@ -14,7 +14,7 @@ const RETRY_DELAY_MS: u64 = 30;
 /// How long each client waits for its last releases.
 const CLOSE_MS: u64 = 100;
 
-/// Two clients of one node alone. They therefore wait for it as if the quorum needed it.
+/// Two clients that use only the examined node, so they get the timeouts for a node that the quorum needs.
 pub struct Clients {
     pub holder: Client,
     /// Competes with the holder. Calls of the same client would wait for each other without asking the server.

@@ -28,7 +28,7 @@ use crate::settings::Settings;
 pub struct Cluster {
     /// Each master, followed by its replicas.
     members: Vec<Member>,
-    /// One for each member.
+    /// The result of examining each member of the cluster.
     exams: Vec<Answer<Exam>>,
     /// How many slots have no master.
     unserved_slots: usize,

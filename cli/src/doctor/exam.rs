@@ -80,9 +80,9 @@ pub struct Exam {
 /// Whether a cluster that refuses `CLUSTER NODES` has other masters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HiddenMasters {
-    /// No other answer shows whether it has.
+    /// No reply shows whether the cluster has other masters.
     Possible,
-    /// `CLUSTER INFO` or a redirection shows that it has.
+    /// `CLUSTER INFO` or a redirection shows that the cluster has other masters.
     Proven,
 }
 
@@ -187,7 +187,7 @@ pub fn examine(
     let min_replicas = node.min_replicas.unwrap_or(settings.extra.min_replicas);
     let confirmations = await_replicas(&mut probe, min_replicas, timeouts);
 
-    // Otherwise every lock would fail, for a reason that has a finding of its own.
+    // Test locks are skipped if the node refuses SET, which another check reports.
     let accepts_writes = refused.iter().all(|(command, _)| *command != "set");
     let is_confirmed = confirmations.as_ref().is_none_or(|count| matches!(count, Ok(count) if *count >= min_replicas));
     let can_lock = trial.clients.fault.is_none() && accepts_writes && is_confirmed;
@@ -293,13 +293,13 @@ fn detect_hidden_masters(
     let hidden = match (masters::detect_redirections(probe, &settings.options.key_prefix), cluster_size) {
         (Some(true), _) | (_, 2..) => HiddenMasters::Proven,
         (None, 0) if is_cluster => HiddenMasters::Possible,
-        // It is the only master, so locks need no list of others.
+        // The server is the only master, so locks work without `CLUSTER NODES`.
         _ => return None,
     };
     masters::is_listing_refused(probe).then_some(hidden)
 }
 
-/// After how many milliseconds the node's Sentinels take it for failed, if they tell.
+/// Reads the Sentinel's `down-after-milliseconds` for the node; `None` if it cannot be read.
 fn read_down_after_ms(sentinel: Option<&Contact>, timeouts: Timeouts) -> Option<u64> {
     let sentinel = sentinel?;
     let master = sentinel.login.master.as_deref()?;

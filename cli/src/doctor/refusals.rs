@@ -144,7 +144,8 @@ pub fn key_permission_cure(user: &str, options: &Options) -> String {
 
 /// Commands that fail although the user may call them.
 pub fn check_refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
-    // A replica has a finding of its own, and a cluster may keep the key of this examination on another master.
+    // Skip missing permissions and the errors of a replica, which other checks report. Also skip redirections, which
+    // only mean that the test key belongs to another master.
     let is_explained = |message: &str| {
         is_permission_error(message)
             || matches!(code(message), "MOVED" | "ASK" | "TRYAGAIN")

@@ -27,9 +27,9 @@ struct Host {
     address: String,
     /// The user of the login, as ACL commands name it.
     user: String,
-    /// One for each Sentinel that has answered there.
+    /// The replies of each Sentinel that has answered at this host.
     views: Answer<Vec<View>>,
-    /// It is a load balancer, or a name with several addresses.
+    /// The host is a load balancer, or a name with several addresses.
     stands_for_several: bool,
 }
 
@@ -42,7 +42,7 @@ struct View {
     run_id: Option<String>,
     /// How many Sentinels of this master it knows, including itself.
     set_size: Option<u64>,
-    /// Its error in answer to the commands with which clients listen for failovers.
+    /// The Sentinel's error in answer to the commands with which clients listen for failovers.
     listening_error: Option<String>,
 }
 

@@ -19,7 +19,8 @@ use crate::masters::Share;
 use crate::nodes;
 use crate::probe::Probe;
 
-/// As text, this is less than any minimum hold time, so a server that compares the two as text shortens the lock.
+/// The TTL of the test locks. As a string, it sorts before the minimum hold time, which exposes a server whose scripts
+/// compare the two as strings and so shorten the lock.
 const TTL_MS: u64 = 100_000;
 const EXTENDED_TTL_MS: u64 = 120_000;
 const MIN_HOLD_MS: u64 = 20_000;
@@ -99,8 +100,8 @@ impl Trial<'_> {
         format!("{}{}", self.key_prefix, self.unused_name(false))
     }
 
-    /// In a cluster, the name is in one of the master's slots. Any other would only be redirected, which hides refusals such
-    /// as that of a full server.
+    /// Returns a lock name that nobody else uses. In a cluster, it is in one of this master's hash slots, because a
+    /// redirection would hide errors such as that of a full server.
     fn unused_name(&self, has_tag: bool) -> String {
         // Process ids are not unique among containers.
         let random = RandomState::new().hash_one(std::process::id());
@@ -180,7 +181,7 @@ impl Trial<'_> {
             }
             lifetimes_ms.extend(inspection.holders.iter().map(|holder| holder.remaining_ms));
             if request.shared {
-                // The time of a reader is that of its entry in a set, and not that of the lock's key.
+                // A reader's expiry is stored in the set of readers, and differs from the TTL of the lock key.
                 lifetimes_ms.extend(inspection.nodes.iter().map(|node| node.remaining_ms));
             }
         }
@@ -205,7 +206,7 @@ impl Trial<'_> {
         match self.clients.rival.lock(&competing) {
             Err(error) if error.status == Status::NotAcquired => Ok(()),
             Err(error) => {
-                // The server may only have had no room for the rival's connection.
+                // The failure may only mean that the server has reached its connection limit.
                 let is_proven = error.status == Status::Config;
                 Err(Failure { is_proven, ..Failure::of_call("another client's attempt", &error) })
             }

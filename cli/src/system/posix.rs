@@ -1,4 +1,4 @@
-//! What `linux.rs` has, with the calls of POSIX: for macOS, and for `make test-posix`.
+//! The POSIX implementation of the functions in `linux.rs`, for macOS and for `make test-posix`.
 
 use std::io;
 use std::os::fd::RawFd;

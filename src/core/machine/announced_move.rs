@@ -1,10 +1,10 @@
 //! Moves to a new master when a Sentinel announces it, although the old one still answers.
 //!
-//! The announcement comes about a second after the promotion, so the new master lacks what the old one has done in that
-//! second. The client makes up for its own part. It repeats its recent releases there (`replicated_releases.rs`), and
-//! restores the keys of its leases as after any failover (`renew.rs`).
+//! The announcement comes about a second after the promotion, so the new master lacks the old master's writes of that
+//! second. The client repeats its own writes: it resends its recent releases (`replicated_releases.rs`), and restores
+//! the keys of its leases as after any failover (`renew.rs`).
 //!
-//! A node with `min_replicas` does not listen, because a replaced master gives itself away through `WAIT`.
+//! With `min_replicas`, the client does not subscribe to announcements, because `WAIT` fails on a replaced master.
 
 use super::{Context, Machine};
 use crate::core::operation::LeaseId;
@@ -20,7 +20,7 @@ use crate::core::validity::ttl_until;
 const UNANNOUNCED_NS: u64 = 3_000 * NS_PER_MS;
 
 impl Machine {
-    /// Makes the node remember its releases, because the host may call [`Machine::leave_replaced_master`] for it.
+    /// Makes the node remember its releases, because the engine may call [`Machine::leave_replaced_master`] for it.
     #[doc(hidden)]
     pub fn expect_announcements(&mut self, at: NodeId) {
         self.nodes[at].search.expects_announcements = true;
@@ -40,7 +40,8 @@ impl Machine {
         node.search.keep_retrying_for(cx.now, self.timeouts.connection_wait_ns());
         node.search.is_moving = true;
 
-        // From now on, these releases are unfinished work, for which the driver and the close wait.
+        // Schedule the remembered releases for the new master. They now count as unfinished work, so the driver and a
+        // closing handle wait for them.
         node.answered_releases.repeat_all();
         node.answered_releases.forget_expired(cx.now);
         self.limit_repetition(cx.now, at);
@@ -51,8 +52,8 @@ impl Machine {
         self.resume_woken_ops(cx);
     }
 
-    /// Repeats the latest releases on the new connection, before any other request. Their keys would make a later lease
-    /// of the same lock seem lost, or the lock seem busy. Older releases follow as there is room.
+    /// Repeats the latest releases on the new connection, before any other request. Otherwise a leftover key would make
+    /// the lock seem busy, or a later lease of it seem lost. Older releases follow when fewer requests are in flight.
     #[cold]
     pub(super) fn finish_move(&mut self, now: Now, at: NodeId) {
         self.nodes[at].search.is_moving = false;
@@ -68,7 +69,8 @@ impl Machine {
         }
     }
 
-    /// Handles a reply from a node that expects announcements. If it has deleted a key, the release is remembered.
+    /// Remembers a release that has deleted a key, so that it can be repeated on a new master, and sends the
+    /// repetitions that are due. Called for the replies of a node that expects announcements.
     #[inline(never)]
     pub(super) fn remember_release(&mut self, now: Now, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
         if let (ReplyTo::Release { release, .. }, Reply::Done) = (reply_to, reply)
@@ -96,7 +98,7 @@ impl Machine {
             let Some(lease) = self.leases.get(lease_id) else { return };
             // A request with the caller's token would have to wait for its turn (`reused_tokens.rs`).
             let is_renewable = lease.is_held(now) && lease.bounds.holds(at) && !lease.is_callers_token;
-            // A release that finds no room behind the renewal would be sent before it.
+            // Both requests must fit into the queue of parked requests, or the release would overtake the renewal.
             let has_room = self.nodes[at].parked.len() + 2 <= self.nodes[at].limits.in_flight;
 
             if self.nodes[at].search.is_moving && is_renewable && has_room {

@@ -19,11 +19,11 @@ use crate::core::state::round::Answer;
 use crate::core::state::timers::Sleeper;
 use crate::core::time::Now;
 
-/// The pause before a step is repeated that too few nodes have answered.
+/// The pause before a step is retried because too few nodes have answered.
 const RETRY_PAUSE_MS: u64 = 250;
 
 impl Machine {
-    /// Starts a forced unlock, which outlasts an outage for `retry_ms`. Its result has the form of an inspection of one
+    /// Starts a forced unlock, which retries for up to `retry_ms`. Its result has the form of an inspection of one
     /// node, which lists the removed holders. Not a stable interface.
     #[doc(hidden)]
     #[cold]
@@ -145,7 +145,7 @@ impl Machine {
             for claim in claims {
                 let own_lease = self.find_lease_by_token(claim, token);
                 if let Some(lease) = own_lease {
-                    // The lease's own release gets to the nodes first.
+                    // Count the holder as removed now, because the lease's own release will delete its key first.
                     self.void(lease);
                     *is_removed = true;
                 }
@@ -159,7 +159,7 @@ impl Machine {
         }
     }
 
-    /// Leaves the releases to the background on the nodes that have failed, and wakes this handle's next waiter.
+    /// Schedules background releases on the nodes that have failed, and wakes this handle's next waiter.
     fn follow_up_releases(&mut self, now: Now, op: OpId) {
         let nodes = self.all_nodes();
         let Some(unlock) = self.forced_unlock_mut(op) else { return };

@@ -188,8 +188,8 @@ impl Route {
         if self.is_redirected() { self.cluster.member_id_at(&self.dialled_address()) } else { None }
     }
 
-    /// Whether the server that is being dialled may not be the one that the client means, so that even a permanent error
-    /// there is no reason to stop.
+    /// Whether the dialled address may belong to an unrelated server. If so, even a permanent error from that server
+    /// does not stop the search for the node.
     pub(super) fn may_be_wrong_server(&self) -> bool {
         self.cluster.source.is_remembered() || self.has_fallback()
     }
@@ -329,8 +329,8 @@ impl Route {
         let Some(sentinels) = &mut self.sentinels else { return false };
         if self.path.is_redirected() {
             sentinels.record_failed_master();
-            // Two passes suffice, because the second needs more than one Sentinel's answer to choose the failed master
-            // again.
+            // Ask the Sentinels once more if they might name another master. A third pass would add nothing, because
+            // the second already consults several Sentinels before it returns to the failed master.
             return sentinels.is_choice_uncertain() && self.passes.try_begin_another(2);
         }
 

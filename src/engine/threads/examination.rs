@@ -44,7 +44,9 @@ impl Shared {
         // same rule as a real link.
         let link = state.links[0].new_sibling();
         self.flush_and_unlock(state);
-        // Behind a proxy, the handle knows no member to compare with.
+
+        // Reject the topology of another cluster. Behind a proxy that cannot be checked, because the handle knows no
+        // cluster members.
         let known = link.known_topology();
         if !known.members().is_empty() && !topology.is_of_cluster(known, AddressSource::RememberedMember) {
             return Err(Error::plain(Status::NoQuorum, "does not belong to the client's cluster"));

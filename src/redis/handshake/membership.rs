@@ -61,7 +61,8 @@ impl Handshake {
         (self.server.is_in_cluster || self.is_named_by_cluster) && (!self.server.is_proxy || has_left_url)
     }
 
-    /// Returns the master search if it still needs endpoint types, and the cluster has other masters to dial.
+    /// Returns `self.search` if the cluster has other masters, and the client has yet to choose whether to dial them by
+    /// IP address or by host name.
     fn search_without_endpoint_types(&self) -> Option<&MasterSearch> {
         let has_others = self.server.membership.topology.masters().any(|master| !master.is_myself);
         self.search.as_ref().filter(|search| search.lacks_endpoint_types && has_others)

@@ -25,7 +25,7 @@ pub struct ForcedUnlock {
     pub retry_until_mono_ns: u64,
     /// What each node stored in the step `Inspect`.
     before: Vec<Listing>,
-    /// How many nodes failed in that step.
+    /// How many nodes failed in the step `Inspect`.
     uninspected_count: usize,
     /// What each node stored in the step `Verify`.
     after: Vec<Listing>,
@@ -58,11 +58,11 @@ pub enum Step {
 #[derive(Debug, Clone, Hash)]
 pub struct Target {
     pub token: Bytes,
-    /// What it holds, without a minimum hold time. There are several claims if the nodes disagree.
+    /// The locks that the token holds, without a minimum hold time. There are several claims if the nodes disagree.
     pub claims: Vec<Claim>,
     /// How many holders have this token. Callers may choose the same one for several permits.
     holder_count: usize,
-    /// Whether this operation has deleted one of its keys, or may have.
+    /// Whether this operation has deleted one of the token's keys, or may have.
     pub is_removed: bool,
 }
 
@@ -165,8 +165,8 @@ impl ForcedUnlock {
         }
     }
 
-    /// Whether the step would end minimum hold times on this node although those that were inspected are over. Any key
-    /// that it found now would be a successor's.
+    /// Whether the step is `EndMinHolds`, but the inspected minimum hold times have already expired on this node. The
+    /// step could then only delete a later holder's key.
     pub fn is_step_outdated(&self, now: Now, node: NodeId) -> bool {
         self.step == Step::EndMinHolds && self.before[node].min_hold_end_mono_ns <= now.mono_ns
     }
@@ -178,7 +178,8 @@ impl ForcedUnlock {
         let listing = if self.step == Step::Inspect { &mut self.before[node] } else { &mut self.after[node] };
         match (request, reply) {
             (Request::Holders { .. }, Reply::Refused(_)) if listing.is_plain_lock() => {}
-            // Without a list, the main key says enough unless it has readers, or further permits are taken.
+            // The node refuses to list holders, and the lock has no readers. So the main key names the only holder,
+            // unless further permits of a semaphore are taken. Ask for those.
             (Request::Holders { key }, Reply::Refused(fault))
                 if fault.kind == FaultKind::Permanent && !listing.has_value(SHARED) =>
             {
@@ -217,8 +218,8 @@ impl ForcedUnlock {
         self.targets.iter_mut().find(|target| target.token == *token)
     }
 
-    /// Records that the releases are left to the background on these nodes, so that their answers stay unknown. Returns
-    /// those of the nodes for which that is new.
+    /// Records that these nodes get the releases in the background, so the operation will not see their answers.
+    /// Returns the nodes that were not recorded before.
     pub fn leave_releases_to_background(&mut self, nodes: NodeSet) -> NodeSet {
         for target in &mut self.targets {
             target.is_removed |= nodes.iter().any(|node| self.before[node].count(&target.token) > 0);
@@ -229,7 +230,7 @@ impl ForcedUnlock {
         added
     }
 
-    /// Draws the conclusions from the current step. Returns the next one, or `None` if the operation is over.
+    /// Evaluates the replies of the current step. Returns the next step, or `None` if the operation is over.
     pub fn finish_step(&mut self) -> Option<Step> {
         match self.step {
             Step::Inspect => {

@@ -9,7 +9,7 @@ use crate::core::report::{Failure, HeldBy, NodeReport, Outcome, Status};
 use crate::core::request::{Bytes, HOLDER_BYTES, KeyHolder, LISTED_READERS_MAX, NodeId, Remaining};
 
 impl ForcedUnlock {
-    /// The result after the last step. It is a success if a quorum of nodes has nothing left of what was inspected.
+    /// The result after the last step. It is a success if the original holders are gone from a quorum of nodes.
     pub fn verdict(&self) -> Result<Completion, Failure> {
         let mut nodes = self.round.node_reports(self.before.len());
         let mut reason = None;
@@ -44,7 +44,7 @@ impl ForcedUnlock {
         Failure { status, detail: Some(detail.into()), nodes: self.round.node_reports(self.before.len()) }
     }
 
-    /// `Completion` is public and cannot get a variant, so the removed holders travel as the list of an inspection.
+    /// `Completion` is public and cannot get a variant, so the removed holders are returned as an inspection.
     fn success(&self) -> Completion {
         let holder = |token: &Bytes| KeyHolder { token: token.clone(), left: Remaining::Absent, is_own: false };
         Completion::Inspected(vec![NodeView {

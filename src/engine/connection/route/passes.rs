@@ -1,8 +1,8 @@
 //! Limits how often one connection attempt starts again at the URL before it reports its failure.
 //!
-//! An address that has led nowhere gives way to the next one at once, so that one useless Sentinel, member or server
-//! fails no call. That does not apply to a *retry*, which closely follows a failed attempt. Retries take the addresses in
-//! turn anyway, and further passes would multiply the load on servers that are in the middle of a failover.
+//! If an address fails, the next one is tried at once, so that one unusable Sentinel, member or server fails no call.
+//! That does not apply to a *retry*, which closely follows a failed attempt. Retries take the addresses in turn anyway,
+//! and further passes would multiply the load on servers that are in the middle of a failover.
 
 use crate::core::time::{NS_PER_MS, Now};
 
