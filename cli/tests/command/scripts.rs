@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use support::{Node, SOON, TempDir, wait_for};
+use support::{Node, SOON, TempDir, is_stopped, wait_for};
 
 use crate::{Running, isolated};
 
@@ -160,6 +160,28 @@ fn a_script_in_the_background_stops_when_its_job_reads_the_terminal() {
     let mut terminal = Terminal::open("$RUN a sh job; echo next=$?");
     terminal.press("sh deploy &\n");
     terminal.await_text("Stopped");
+
+    terminal.press("fg\n");
+    terminal.answer_job();
+    terminal.finish_job();
+}
+
+#[test]
+fn a_script_that_stops_for_the_terminal_leaves_no_other_job_running() {
+    if support::lacks("script") {
+        return;
+    }
+    let mut terminal = Terminal::open(
+        "$RUN b sh -c 'echo $$ $PPID >pids; exec sleep 60' &
+        until [ -s pids ]; do sleep 0.02; done
+        $RUN a sh job; kill $!; wait; echo next=$?",
+    );
+    terminal.press("sh deploy &\n");
+    terminal.await_text("Stopped");
+
+    let pids = fs::read_to_string(terminal.directory.path().join("pids")).unwrap();
+    let are_both_stopped = || pids.split_whitespace().all(|pid| is_stopped(pid.parse().unwrap()));
+    assert!(wait_for(SOON, are_both_stopped), "the other job runs while nothing extends its lock");
 
     terminal.press("fg\n");
     terminal.answer_job();
