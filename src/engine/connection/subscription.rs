@@ -243,13 +243,15 @@ impl Listener {
         // Several failovers may have queued up while the client was idle, so compare with the last promoted master.
         let master = match &self.failover {
             Some(Failover::To(promoted)) => promoted,
-            Some(Failover::Missed) | None => &chosen.master,
+            Some(Failover::Missed | Failover::Suspected) | None => &chosen.master,
         };
 
         match message {
             Message::Subscribed => self.is_subscribed = true,
             Message::Promotion { old, new } if old == *master => self.failover = Some(Failover::To(new)),
-            Message::Description(told) if chosen.is_outdated_by(&told) => self.failover = Some(Failover::Missed),
+            Message::Description(told) if chosen.is_outdated_by(&told) => {
+                self.failover = Some(if told.is_of(&chosen.master) { Failover::Missed } else { Failover::Suspected });
+            }
             Message::Description(told) if !told.is_of(master) && !told.is_failing_over => {
                 return Err(Fault::new(FaultKind::Refused, "the Sentinel watches another server"));
             }

@@ -122,6 +122,29 @@ fn the_subscription_passes_over_a_sentinel_that_is_of_no_use() {
 }
 
 #[test]
+fn a_new_subscription_at_a_foreign_sentinel_with_a_higher_epoch_moves_no_holder() {
+    for is_used_back in [false, true] {
+        explore_long(2, move || {
+            start();
+            let handle = connected(LIST);
+            let _lease = hold(&handle, "job");
+
+            sentinel::set_view(NEXT, View { epoch: 9, ..View::of(FOREIGN) });
+            servers::stop(USED);
+            if is_used_back {
+                servers::start(USED);
+            }
+            assert!(!wait_for(ms(6_000), || servers::has_key(FOREIGN, b"job")));
+            assert_eq!(connects_during(|| sleep(ms(10_000))), 0);
+            assert_locks_on(&handle, OLD);
+
+            sentinel::announce(listened_to()[0], NEW, false);
+            assert!(wait_for(ms(600), || servers::has_key(NEW, b"job")));
+        });
+    }
+}
+
+#[test]
 fn a_new_subscription_logs_in_and_reveals_the_failover_that_it_has_missed() {
     for is_leader in [false, true] {
         explore_long(3, move || {
@@ -132,6 +155,9 @@ fn a_new_subscription_logs_in_and_reveals_the_failover_that_it_has_missed() {
             sleep(ms(3_000));
 
             sentinel::announce(NEXT, NEW, is_leader);
+            if !is_leader {
+                sentinel::announce(SENTINELS[0], NEW, true);
+            }
             cut(&cluster, USED);
             assert!(wait_for(ms(800), || servers::logins(NEXT) == ["secret"]));
             assert!(wait_for(ms(600), || servers::has_key(NEW, b"job")));

@@ -45,8 +45,10 @@ impl Answer {
 pub(in crate::engine) enum Failover {
     /// This server has replaced the client's master.
     To(ServerAddress),
-    /// The failover came before the subscription began.
+    /// The Sentinel is leading a failover of the client's master, whose promotion came before the subscription began.
     Missed,
+    /// The Sentinel has another master with a higher epoch. It has either seen a failover, or belongs to another set.
+    Suspected,
 }
 
 /// What the client knows before it asks the Sentinels.
@@ -96,9 +98,23 @@ impl Prior {
             // Answers of Sentinels without peers form no majority, because they may all come from one Sentinel behind a
             // load balancer.
             let votes_of_peers = if answer.is_alone { 0 } else { votes };
-            (!answer.is_alone, answer.epoch, votes_of_peers, !answer.is_down, is_expected, votes)
+            (
+                !answer.is_alone,
+                self.is_suspicion_refuted_by(answer),
+                answer.epoch,
+                votes_of_peers,
+                !answer.is_down,
+                is_expected,
+                votes,
+            )
         };
         answers.iter().rev().max_by_key(rank)
+    }
+
+    /// Whether the answer vouches for a master that the client has left on a mere suspicion. If that Sentinel only lags,
+    /// it will announce the failover.
+    fn is_suspicion_refuted_by(&self, answer: &Answer) -> bool {
+        self.failover == Some(Failover::Suspected) && self.names_previous_master(answer) && !answer.is_down
     }
 
     fn names_previous_master(&self, answer: &Answer) -> bool {
