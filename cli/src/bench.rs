@@ -137,7 +137,7 @@ fn print_report(
     let most = samples.percentile(99.9).max(Duration::from_nanos(1));
     for percent in [50.0, 90.0, 99.0, 99.9] {
         let value = samples.percentile(percent);
-        writeln!(out, "  p{percent:<5}{:>10.1} us  {}", micros(samples, percent), bar(value, most))?;
+        writeln!(out, "  p{percent:<5}{:>10.1} us  {}", micros(samples, percent), draw_bar(value, most))?;
     }
 
     let answered = nodes.iter().chain(masters).filter_map(|(_, result)| result.as_ref().ok());
@@ -152,7 +152,7 @@ fn print_report(
                 "  {name}: {:.1} us, {:.1} us  {}",
                 micros(samples, 50.0),
                 micros(samples, 99.0),
-                bar(samples.percentile(50.0), slowest)
+                draw_bar(samples.percentile(50.0), slowest)
             )?,
             Err(error) => writeln!(out, "  {name}: {error}")?,
         }
@@ -160,7 +160,7 @@ fn print_report(
     Ok(())
 }
 
-fn bar(value: Duration, most: Duration) -> String {
+fn draw_bar(value: Duration, most: Duration) -> String {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
     let width = (value.as_secs_f64() / most.as_secs_f64() * BAR as f64).round() as usize;
     "#".repeat(width.clamp(1, BAR))

@@ -27,25 +27,25 @@ pub fn unlock(connection: &Connection, name: &str) -> Outcome {
 
     let mut out = io::stdout().lock();
     if connection.json {
-        let holders: Vec<Value> = removed.iter().map(|token| to_json(token)).collect();
+        let holders: Vec<Value> = removed.iter().map(|token| holder_to_json(token)).collect();
         writeln!(out, "{}", json!({ "name": name, "removed": holders.len(), "holders": holders }))?;
     } else if removed.is_empty() {
         writeln!(out, "{}: removed 0 holders", exit::printable(name))?;
     } else {
         for token in &removed {
-            writeln!(out, "{}: {}", exit::printable(name), exit::printable(&describe(token)))?;
+            writeln!(out, "{}: {}", exit::printable(name), exit::printable(&describe_removal(token)))?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn describe(token: &[u8]) -> String {
+fn describe_removal(token: &[u8]) -> String {
     if token == RESTING {
         return "ended a minimum hold time".to_owned();
     }
     format!("removed {} (token {})", label_of(token).unwrap_or("a holder"), String::from_utf8_lossy(token))
 }
 
-fn to_json(token: &[u8]) -> Value {
+fn holder_to_json(token: &[u8]) -> Value {
     json!({ "token": String::from_utf8_lossy(token), "holder": label_of(token) })
 }

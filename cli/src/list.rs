@@ -42,7 +42,7 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
     let locks = inspect_locks(&mut Session::new(redlock)?, &names, prefix, &search.masters, &mut errors)?;
 
     let left_out = search.left_out();
-    let gap = incompleteness(&search.masters, &errors);
+    let gap = incomplete_list_failure(&search.masters, &errors);
     let is_complete = search.has_seen_all_keys && gap.is_none();
 
     let mut out = io::stdout().lock();
@@ -114,7 +114,7 @@ fn collect_errors(search: &Search) -> Result<Errors, Failure> {
 }
 
 /// Says which part of a cluster the list lacks, if any.
-fn incompleteness(masters: &[Master], errors: &Errors) -> Option<Failure> {
+fn incomplete_list_failure(masters: &[Master], errors: &Errors) -> Option<Failure> {
     if !masters.is_empty() && !errors.is_empty() {
         return Some(search_failure(
             "the list is incomplete, because not every master could be searched",

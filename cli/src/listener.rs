@@ -19,15 +19,15 @@ use crate::sender::Sender;
 use crate::system::{self, Signals};
 
 /// A running `redlock __listen`.
-pub struct Listener {
+pub struct CtrlCListener {
     pid: Pid,
     /// Closing this pipe ends the listener.
     pipe: Option<ChildStdin>,
 }
 
-impl Listener {
+impl CtrlCListener {
     /// Starts `program`, which is this one, as a listener in the job's process group.
-    pub fn start(mut program: Command, group: Pid) -> io::Result<Listener> {
+    pub fn start(mut program: Command, group: Pid) -> io::Result<CtrlCListener> {
         program.arg("__listen").process_group(group.as_raw());
         program.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
 
@@ -37,7 +37,7 @@ impl Listener {
         mask.thread_set_mask()?;
 
         let mut process = spawned?;
-        Ok(Listener { pid: Pid::from_raw(process.id().cast_signed()), pipe: process.stdin.take() })
+        Ok(CtrlCListener { pid: Pid::from_raw(process.id().cast_signed()), pipe: process.stdin.take() })
     }
 
     pub fn pid(&self) -> Pid {
@@ -45,7 +45,7 @@ impl Listener {
     }
 
     /// Ends and reaps the listener. Returns whether it has seen Ctrl-C.
-    pub fn finish(self) -> bool {
+    pub fn stop_and_report_ctrl_c(self) -> bool {
         drop(self.pipe);
         loop {
             // SIGSTOP for the job's group also stops the listener.

@@ -110,7 +110,7 @@ pub fn find_reason(
     let mut told: Vec<String> = step.into_iter().collect();
 
     for name in names {
-        match session.ask(name, until) {
+        match session.inspect(name, until) {
             Ok(Some(Ok(seen))) => {
                 let reason = reasons_of_nodes(&session.redlock, token, &seen);
                 let about = if names.len() > 1 { format!("{}: ", exit::printable(name)) } else { String::new() };

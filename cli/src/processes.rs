@@ -27,7 +27,7 @@ pub struct Bystanders(Vec<Pid>);
 impl Bystanders {
     /// Call this before the job starts. A shell that executes `redlock` passes its own children on to it, such as the
     /// logger in `> >(logger)`.
-    pub fn present() -> Bystanders {
+    pub fn snapshot() -> Bystanders {
         let inherited = table::descendants(|_| true).into_iter().map(|process| process.group);
         Bystanders(inherited.chain([getpgrp()]).collect())
     }

@@ -117,7 +117,7 @@ impl Search {
     ) -> Result<(), Error> {
         let mode = self.mode;
         let was_connected = self.nodes[0].is_connected();
-        self.scan(keys, servers, |node, server, prefix| node.follow(client, server, mode)?.scan(prefix, budget));
+        self.scan(keys, servers, |node, server, prefix| node.scanner_for(client, server, mode)?.scan(prefix, budget));
 
         if !was_connected
             && let [only] = &mut self.nodes[..]
@@ -306,7 +306,7 @@ impl Node {
     }
 
     /// Returns a scanner for the server that is the node now. One slow answer does not restart the scan.
-    fn follow(&mut self, client: &Client, server: Answer<nodes::Server>, mode: Mode) -> Answer<&mut Scanner> {
+    fn scanner_for(&mut self, client: &Client, server: Answer<nodes::Server>, mode: Mode) -> Answer<&mut Scanner> {
         let server = server?;
         let scanner = match self.scanner.take() {
             Some(scanner) if self.reconnects == server.reconnects => scanner,

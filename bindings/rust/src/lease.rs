@@ -10,7 +10,7 @@ use crate::engine::LeaseState;
 use crate::error::{Error, ErrorKind};
 use crate::grant::{Grant, Started};
 use crate::log::log;
-use crate::session::{Counted, WAIT_TAG};
+use crate::session::{SessionKeepAlive, WAIT_TAG};
 use crate::time::NO_LIMIT;
 
 /// Tells whether a lock is still held. [`Guard::lease`](crate::Guard::lease) returns it, and a guard has its methods too.
@@ -115,7 +115,7 @@ pub(crate) struct Held {
     pub(crate) lease: Grant,
     /// This field must be dropped after `lease`. Dropping it may close the handle, which would release a detached lease
     /// that still exists.
-    pub(crate) session: Counted,
+    pub(crate) session: SessionKeepAlive,
     /// The work must stop when only this many milliseconds are left. Only a leader has such a reserve.
     reserve_ms: u64,
     since: Instant,
@@ -126,7 +126,7 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    pub(crate) fn new(lease: Grant, session: Counted, reserve_ms: u64) -> Held {
+    pub(crate) fn new(lease: Grant, session: SessionKeepAlive, reserve_ms: u64) -> Held {
         Held {
             lease,
             session,

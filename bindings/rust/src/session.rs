@@ -118,11 +118,11 @@ impl Session {
     }
 
     /// Counts a new guard, unless the client is closed.
-    pub(crate) fn register_guard(self: &Arc<Session>) -> Result<Counted, Error> {
+    pub(crate) fn register_guard(self: &Arc<Session>) -> Result<SessionKeepAlive, Error> {
         let mut guards = self.guards.load(Ordering::SeqCst);
         while guards & CLOSED == 0 {
             match self.guards.compare_exchange(guards, guards + 1, Ordering::SeqCst, Ordering::SeqCst) {
-                Ok(_) => return Ok(Counted(Arc::clone(self))),
+                Ok(_) => return Ok(SessionKeepAlive(Arc::clone(self))),
                 Err(changed) => guards = changed,
             }
         }
@@ -154,9 +154,9 @@ impl Drop for Session {
 
 /// A guard's counted reference to the session. If the client is closed, dropping the last such reference closes the
 /// handle.
-pub(crate) struct Counted(Arc<Session>);
+pub(crate) struct SessionKeepAlive(Arc<Session>);
 
-impl Deref for Counted {
+impl Deref for SessionKeepAlive {
     type Target = Session;
 
     fn deref(&self) -> &Session {
@@ -164,7 +164,7 @@ impl Deref for Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for SessionKeepAlive {
     fn drop(&mut self) {
         if self.guards.fetch_sub(1, Ordering::SeqCst) == CLOSED + 1 {
             drop(self.closer.close_in_background());

@@ -32,7 +32,8 @@ pub fn read_clock(probe: &mut Probe, query: &[&str]) -> Answer<Option<Clock>> {
     let second = read_offset(probe, query)?;
     let elapsed_us = i64::try_from(begun.elapsed().as_micros()).unwrap_or(i64::MAX).max(1);
 
-    let (Some(first), Some(second)) = (first, second) else { return Ok(None) };
+    let Some(first) = first else { return Ok(None) };
+    let Some(second) = second else { return Ok(None) };
     Ok(Some(Clock {
         offset_us: second.offset_us,
         rate_ppm: (second.offset_us - first.offset_us).saturating_mul(1_000_000) / elapsed_us,

@@ -28,7 +28,7 @@ fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failu
 
     let names: Vec<&str> = features.iter().copied().map(plural_name).collect();
     let verdict = if failure.is_proven { "do not work" } else { "may not work" };
-    let message = format!("{} {verdict}: {}", enumerate(&names), failure.reason);
+    let message = format!("{} {verdict}: {}", join_with_and(&names), failure.reason);
 
     if is_permission_error(&failure.reason) {
         let user = exam.acl_user();
@@ -85,7 +85,7 @@ fn plural_name(feature: Feature) -> &'static str {
 }
 
 /// Joins names as in `a, b and c`.
-fn enumerate(names: &[&str]) -> String {
+fn join_with_and(names: &[&str]) -> String {
     match names {
         [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
         _ => names.concat(),

@@ -17,7 +17,7 @@ use crate::core::validity::ttl_until;
 
 /// The longest usual time from a promotion until the client has moved. The new master may lack all releases of that
 /// time.
-const UNANNOUNCED_NS: u64 = 3_000 * NS_PER_MS;
+const ANNOUNCEMENT_DELAY_NS: u64 = 3_000 * NS_PER_MS;
 
 impl Machine {
     /// Makes the node remember its releases, because the engine may call [`Machine::leave_replaced_master`] for it.
@@ -55,7 +55,7 @@ impl Machine {
     /// Repeats the latest releases on the new connection, before any other request. Otherwise a leftover key would make
     /// the lock seem busy, or a later lease of it seem lost. Older releases follow when fewer requests are in flight.
     #[cold]
-    pub(super) fn finish_move(&mut self, now: Now, at: NodeId) {
+    pub(super) fn finish_announced_move(&mut self, now: Now, at: NodeId) {
         self.nodes[at].search.is_moving = false;
         self.resend_releases_to_new_master(now, at);
 
@@ -63,7 +63,7 @@ impl Machine {
             && let Some(release) = self.nodes[at].answered_releases.pop_next_to_repeat(now)
         {
             self.release_on_nodes(now, NodeSet::of(at), &release, None);
-            if release.since_mono_ns.saturating_add(UNANNOUNCED_NS) < now.mono_ns {
+            if release.since_mono_ns.saturating_add(ANNOUNCEMENT_DELAY_NS) < now.mono_ns {
                 break;
             }
         }
@@ -72,7 +72,7 @@ impl Machine {
     /// Remembers a release that has deleted a key, so that it can be repeated on a new master, and sends the
     /// repetitions that are due. Called for the replies of a node that expects announcements.
     #[inline(never)]
-    pub(super) fn remember_release(&mut self, now: Now, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
+    pub(super) fn remember_and_resend_releases(&mut self, now: Now, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
         if let (ReplyTo::Release { release, .. }, Reply::Done) = (reply_to, reply)
             && !release.is_callers_token
         {

@@ -45,7 +45,7 @@ impl Machine {
         mut unlock: Box<ForcedUnlock>,
         due_mono_ns: Option<u64>,
     ) -> OpId {
-        unlock.batch.recall();
+        unlock.batch.mark_in_flight_as_unsent();
         let op = self.ops.insert(Op::ForcedUnlock(unlock));
         match due_mono_ns {
             Some(_) => self.timers.set(Sleeper::Op(op), due_mono_ns),
@@ -67,7 +67,7 @@ impl Machine {
         if let Some(unlock) = self.forced_unlock_mut(op)
             && unlock.round.awaited.contains(from)
         {
-            unlock.record(cx.now, from, number, reply);
+            unlock.record_reply(cx.now, from, number, reply);
             self.advance_forced_unlock(cx, op);
         }
     }
@@ -101,8 +101,9 @@ impl Machine {
             if tally.awaited > 0 {
                 return;
             }
+
             if unlock.step == Step::Release {
-                self.follow_up_releases(cx.now, op);
+                self.defer_failed_releases_and_wake_waiters(cx.now, op);
             }
             if let Some(status) = tally.failure_status(self.nodes.len(), self.quorum) {
                 return self.pause_or_fail_forced_unlock(cx.now, op, status);
@@ -115,7 +116,7 @@ impl Machine {
             };
             unlock.begin_step(cx.now, step, unlock.round.done);
             if step == Step::Release {
-                self.end_own_targets(cx, op);
+                self.end_own_leases_and_attempts(cx, op);
             }
         }
     }
@@ -137,7 +138,7 @@ impl Machine {
     }
 
     /// Ends the leases and attempts of this handle whose tokens are about to be released.
-    fn end_own_targets(&mut self, cx: &mut Context<'_>, op: OpId) {
+    fn end_own_leases_and_attempts(&mut self, cx: &mut Context<'_>, op: OpId) {
         let Some(unlock) = self.forced_unlock_mut(op) else { return };
         let mut targets = std::mem::take(&mut unlock.targets);
 
@@ -160,16 +161,16 @@ impl Machine {
     }
 
     /// Schedules background releases on the nodes that have failed, and wakes this handle's next waiter.
-    fn follow_up_releases(&mut self, now: Now, op: OpId) {
+    fn defer_failed_releases_and_wake_waiters(&mut self, now: Now, op: OpId) {
         let nodes = self.all_nodes();
         let Some(unlock) = self.forced_unlock_mut(op) else { return };
         let failed = nodes.without(unlock.round.done);
-        let unserved = unlock.leave_releases_to_background(failed);
+        let newly_failed = unlock.leave_releases_to_background(failed);
 
         for Target { token, claims, .. } in unlock.targets.clone() {
             for claim in claims {
                 let release = self.release_for_token(now, &claim, &token);
-                self.release_leftover_keys(now, unserved, &release.into());
+                self.release_leftover_keys(now, newly_failed, &release.into());
                 self.wake_waiters_after_release(&claim, self.resources.first_waiter(&claim));
             }
         }

@@ -43,9 +43,9 @@ impl Machine {
 
     /// Whether a call waits for this answer, and still has time to repeat its request on another master. A call follows
     /// redirections for at most one connect timeout, because servers may redirect a client to each other in a loop.
-    pub(super) fn has_call_with_time_to_retry(&mut self, now: Now, reply_to: &ReplyTo) -> bool {
+    pub(super) fn has_call_with_time_to_retry(&self, now: Now, reply_to: &ReplyTo) -> bool {
         let patience_ns = self.timeouts.connection_wait_ns();
-        let round = op_awaiting_reply(reply_to).and_then(|op| self.ops.get_mut(op)?.round_mut());
+        let round = op_awaiting_reply(reply_to).and_then(|op| self.ops.get(op)?.round());
         round.is_some_and(|round| now.mono_ns < round.asked.mono_ns.saturating_add(patience_ns))
     }
 

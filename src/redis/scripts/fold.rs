@@ -35,7 +35,7 @@ pub const fn fold<const N: usize>(source: &[u8]) -> Folded<N> {
                     out.push(b" ");
                 }
                 has_gap = false;
-                let length = if matches!(byte, b'\'' | b'"') { string_length(rest) } else { 1 };
+                let length = if matches!(byte, b'\'' | b'"') { string_literal_length(rest) } else { 1 };
                 out.push(rest.split_at(length).0);
                 length
             }
@@ -74,7 +74,7 @@ const fn line_length(source: &[u8]) -> usize {
 }
 
 /// The length of the string with which `source` begins, including both quotes.
-const fn string_length(source: &[u8]) -> usize {
+const fn string_literal_length(source: &[u8]) -> usize {
     let mut at = 1;
     while source[at] != source[0] {
         at += if source[at] == b'\\' { 2 } else { 1 };

@@ -64,7 +64,7 @@ impl Batch {
     }
 
     /// Marks the requests in flight as unsent, because their hash slot has moved.
-    pub fn recall(&mut self) {
+    pub fn mark_in_flight_as_unsent(&mut self) {
         for entry in &mut self.entries {
             entry.unsent.insert_all(entry.in_flight);
             entry.in_flight = NodeSet::EMPTY;
@@ -77,7 +77,7 @@ impl Batch {
     }
 
     /// How many requests have deleted a key on at least `quorum` nodes.
-    pub fn deletions(&self, quorum: usize) -> usize {
+    pub fn deletion_count(&self, quorum: usize) -> usize {
         self.entries.iter().filter(|entry| entry.deleted.len() >= quorum).count()
     }
 }

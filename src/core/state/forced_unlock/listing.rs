@@ -21,7 +21,7 @@ pub struct Listing {
 
 impl Listing {
     /// Records an answer. They arrive in this order: the main key's value, its TTL, and optionally the list of holders.
-    pub fn record(&mut self, now: Now, reply: &Reply) {
+    pub fn record_reply(&mut self, now: Now, reply: &Reply) {
         match reply {
             Reply::Holder(token) | Reply::Claimant(token, _) => {
                 self.main_token = Some(token.clone());
@@ -29,20 +29,20 @@ impl Listing {
             }
             Reply::Remaining(Remaining::Absent) => self.main_token = None,
             // A key that exists without a token contains the empty string.
-            Reply::Remaining(left) => self.add(now, self.main_token.clone().unwrap_or_default(), *left),
+            Reply::Remaining(left) => self.add_holder(now, self.main_token.clone().unwrap_or_default(), *left),
             Reply::Holders(holders) => {
                 // The list replaces the main key's token, except for the empty string, which it leaves out.
                 self.tokens.retain(|token| token.is_empty() && holders.is_empty());
                 self.min_hold_end_mono_ns = 0;
                 for holder in holders {
-                    self.add(now, holder.token.clone(), holder.left);
+                    self.add_holder(now, holder.token.clone(), holder.left);
                 }
             }
             _ => {}
         }
     }
 
-    fn add(&mut self, now: Now, token: Bytes, left: Remaining) {
+    fn add_holder(&mut self, now: Now, token: Bytes, left: Remaining) {
         if *token == *RESTING {
             let end_mono_ns = match left {
                 Remaining::Ms(left_ms) => now.mono_after_ms(left_ms),
@@ -81,6 +81,6 @@ impl Listing {
 }
 
 /// How many nodes list this token.
-pub fn nodes_with(listings: &[Listing], token: &[u8]) -> usize {
+pub fn count_nodes_with(listings: &[Listing], token: &[u8]) -> usize {
     listings.iter().filter(|listing| listing.count(token) > 0).count()
 }

@@ -6,7 +6,7 @@ mod listing;
 mod verdict;
 
 use self::batch::Batch;
-use self::listing::{Listing, nodes_with};
+use self::listing::{Listing, count_nodes_with};
 use super::round::{Answer, Round};
 use crate::core::claim::{Claim, Granted, LIMIT_MAX, RESTING, SHARED};
 use crate::core::quorum::{NodeSet, quorum};
@@ -172,7 +172,7 @@ impl ForcedUnlock {
     }
 
     /// Records a node's reply to the request with this number.
-    pub fn record(&mut self, now: Now, node: NodeId, number: usize, reply: &Reply) {
+    pub fn record_reply(&mut self, now: Now, node: NodeId, number: usize, reply: &Reply) {
         let Some(request) = self.batch.mark_answered(number, node, *reply == Reply::Done) else { return };
 
         let listing = if self.step == Step::Inspect { &mut self.before[node] } else { &mut self.after[node] };
@@ -210,7 +210,7 @@ impl ForcedUnlock {
                     target.is_removed |= *reply == Reply::Done || claim.has_parts();
                 }
             }
-            _ => listing.record(now, reply),
+            _ => listing.record_reply(now, reply),
         }
     }
 
@@ -241,12 +241,12 @@ impl ForcedUnlock {
             }
             Step::EndMinHolds => {
                 self.min_holds_ended = self.round.done;
-                self.removed = vec![RESTING.into(); self.batch.deletions(self.quorum())];
+                self.removed = vec![RESTING.into(); self.batch.deletion_count(self.quorum())];
                 Some(Step::FindClaims)
             }
             Step::FindClaims => Some(Step::Release),
             Step::Release => {
-                self.retire_targets();
+                self.record_released_holders();
                 Some(if self.targets.is_empty() { Step::Verify } else { Step::FindClaims })
             }
             Step::Verify => None,
@@ -260,7 +260,7 @@ impl ForcedUnlock {
         tokens.dedup();
 
         for token in tokens {
-            let is_held = nodes_with(&self.before, &token) >= self.quorum();
+            let is_held = count_nodes_with(&self.before, &token) >= self.quorum();
             if is_held && ![RESTING, SHARED].contains(&&*token) {
                 let holder_count = self.before.iter().map(|listing| listing.count(&token)).max().unwrap_or(1);
                 self.targets.push(Target { token, claims: Vec::new(), holder_count, is_removed: false });
@@ -269,7 +269,7 @@ impl ForcedUnlock {
     }
 
     /// Counts one holder of each target as released, and keeps the targets that have more.
-    fn retire_targets(&mut self) {
+    fn record_released_holders(&mut self) {
         for target in &mut self.targets {
             if target.is_removed {
                 self.removed.push(target.token.clone());

@@ -1,6 +1,6 @@
 //! The result of a forced unlock: whom it has removed, or what remains.
 
-use super::listing::nodes_with;
+use super::listing::count_nodes_with;
 use super::{ForcedUnlock, Step};
 use crate::core::claim::{RESTING, SHARED};
 use crate::core::label::label_of;
@@ -37,9 +37,11 @@ impl ForcedUnlock {
             Step::Inspect => "nothing was removed".to_owned(),
             Step::EndMinHolds if self.targets.is_empty() => "the minimum hold time may remain".to_owned(),
             Step::EndMinHolds | Step::FindClaims | Step::Release => {
-                format!("{} may remain", holders(self.targets.len()))
+                format!("{} may remain", format_holder_count(self.targets.len()))
             }
-            Step::Verify => format!("released {}, but cannot check what remains", holders(self.removed.len())),
+            Step::Verify => {
+                format!("released {}, but cannot check what remains", format_holder_count(self.removed.len()))
+            }
         };
         Failure { status, detail: Some(detail.into()), nodes: self.round.node_reports(self.before.len()) }
     }
@@ -65,9 +67,9 @@ impl ForcedUnlock {
             return true;
         }
 
-        let count_before = nodes_with(&self.before, token);
+        let count_before = count_nodes_with(&self.before, token);
         let may_have_held = count_before + self.uninspected_count >= self.quorum();
-        let holds_now = nodes_with(&self.after, token) >= self.quorum();
+        let holds_now = count_nodes_with(&self.after, token) >= self.quorum();
         count_before > 0 && (may_have_held || !holds_now)
     }
 
@@ -80,7 +82,7 @@ impl ForcedUnlock {
             let left = &self.after[node];
             let text = format!(
                 "removed {} and left {}{}, because one call finds at most {LISTED_READERS_MAX} readers",
-                holders(self.removed.len()),
+                format_holder_count(self.removed.len()),
                 if left.is_truncated() { "at least " } else { "" },
                 left.tokens.len()
             );
@@ -93,7 +95,7 @@ impl ForcedUnlock {
         let text = match token {
             RESTING => "a minimum hold time remains, which may be that of the next holder",
             SHARED => "the key of a read lock remains until it expires, because it lists no readers",
-            _ if nodes_with(&self.before, token) < self.quorum() => {
+            _ if count_nodes_with(&self.before, token) < self.quorum() => {
                 "a key remains that was not found on a quorum of nodes, so it can only be released by its owner token"
             }
             _ => "a key with a released owner token remains, or was set again",
@@ -102,6 +104,6 @@ impl ForcedUnlock {
     }
 }
 
-fn holders(count: usize) -> String {
+fn format_holder_count(count: usize) -> String {
     format!("{count} holder{}", if count == 1 { "" } else { "s" })
 }

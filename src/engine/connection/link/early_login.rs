@@ -94,7 +94,7 @@ impl Link {
                 second.begin_mono_ns = now.mono_ns;
                 let leave_out = self.dialer.capabilities.commands_to_omit(now.mono_ns);
                 let handshake =
-                    Handshake::on_open_connection(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
+                    Handshake::new_after_login(&self.dialer.login, leave_out, &mut connection.channel.outgoing);
                 Box::new(handshake.with_master_search(
                     self.dialer.master_search().filter(|search| search.sought.routes_by_slot()),
                     true,
