@@ -117,6 +117,16 @@ while client.inspect(name).held:
     assert run(program) == "False\n"
 
 
+def test_force_unlock_counts_in_a_greenlet(run):
+    program = """
+lock = client.lock(name, ttl=30)
+lock.acquire()
+lock.detach()
+print(client.force_unlock(name), client.force_unlock(name))
+"""
+    assert run(program) == "1 0\n"
+
+
 def test_every_call_works_in_a_greenlet(run):
     program = """
 client.wait_ready(20)

@@ -42,6 +42,14 @@ RSpec.describe "Fibers under a scheduler" do
     expect(ticks).to eq 20
   end
 
+  it "count the holders that force_unlock removes" do
+    client.wait_ready
+    client.lock(name, ttl: 30).detach
+    counts = nil
+    async { counts = Array.new(2) { client.force_unlock(name) } }
+    expect(counts).to eq [1, 0]
+  end
+
   it "do everything that threads do" do
     async do
       client.wait_ready
