@@ -1,4 +1,4 @@
-//! Moves to a new master when a Sentinel announces it, although the old one still answers.
+//! Switches to a new master as soon as a Sentinel announces a failover, even if the old master still answers.
 //!
 //! The announcement comes about a second after the promotion, so the new master lacks the old master's writes of that
 //! second. The client repeats its own writes: it resends its recent releases (`replicated_releases.rs`), and restores
@@ -15,12 +15,13 @@ use crate::core::state::pending::ReplyTo;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::core::validity::ttl_until;
 
-/// The longest usual time from a promotion until the client has moved. The new master may lack all releases of that
-/// time.
+/// The longest time that normally passes between a replica's promotion and the client's switch to it. The new master
+/// may lack all releases that were sent during that time.
 const ANNOUNCEMENT_DELAY_NS: u64 = 3_000 * NS_PER_MS;
 
 impl Machine {
-    /// Makes the node remember its releases, because the engine may call [`Machine::leave_replaced_master`] for it.
+    /// Records that Sentinels may announce a failover of this node, upon which the engine calls
+    /// [`Machine::leave_replaced_master`]. Answered releases are kept from now on, to be repeated on the new master.
     #[doc(hidden)]
     pub fn expect_announcements(&mut self, at: NodeId) {
         self.nodes[at].search.expects_announcements = true;
@@ -53,7 +54,8 @@ impl Machine {
     }
 
     /// Repeats the latest releases on the new connection, before any other request. Otherwise a leftover key would make
-    /// the lock seem busy, or a later lease of it seem lost. Older releases follow when fewer requests are in flight.
+    /// the lock seem busy, or make a later lease of that lock seem lost. Older releases follow when fewer requests are
+    /// in flight.
     #[cold]
     pub(super) fn finish_announced_move(&mut self, now: Now, at: NodeId) {
         self.nodes[at].search.is_moving = false;
@@ -70,7 +72,7 @@ impl Machine {
     }
 
     /// Remembers a release that has deleted a key, so that it can be repeated on a new master, and sends the
-    /// repetitions that are due. Called for the replies of a node that expects announcements.
+    /// repetitions that are due. Called for the replies of a node whose failovers are announced by Sentinels.
     #[inline(never)]
     pub(super) fn remember_and_resend_releases(&mut self, now: Now, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
         if let (ReplyTo::Release { release, .. }, Reply::Done) = (reply_to, reply)
@@ -88,15 +90,16 @@ impl Machine {
         self.resend_releases_to_new_master(now, from);
     }
 
-    /// Called before a lease is released during a move. The new master may never have had its key, so the release would
-    /// report a loss. A renewal therefore goes first, after which the release fails only if another client has the
-    /// lock.
+    /// Restores a lease's key before the lease is released during a switch to a new master. That master may never have
+    /// had the key, so the release would wrongly report a loss. After the renewal, the release fails only if another
+    /// client has the lock.
     #[cold]
     pub(super) fn renew_before_release(&mut self, now: Now, lease_id: LeaseId) {
         let limit = self.fencing_counter_limit(self.median_time_us(now));
         for at in 0..self.nodes.len() {
             let Some(lease) = self.leases.get(lease_id) else { return };
-            // A request with the caller's token would have to wait for its turn (`reused_tokens.rs`).
+            // Skip leases with a caller-chosen token, whose renewal would have to wait until earlier releases with that
+            // token are confirmed (`reused_tokens.rs`).
             let is_renewable = lease.is_held(now) && lease.bounds.holds(at) && !lease.is_callers_token;
             // Both requests must fit into the queue of parked requests, or the release would overtake the renewal.
             let has_room = self.nodes[at].parked.len() + 2 <= self.nodes[at].limits.in_flight;

@@ -115,7 +115,8 @@ impl Machine {
         let node = &self.nodes[at];
         let timeout_ns = self.timeouts.reply_timeout_ns();
         let due = if let Some(oldest) = node.parked.front() {
-            // A graceful close of the old connection may come first. It is allowed at most one node timeout.
+            // The connect timeout starts only after the old connection has been closed gracefully. Allow at most one
+            // node timeout for that close.
             let left =
                 node.search.connect_timeout_start_ns(oldest.since).min(oldest.since.mono_ns.saturating_add(timeout_ns));
             left.saturating_add(self.timeouts.connection_wait_ns())

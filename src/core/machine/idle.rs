@@ -41,7 +41,7 @@ impl Machine {
 
     /// Drops the node's connection. A lock call makes another attempt, as after any lost connection. Extensions and
     /// inspections are repeated, because executing them twice is harmless. A release is repeated only in the
-    /// background: if the server had executed the first one, the call would wrongly report a lost lock.
+    /// background: if the server had executed the original release, the call would wrongly report a lost lock.
     #[cold]
     pub(super) fn replace_idle_connection(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let withdrawn = self.release_unanswered_attempts(cx.now, at);
@@ -73,8 +73,8 @@ impl Machine {
             self.resend_or_fail(cx, at, pending, fault.clone());
         }
 
-        // An attempt may still reach its quorum on the other nodes. Its key must not be restored on this node while the
-        // server may still execute the release from the old connection.
+        // Remember the releases of unfinished attempts, which may still reach a quorum on the other nodes. Their keys
+        // must not be restored on this node while the server may still execute a release from the old connection.
         let node = &mut self.nodes[at];
         for (_, release) in withdrawn.into_iter().filter(|(attempt, _)| self.leases.contains_key(*attempt)) {
             node.releases.record_lost_in_flight(cx.now, node.connections, release);

@@ -53,8 +53,8 @@ impl Machine {
         u64::try_from(end_mono_ns).ok().filter(|&end_mono_ns| end_mono_ns > now.mono_ns)
     }
 
-    /// The error text for a lock whose hash slot is still under the restart guard of its former master. `None` if it is
-    /// not.
+    /// The error text for a lock whose hash slot is still under the restart guard of its former master. `None` if no
+    /// such guard applies.
     pub(super) fn inherited_guard_reason(&self, now: Now, claim: &Claim, own_ttl_ms: u64) -> Option<Box<str>> {
         let left = Milliseconds((self.inherited_guard_end(now, claim, own_ttl_ms)? - now.mono_ns).div_ceil(NS_PER_MS));
         Some(format!("has this slot from a master that may have restarted; not counted for {left} more").into())

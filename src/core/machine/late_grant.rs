@@ -23,8 +23,9 @@ impl Machine {
         let has_retries = lock.attempts_left != Some(0);
 
         if lock.params.claim.min_hold_ms() == 0 {
-            // Retry only once, because each late attempt takes a whole TTL. A waiting call retries anyway, and a call
-            // that fails with `NoQuorum` is not mistaken for a busy lock.
+            // Retry only once, because each late attempt takes a whole TTL. This retry is not needed for a waiting
+            // call, which retries anyway, or for a call that fails with `NoQuorum`, which the caller cannot mistake for
+            // a busy lock.
             let would_skip = lock.params.wait_ms == Some(0) && !are_nodes_blamed;
             let may_succeed = !lock.is_ttl_too_short(self.config.drift_ppm);
             if !(would_skip && has_retries && may_succeed) {
@@ -38,7 +39,8 @@ impl Machine {
         let repeats =
             (has_retries || are_nodes_blamed) && lock.try_grow_lateness_allowance(now, self.timeouts.reply_ms);
         if repeats && are_nodes_blamed {
-            // The library has chosen to wait beyond the node timeout, which must not cost the caller a retry.
+            // The grant was late because the library waited beyond the node timeout, so the next attempt does not count
+            // toward the caller's retry limit.
             lock.allow_extra_attempt();
         }
         repeats

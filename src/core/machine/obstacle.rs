@@ -30,8 +30,8 @@ pub enum Obstacle {
 }
 
 impl Machine {
-    /// The lock operations that began no later than `until_mono_ns`, each with its claim and its start on the wait
-    /// clock.
+    /// Returns the id, the claim and the start time of each lock operation that began no later than `until_mono_ns`.
+    /// The times are on the wait clock.
     pub fn waits(&self, until_mono_ns: u64) -> impl Iterator<Item = (OpId, &Claim, u64)> {
         self.ops.values().filter_map(move |op| match op {
             Op::Lock(lock) if lock.submitted.mono_ns <= until_mono_ns => {

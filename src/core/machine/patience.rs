@@ -44,8 +44,9 @@ impl Machine {
         self.all_nodes().filter(|other| other != node && self.is_answering_in_time(other)).len() < self.quorum
     }
 
-    /// Whether an operation still lacks a quorum of answers to this request. That can be so although enough other nodes
-    /// are responsive now, because one of them was unavailable when it was asked, or does not have the lease's key.
+    /// Whether an operation still lacks a quorum of answers to this request. Answers can be missing even if enough
+    /// other nodes are responsive now: a node may have been unavailable when the request was sent, or may not have the
+    /// lease's key.
     fn lacks_quorum_of_answers(&self, reply_to: &ReplyTo) -> bool {
         if let ReplyTo::Vote { lease, .. } = *reply_to {
             // A refusal counts as an answer, so that an attempt with split votes gives up its keys soon.

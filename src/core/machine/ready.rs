@@ -22,9 +22,9 @@ impl Machine {
         self.nodes[node].clear_connect_failure();
     }
 
-    /// Dates the node's next reported connection failure back to `mono_ns`, because the error may have waited in the
-    /// socket while no thread was polling. Calls that began much later then get a new connection attempt instead of
-    /// that old error.
+    /// Makes the node's next connection failure be recorded with the earlier time `mono_ns`, because the error may have
+    /// waited in the socket while no thread was polling. Calls that began much later then get a new connection attempt
+    /// instead of that old error.
     pub fn backdate_failure(&mut self, node: usize, mono_ns: u64) {
         self.nodes[node].backdate_connect_failure(mono_ns);
     }

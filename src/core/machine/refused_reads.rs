@@ -1,5 +1,5 @@
-//! Repeats the reads with client tracking that a server has refused for the time being. A refused read tracks nothing,
-//! so the server would never report the release or the loss of that key.
+//! Retries reads with client tracking after a temporary error, such as LOADING or BUSY. A refused read does not start
+//! tracking, so the server would never report the release or the loss of the key.
 //!
 //! A server that is loading its data is asked again almost at once, on the same connection. After a restart, a waiter
 //! avoids a lock until it has seen the holder's key again (`single_node_guard.rs`). If the holder releases the lock
@@ -20,8 +20,9 @@ const LOADING_PAUSE_NS: u64 = 10 * NS_PER_MS;
 const BUSY_PAUSE_NS: u64 = 1_000 * NS_PER_MS;
 
 impl Machine {
-    /// Records that the node's next reply is a refusal because the server is loading its data. Call it before that
-    /// `Input::Reply`. The reply cannot say so itself, because a new variant of `Cause` would break Rust programs.
+    /// Records that the node's next reply is a refusal because the server is loading its data. Call this method before
+    /// passing the `Input::Reply`. The reply cannot carry this information, because a new variant of `Cause` would
+    /// break Rust programs.
     #[doc(hidden)]
     #[cold]
     pub fn on_loading_error(&mut self, now: Now, node: NodeId) {
@@ -67,7 +68,8 @@ impl Machine {
         }
 
         node.connection.read_all_mono_ns = cx.now.mono_ns;
-        // End the pause between tries to restore lost keys, because such a key is read only after it has been restored.
+        // Retry the restoration of lost keys without further delay, because a lost key is read with client tracking
+        // only after it has been restored.
         node.timers.stop(NodeTimer::RenewalRetry);
         self.queue_key_checks(at);
         self.resume_tracking_at(cx, at);

@@ -41,7 +41,7 @@ const BRIEF_WAITS_MS: u64 = 10_000;
 
 impl Machine {
     /// Sends `WAIT` to those of `nodes` that have `min_replicas`, to learn whether their replicas have received the
-    /// writes sent so far. If a node already has a `WAIT` in flight, the new one is sent when that one is answered.
+    /// writes sent so far. If a node already has a `WAIT` in flight, the new `WAIT` is sent after the reply.
     #[inline(never)]
     pub(super) fn send_replica_wait(&mut self, now: Now, nodes: NodeSet) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
@@ -188,8 +188,8 @@ impl Machine {
         }
     }
 
-    /// Returns a lock's key if it is time to check that the master still has its replicas. That is so if `reply`
-    /// refuses the lock or keeps its call waiting, and there was no such check recently.
+    /// Returns the key of the lock that `reply` concerns, if a check that the master still has its replicas is due. A
+    /// check is due if `reply` refuses the lock or keeps the lock call waiting, and there was no recent check.
     fn key_for_due_replica_probe(&self, now: Now, at: NodeId, reply: &Reply) -> Option<Bytes> {
         let node = &self.nodes[at];
         let claim = match node.connection.in_flight.front()?.reply_to {
@@ -207,8 +207,9 @@ impl Machine {
         (now.mono_ns >= checked_mono_ns.saturating_add(PROBE_INTERVAL_NS)).then(|| claim.key().clone())
     }
 
-    /// Checks that the master which says that the lock `key` is taken still has its replicas. A replaced master never
-    /// hears of the holder's release, and only a failed `WAIT` makes the client look for the new one.
+    /// Checks that a master still has its replicas, after it has reported the lock `key` as taken. A master that was
+    /// replaced in a failover never receives the holder's release, and only a failed `WAIT` makes the client look for
+    /// the new master.
     fn check_master_has_replicas(&mut self, cx: &mut Context<'_>, at: NodeId, key: &Bytes) {
         let node = &mut self.nodes[at];
         if !node.is_up() || node.is_full() {

@@ -1,5 +1,5 @@
-//! What the router needs from the machine of one master of a cluster, besides `take.rs` and `adopt.rs`. Such a machine
-//! has a single node.
+//! The methods that the router calls on the machine of one cluster master, apart from those that move hash slots
+//! (`take.rs` and `adopt.rs`). Such a machine has a single node.
 
 use super::{Context, Machine};
 use crate::core::claim::Claim;
@@ -77,7 +77,7 @@ impl Machine {
         self.ops_matching(|op| !matches!(op, Op::Extend(ExtendOp { is_automatic: true, .. }))).into_iter()
     }
 
-    /// The acquired leases, without attempts, with their keys.
+    /// Returns the id and the lock key of each acquired lease. Attempts in progress are left out.
     pub(crate) fn leases_with_keys(&self) -> impl Iterator<Item = (LeaseId, &Bytes)> {
         let is_acquired = |(_, lease): &(LeaseId, &Lease)| !matches!(lease.stage, Stage::Attempt(_));
         self.leases.iter().filter(is_acquired).map(|(id, lease)| (id, lease.claim.key()))
@@ -169,7 +169,7 @@ impl Machine {
     }
 
     /// Records that the master's next reply is MOVED. The refused request may be the dummy write that `WAIT` relies on,
-    /// so the connection no longer counts as having written.
+    /// so the connection is treated as if it had written nothing.
     pub(crate) fn record_moved_redirect(&mut self) {
         self.nodes[0].connection.confirmations.has_written = false;
     }
@@ -194,8 +194,8 @@ impl Machine {
         self.reconnect_if_below_quorum(now);
     }
 
-    /// Makes new requests wait instead of failing at once, in the machine for paused slots, which has no server. If
-    /// they time out, they fail with `why`.
+    /// Makes new requests wait instead of failing at once. Requests that time out fail with `why`. Used for the machine
+    /// that keeps hash slots during their redirection backoff, which has no server.
     pub(crate) fn start_parking_requests(&mut self, why: Fault) {
         self.nodes[0].start_parking_requests(why);
     }

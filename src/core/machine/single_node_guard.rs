@@ -127,7 +127,8 @@ impl Machine {
         alive_mono_ns: u64,
     ) {
         // A promoted replica is trusted to have all keys only if it was already running when the old master last
-        // answered, or has replicated that master since. Any other may have been promoted with old data or none.
+        // answered, or has replicated that master since. Any other replica may have been promoted with old data or
+        // none.
         let ran_beside_master = self.sightings.has_inherited
             || info.uptime_s.saturating_mul(1_000 * NS_PER_MS) >= now.mono_ns.saturating_sub(alive_mono_ns);
         let has_all_leases = self.replicated.contains(node) && !info.promotion.is_empty() && ran_beside_master;

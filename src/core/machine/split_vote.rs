@@ -25,7 +25,8 @@ impl Machine {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
         let refusals = lock.last_votes.not.len();
         let may_retry = self.may_retry_split_vote(cx.now, lock);
-        // The holder of one permit says nothing about the other permits of a semaphore.
+        // A quorum of refusals may mean that one client holds the lock. Semaphores are excluded, because other permits
+        // may be free even if the requested permit has a holder.
         let may_be_one_holder = refusals >= self.quorum && lock.params.claim.limit() == 0;
 
         if may_retry && !may_be_one_holder {
@@ -61,8 +62,8 @@ impl Machine {
     }
 
     /// Schedules the next attempt after a random pause, so that competing clients do not split the votes again. The
-    /// pause is scaled by the failed attempt's round trip, because the average of a rarely used handle is unreliable.
-    /// That unit is at least a millisecond, the resolution of the timers.
+    /// pause is scaled by the failed attempt's round trip, because the average round trip of a rarely used handle is
+    /// unreliable. The round trip counts as at least a millisecond, the resolution of the timers.
     fn schedule_split_vote_retry(&mut self, cx: &mut Context<'_>, op: OpId) {
         let longest_ns = self.timeouts.reply_timeout_ns().max(NS_PER_MS);
         let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };

@@ -26,23 +26,24 @@ impl Machine {
         }
     }
 
-    /// Whether the node has deleted the key for an earlier call, whose quorum `call` has yet to complete.
+    /// Whether `call` retries a failed release by token that has already deleted the key on this node, but not yet on a
+    /// quorum.
     ///
-    /// Once that quorum is complete, the token may hold a new lock of another type. The call then takes the nodes'
-    /// answers as they are, so that it searches for that lock, and `settle_token_failure` counts the earlier deletions.
+    /// Once a quorum has deleted the key, the token may hold a new lock of another type. The call then ignores the
+    /// earlier deletions, so that it searches for that lock. If the call fails, `settle_token_failure` counts them.
     pub(super) fn has_earlier_vote(&self, call: &TokenOp, node: NodeId) -> bool {
         self.failed_release_retried_by(call)
             .is_some_and(|earlier| earlier.deleted.contains(node) && earlier.deleted.len() < self.quorum)
     }
 
-    /// Completes a call by token whose own requests have ended in `failure`. The retry of a release succeeds
-    /// nevertheless if a quorum has deleted the key since the first call.
+    /// Completes a release or extension by token whose requests have ended in `failure`. A retried release still
+    /// succeeds if a quorum has deleted the key since the caller's first try.
     pub(super) fn settle_token_failure(&mut self, op: OpId, mut failure: Failure) {
         let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
 
         if let (Some(earlier), Status::Lost | Status::Unknown) = (self.failed_release_retried_by(call), failure.status)
         {
-            // The answer that has decided the round is not recorded yet.
+            // Add this call's own deletions, because `earlier.deleted` does not include the latest answer yet.
             let mut deleted = earlier.deleted;
             if call.search.is_none() {
                 deleted.insert_all(call.round.done);
@@ -64,7 +65,8 @@ impl Machine {
         self.complete_op(op, Err(failure));
     }
 
-    /// Completes a successful call by token. After an extension too, earlier deletions no longer describe the lock.
+    /// Completes a successful release or extension by token. In both cases, the record of earlier releases with this
+    /// token is outdated, and is removed.
     pub(super) fn succeed_by_token(&mut self, op: OpId) {
         if let Some(Op::ByToken(call)) = self.ops.get(op) {
             self.token_releases.remove(&call.claim, &call.token);
@@ -72,8 +74,8 @@ impl Machine {
         self.complete_op(op, Ok(Completion::Done));
     }
 
-    /// Call this before `op` ends without a definite result. If it is a release by token, its answers count for a
-    /// retry.
+    /// If `op` is a release by token, marks it as failed, so that its deletions count if the caller retries. Call this
+    /// method before `op` ends without a definite result.
     pub(super) fn expect_token_retry(&mut self, op: OpId) {
         if let Some(Op::ByToken(call)) = self.ops.get(op)
             && call.ttl_ms.is_none()
@@ -92,7 +94,8 @@ impl Machine {
     }
 }
 
-/// Reports a node as failed if its missing key proves nothing, because an earlier request may have deleted it.
+/// Changes a node's outcome in `loss` from "key missing" to "failed" if an earlier, unanswered release may have deleted
+/// the key there. The missing key then does not prove that the lock was lost.
 fn report_unanswered(earlier: &TokenRelease, loss: &mut Failure) {
     for report in &mut loss.nodes {
         if report.outcome == Outcome::NotMine && earlier.unanswered.contains(report.node) {

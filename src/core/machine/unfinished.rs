@@ -2,7 +2,7 @@
 //! completing releases, and of setting a lease's keys on the nodes that its acquisition or extension did not wait for.
 //! [`Machine::unfinished_work_at`] is the only function that finds this work. Both the driver thread and the closing of
 //! a handle (`closing.rs`) use it, and differ only in how much of the work they wait for. `leftovers.rs` says whether a
-//! lock would stay taken without it.
+//! lock would stay taken if this work were left undone.
 
 use super::Machine;
 use crate::core::operation::LeaseId;
