@@ -27,7 +27,7 @@ pub trait MasterLink {
     /// Whether the link stays disconnected until a lock needs it.
     fn is_dormant(&self) -> bool;
     fn sought_master(&self) -> &SoughtMaster;
-    /// Sets the slot by which the link finds its master after a failover.
+    /// Sets the hash slot whose owner the link looks up in order to find its new master after a failover.
     fn set_sought_slot(&mut self, slot: HashSlot);
     /// Records the id and the address of the link's master.
     fn set_master(&mut self, master: &Member);
@@ -68,7 +68,8 @@ pub struct SlotNotServed {
 struct ApplyOptions {
     /// The link's master has lost no keys, so the slots that leave it need no restart guard.
     has_all_keys: bool,
-    /// A master without a link gets one. If false, its slots stay with their current links.
+    /// Whether a link is created for a master that has none. If false, that master's hash slots stay with their current
+    /// links.
     may_add_links: bool,
 }
 
@@ -92,15 +93,16 @@ impl Router {
         let master_link = find_link_to(links, master).unwrap_or(link);
         cluster.assign_master_to_link(links, master_link, master);
         if master_link != link {
-            // Another link already leads to this master, so this link must retire. A slot that is waiting to be retried
-            // here would prevent that.
+            // Another link already leads to this master, so this link must be closed. Retry its paused hash slots now,
+            // because a link cannot be closed while a slot is waiting to be retried on it.
             cluster.backoffs.cut_pauses_short(link);
             cluster.retry_paused_slots(cx);
         }
 
         cluster.apply_topology(cx, links, link, topology, ApplyOptions { has_all_keys, may_add_links: true });
         if master_link != link {
-            // The unassigned slots move too, so that this second link to the master can retire.
+            // Also move the hash slots that have no master in the topology, so that this duplicate link has no slots
+            // left and can be closed.
             let rest: Vec<HashSlot> = (0..HASH_SLOTS).filter(|&slot| cluster.slot_owner(slot) == link).collect();
             cluster.move_by_topology(cx, link, master_link, &rest, has_all_keys);
         }
@@ -121,7 +123,7 @@ impl Router {
         let is_member = topology.is_of_cluster(links[link].known_topology(), AddressSource::RememberedMaster);
         if is_member && !cluster.masters[link].is_refresh_stale {
             // If the master has no slots left, an unknown master may have replaced it in a failover. Only a handshake
-            // can show that, so no links are added here.
+            // can detect such a failover, so no links are added here.
             let may_add_links = topology.masters().any(|master| master.is_myself);
             cluster.apply_topology(cx, links, link, topology, ApplyOptions { has_all_keys: true, may_add_links });
         }
@@ -129,7 +131,8 @@ impl Router {
         let machine = &cluster.masters[link].machine;
         match cluster.any_slot_of(link) {
             None if machine.is_idle() => LinkStep::Retire,
-            // Replies are still outstanding. The next topology arrives after them, and the link can retire then.
+            // The link has no hash slots, but replies are still outstanding. Request the topology again: it arrives
+            // after those replies, and the link can be closed then.
             None if machine.awaited(0).is_some() => LinkStep::Refresh { is_urgent: true },
             _ => LinkStep::Keep,
         }
@@ -158,7 +161,8 @@ impl Router {
         if to.is_some() { LinkStep::Refresh { is_urgent: false } } else { LinkStep::Keep }
     }
 
-    /// Tells a link by which slot it finds its master after a failover. If it has no slot, it need not connect again.
+    /// Gives a link one of its hash slots, whose owner it looks up to find its master after a failover. Returns
+    /// `LinkStep::Retire` if the link has no slots, and so need not reconnect.
     pub fn prepare_reconnect<L: MasterLink>(&self, links: &mut [L], link: LinkId) -> LinkStep {
         let Some(slot) = self.any_slot_of(link) else { return LinkStep::Retire };
         links[link].set_sought_slot(slot);
@@ -220,7 +224,8 @@ impl Cluster {
         }
     }
 
-    /// Gives `master` a link: a dormant one whose master is gone, or a new one with the settings of the link `like`.
+    /// Assigns a link to `master`. Reuses a dormant link whose master is gone, or else creates a link with the same
+    /// settings as the link `like`.
     fn add_link<L: MasterLink>(
         &mut self,
         links: &mut Vec<L>,

@@ -1,8 +1,8 @@
 //! Detects redirection loops, in which masters send a hash slot's requests to each other, and decides for how long the
 //! slot's requests then pause between tries.
 //!
-//! A short loop is normal: the old master may give a slot up a moment before the new one knows that it has it. So calls
-//! wait for as long as they would wait for a connection, and fail only after that.
+//! A short loop is normal: the old master may give a slot up a moment before the new master knows that it owns the
+//! slot. So calls wait for as long as they would wait for a connection, and fail only after that.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::core::slot::HashSlot;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::core::timeouts::Timeouts;
 
-/// This many redirections in a row are followed at once. A slot may have moved twice since the client last used it.
+/// The number of consecutive redirections that are followed without a pause. A hash slot may have moved twice since the
+/// client last used it.
 const HOPS_AT_ONCE: u32 = 2;
 
 /// The first pause before a redirected slot is tried again. It doubles with each redirection, up to `PAUSE_MAX_MS`.
@@ -24,7 +25,7 @@ const PAUSE_MAX_MS: u64 = 250;
 #[derive(Debug, Clone, Default)]
 struct Backoff {
     hops: u32,
-    /// When the first pause began.
+    /// When the hash slot's first backoff pause began.
     since_mono_ns: Option<u64>,
     /// When this record is forgotten, unless there is another redirection.
     expiry_mono_ns: u64,
@@ -91,7 +92,7 @@ impl Backoffs {
     }
 
     /// Resets the backoff of `slot`, for which a master has answered something other than MOVED, and drops expired
-    /// backoffs. Slots that are paused keep theirs.
+    /// backoffs. The backoff of a paused slot is never dropped.
     pub(super) fn forget_answered_and_expired(&mut self, now: Now, slot: Option<HashSlot>) {
         self.0.retain(|its, backoff| {
             backoff.pause.is_some() || Some(*its) != slot && now.mono_ns < backoff.expiry_mono_ns
@@ -130,12 +131,12 @@ impl Backoffs {
         self.0.iter().find(|(_, backoff)| backoff.since_mono_ns.is_some()).map(|(slot, _)| *slot)
     }
 
-    /// Whether no slot but this one is paused.
+    /// Whether no hash slot other than `slot` is in a backoff pause.
     pub(super) fn is_only_paused_slot(&self, slot: HashSlot) -> bool {
         self.0.iter().all(|(its, backoff)| *its == slot || backoff.pause.is_none())
     }
 
-    /// When the next pause ends.
+    /// When the earliest backoff pause ends, on the wait clock.
     pub(super) fn next_deadline(&self) -> Option<u64> {
         self.0.values().filter_map(|backoff| Some(backoff.pause.as_ref()?.0)).min()
     }
@@ -160,7 +161,7 @@ impl Backoffs {
         None
     }
 
-    /// A slot that is paused, and will be tried on this master.
+    /// Returns a hash slot that will be retried on `master` after its backoff pause, if there is one.
     pub(super) fn paused_slot_for(&self, master: LinkId) -> Option<HashSlot> {
         let is_bound = |backoff: &Backoff| backoff.pause.as_ref().is_some_and(|(_, target)| target.master == master);
         self.0.iter().find(|(_, backoff)| is_bound(backoff)).map(|(slot, _)| *slot)

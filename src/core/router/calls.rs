@@ -16,7 +16,7 @@ new_key_type! {
     pub struct RoutedLeaseId;
 }
 
-/// The number of a connection: that of a node or, in a cluster of several masters, that of a master.
+/// The index of a link, which is the connection to one node or, in a cluster of several masters, to one master.
 pub type LinkId = usize;
 
 /// An [`Operation`] for the router.
@@ -127,14 +127,15 @@ impl Call {
             Call::Inspect { key } => Operation::Inspect { key },
             Call::WaitLost { lease, wait_ms } => Operation::WaitLost { lease: local(lease), wait_ms },
             Call::Ready { wait_ms } => Operation::Ready { wait_ms },
-            // `Operation` is public, so it cannot get a variant.
+            // A forced unlock has its own method, because a new variant of the public enum `Operation` would break Rust
+            // programs.
             Call::ForceUnlock { key, retry_ms } => return machine.submit_forced_unlock(cx, key, retry_ms),
         };
         machine.submit(cx, operation)
     }
 }
 
-/// Pairs the type of a machine's id with that of the router's.
+/// Maps a machine's id type to the router's corresponding id type, and back, such as `OpId` to `CallId`.
 pub(super) trait Recast: Key {
     type Other: Key;
 }

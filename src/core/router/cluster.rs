@@ -190,7 +190,8 @@ impl Cluster {
         self.out.push_back(Emitted { first_link: 0, output });
     }
 
-    /// The master that is most likely to be connected soon, for a call that waits for any of them.
+    /// Returns the master that is most likely to be connected soon. Used for calls that wait for a connection to any
+    /// master.
     fn preferred_master(&self, now: Now) -> LinkId {
         let mut have_slots = [false; PAUSED + 1];
         for &owner in &self.owners {
@@ -239,8 +240,8 @@ impl Cluster {
         }
     }
 
-    /// Completes the calls that wait for a connection if any master has one, and otherwise connects to the most
-    /// promising master.
+    /// Completes the calls that wait for a connection if any master is connected. Otherwise connects to the master that
+    /// is most likely to be reached soon.
     fn complete_ready_calls_or_connect(&mut self, now: Now) {
         let preferred_master = self.preferred_master(now);
         if !self.masters[preferred_master].machine.is_connected(0) {

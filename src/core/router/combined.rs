@@ -138,7 +138,8 @@ impl Router {
         local.filter_map(|(master, (local, claim, since))| Some((self.call_id(master, local)?, claim, since)))
     }
 
-    /// The only machine, or that of the least healthy master, and the address to name in messages.
+    /// Returns the machine of the least healthy cluster master, or the handle's only machine, together with the address
+    /// to show in messages.
     fn least_healthy_master(&self, now: Now) -> (&Machine, &str) {
         match &self.0 {
             Machines::One(machine) => (machine, ""),
@@ -155,7 +156,8 @@ impl Router {
         self.machine_of_link(0).0.node_count()
     }
 
-    /// Whether the node has a connection. A cluster has one if some master is connected and none has failed.
+    /// Whether the node is connected. A cluster counts as connected if at least one master is connected and no master
+    /// has failed.
     #[must_use]
     pub fn is_connected(&self, now: Now, node: NodeId) -> bool {
         self.least_healthy_master(now).0.is_connected(node)
@@ -265,8 +267,7 @@ impl Router {
         }
     }
 
-    /// Counts the stored state of all machines. It includes the ids that the router keeps, so that they cannot leak
-    /// unseen.
+    /// Counts the stored state of all machines. The count includes the router's ids, so that tests notice if ids leak.
     #[must_use]
     pub fn census(&self) -> Census {
         let mut sum = Census::default();

@@ -1,5 +1,5 @@
 //! Ids that stay the same when an operation or a lease moves to the machine of another master. Threads and leases keep
-//! them across moves, so they cannot contain the master's number.
+//! these ids across moves, so an id cannot contain the master's number.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -34,7 +34,8 @@ impl Router {
         Some(cluster)
     }
 
-    /// Adds a master without slots, and returns the number of its link. `None` if there are too many.
+    /// Adds a master without slots, and returns the number of its link. `None` if the maximum number of masters has
+    /// been reached.
     pub fn add_master(&mut self) -> Option<LinkId> {
         self.cluster_mut()?.add_master()
     }

@@ -115,8 +115,8 @@ impl Cluster {
         self.move_slots(cx, from, PAUSED, &[slot], true, reply);
 
         if decision == Decision::Fail && self.backoffs.is_only_paused_slot(slot) {
-            // Marking the paused slots' machine as down also makes new calls fail at once, and ends the wait of a
-            // close.
+            // Marking the paused slots' machine as down also makes new calls fail at once, and stops a closing handle
+            // from waiting for these slots.
             self.pass_input(cx, PAUSED, Input::Down { node: 0, fault });
         } else if decision != Decision::Pause {
             self.paused.machine.fail_parked_requests(cx, slot, decision == Decision::FailOverdue);

@@ -22,7 +22,8 @@ pub struct ServerAddress {
 }
 
 impl ServerAddress {
-    /// Whether a redirection to `named` means this server. It may use the server's host name or its IP address.
+    /// Whether `named`, the address in a redirection, refers to this server. A redirection may use either the server's
+    /// host name or its IP address.
     #[must_use]
     pub fn is_named_by(&self, named: &ServerAddress) -> bool {
         self.port == named.port && (self.host == named.host || self.name.as_ref() == Some(&named.host))
@@ -49,7 +50,8 @@ pub struct Member {
     pub open_slots: Vec<(HashSlot, String)>,
 }
 
-/// Which master a link is for: the one with this id, or else the one that has taken over this slot.
+/// Identifies the master to which a link should connect: by its member id or, after a failover, by one of its hash
+/// slots.
 #[derive(Debug, Clone, Default)]
 pub struct SoughtMaster {
     pub id: String,
@@ -69,7 +71,7 @@ impl SoughtMaster {
 /// Where the client got a server's address. This determines how the server must prove that it belongs to the client's
 /// cluster.
 ///
-/// Addresses are reused, for example by the pods of another cluster. The ids of members are not.
+/// An address may be reused, for example by a pod of another cluster, but a member id is never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressSource {
     /// The address is in the URL. Its server is always accepted, even if the cluster has been rebuilt with new ids.
@@ -90,7 +92,7 @@ impl AddressSource {
     }
 }
 
-/// What one member says about its cluster. It is empty if the server has not said anything.
+/// A cluster's members and hash slots, as reported by one member. Empty if the server has reported nothing.
 #[derive(Debug, Default)]
 pub struct Topology {
     members: Vec<Member>,
@@ -173,8 +175,8 @@ impl Topology {
         match source {
             AddressSource::Url => true,
             AddressSource::Redirection | AddressSource::RememberedMember => shared.next().is_some(),
-            // A removed server keeps its id in the next cluster that it joins. So it must list another known member,
-            // unless the cluster had only one.
+            // A server that was removed from the cluster keeps its id when it joins another cluster. So its topology
+            // must also list another known member, unless the known cluster had only one member.
             AddressSource::RememberedMaster => shared.any(|member| !member.is_myself || known.members.len() == 1),
         }
     }
@@ -193,7 +195,7 @@ impl Topology {
         } else if self.members.is_empty() {
             refused("does not list the masters of its cluster; the user needs CLUSTER NODES or CLUSTER SLOTS")
         } else if masters == 0 {
-            // The word CLUSTERDOWN is fixed, because the compatibility layers retry on it.
+            // The message must contain the word CLUSTERDOWN, because the compatibility layers retry on that word.
             refused("knows no master with slots (CLUSTERDOWN), so it has left its cluster or that is not set up yet")
         } else if self.masters().filter(|master| !master.is_unreachable).count() <= masters / 2 {
             refused("cannot reach most masters of its cluster, so the cluster is down there")
