@@ -89,13 +89,15 @@ impl AnsweredReleases {
         }
     }
 
-    /// Records an answered release that no `WAIT` will confirm. It is kept for as long as a covered one.
+    /// Records an answered release for which no `WAIT` will be sent. The release is kept for as long as if the replicas
+    /// had confirmed it.
     pub fn remember(&mut self, release: &Arc<PendingRelease>) {
         self.covered.push_back(Arc::clone(release));
         self.trim_covered();
     }
 
-    /// Records a release that a master has answered which is known to be replaced.
+    /// Queues a release to be repeated first on the new master. Used when a master that is known to have been replaced
+    /// answers the release.
     pub fn repeat_first(&mut self, release: &Arc<PendingRelease>) {
         self.to_repeat.push_front(Arc::clone(release));
     }

@@ -39,7 +39,7 @@ pub struct Connection {
     pub renewals: Renewals,
     /// The server sends invalidation pushes.
     pub tracks: bool,
-    /// When the client last began to read all keys that it watches on this node again, on the wait clock.
+    /// When the client last began to reread all watched keys on this node, on the wait clock.
     pub read_all_mono_ns: u64,
     /// When this cluster master last answered ASK, on the wait clock. The master to which ASK redirects has no client
     /// tracking, so a read that was in flight at that time may never lead to an invalidation message.

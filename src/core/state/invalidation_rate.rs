@@ -5,7 +5,7 @@
 use crate::core::time::{NS_PER_MS, Now};
 
 /// The number of invalidation messages per second that counts as normal for each lock that this handle holds. A real
-/// deletion causes one from each node, and they count until the checks have been answered.
+/// deletion causes a message from each node, and these messages count until the key checks have been answered.
 pub(crate) const MESSAGES_PER_LOCK_PER_S: usize = 4;
 
 /// The number of invalidation messages per second that counts as normal in addition to the allowance for each held

@@ -28,7 +28,7 @@ pub enum ReplyTo {
     Release { op: Option<OpId>, release: Arc<PendingRelease> },
     /// A query that this operation has sent about a lock, for example for its holder or its remaining TTL.
     Question(OpId),
-    /// The request with this number of a forced unlock.
+    /// A request of the forced unlock `op`. `number` identifies the request within that operation.
     ForcedUnlock { op: OpId, number: usize },
     /// A query that checks whether the node still has this lease's key with the lease's token.
     Check(LeaseId),

@@ -24,8 +24,8 @@ enum Wait {
     #[default]
     None,
     Sent,
-    /// Requests that acquire or extend a lock were sent after the `WAIT` that is in flight. It does not cover them, so
-    /// another one must follow.
+    /// Requests that acquire or extend a lock were sent after the `WAIT` that is in flight. That `WAIT` does not
+    /// confirm their writes, so another `WAIT` must follow.
     NeededAgain,
 }
 
@@ -55,14 +55,14 @@ impl Confirmations {
         self.wait != Wait::None
     }
 
-    /// Records that the writes so far need a `WAIT`. Returns true if it must be sent now, and false if it follows the
-    /// one in flight.
+    /// Records that the writes so far need a `WAIT`. Returns true if the `WAIT` must be sent now, and false if an
+    /// earlier `WAIT` must be answered first.
     pub fn request_wait(&mut self) -> bool {
         self.wait = if self.is_wait_in_flight() { Wait::NeededAgain } else { Wait::Sent };
         self.wait == Wait::Sent
     }
 
-    /// Records that the `WAIT` was answered. Returns true if another one is needed.
+    /// Records that the `WAIT` was answered. Returns true if another `WAIT` is needed.
     pub fn finish_wait(&mut self) -> bool {
         std::mem::take(&mut self.wait) == Wait::NeededAgain
     }

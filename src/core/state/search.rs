@@ -23,9 +23,9 @@ pub struct MasterSearch {
     /// When a lock call that found its lock taken last checked that the master still has replicas. A master without
     /// them may have been replaced in a failover.
     pub probed_mono_ns: u64,
-    /// The host listens to Sentinels, which announce a new master (`machine/announced_move.rs`).
+    /// Whether the engine subscribes to the Sentinels' announcements of a new master (`machine/announced_move.rs`).
     pub expects_announcements: bool,
-    /// They have done so, and the client has not reached that master yet.
+    /// Whether a Sentinel has announced a new master to which the client has not connected yet.
     pub is_moving: bool,
 }
 

@@ -10,18 +10,19 @@ use crate::core::time::Now;
 
 /// How many releases are remembered. The oldest is forgotten first.
 const COUNT_MAX: usize = 256;
-/// For how long after its last call a release is remembered. A much later call may mean another use of the token.
+/// How long a release by token is remembered after the caller's last try. A much later call may concern a new lock with
+/// the same token.
 const LIFE_MS: u64 = 120_000;
 
-/// The release of one lock, across all calls for it and the library's own repetitions.
+/// The progress of one lock's release by token, accumulated over the caller's tries and the library's own retries.
 #[derive(Debug, Clone, Hash)]
 pub struct TokenRelease {
     claim: Claim,
     token: Bytes,
-    /// When the first call began.
+    /// When the caller first tried to release the lock, on the wait clock.
     since_mono_ns: u64,
     until_mono_ns: u64,
-    /// A call has ended without a definite result.
+    /// Whether a call to release the lock has ended without a definite result.
     pub has_failed: bool,
     /// The nodes that have deleted the key.
     pub deleted: NodeSet,
@@ -34,14 +35,14 @@ pub struct TokenRelease {
 pub struct TokenReleases(VecDeque<TokenRelease>);
 
 impl TokenReleases {
-    /// Records that a call sends this release. It continues the record of an earlier call, if there is one.
+    /// Records the start of a release by token. If the call is a retry, the record of the earlier call is reused.
     pub fn record_call(&mut self, now: Now, claim: &Claim, token: &Bytes) {
         self.0.retain(|release| now.mono_ns < release.until_mono_ns);
 
         let until_mono_ns = now.mono_after_ms(LIFE_MS);
         if let Some(earlier) = self.find_mut(claim, token) {
             earlier.until_mono_ns = until_mono_ns;
-            // The caller may try again with any name of a multi-lock.
+            // Store the claim with all its names, because the caller may retry with any name of a multi-lock.
             if claim.plain().is_none() {
                 earlier.claim = claim.clone();
             }
@@ -59,7 +60,7 @@ impl TokenReleases {
         });
     }
 
-    /// Returns the record of this release if a call for it has failed.
+    /// Returns the record of the release of `claim` by `token`, if an earlier call has ended without a definite result.
     pub fn find_failed(&self, claim: &Claim, token: &Bytes) -> Option<&TokenRelease> {
         self.0.get(self.position(claim, token)?).filter(|release| release.has_failed)
     }
@@ -68,7 +69,8 @@ impl TokenReleases {
         self.0.get_mut(self.position(claim, token)?)
     }
 
-    /// Returns the record to which the answer to `request` belongs. A request from before the first call has none.
+    /// Returns the record in which to store the answer to `request`. `None` if there is no such record, or if the
+    /// request is older than the record's first call.
     pub fn find_for_request(&mut self, request: &PendingRelease) -> Option<&mut TokenRelease> {
         self.find_mut(&request.claim, &request.token).filter(|release| release.since_mono_ns <= request.since_mono_ns)
     }

@@ -25,13 +25,14 @@ impl Node {
         has_moved: &dyn Fn(&Bytes) -> bool,
         redirection: Option<&Reply>,
     ) -> (Vec<Unexecuted>, AnsweredReleases) {
-        // Every field is named, so that the author of a new one has to decide whether it moves with a slot.
+        // The pattern lists every field, so that whoever adds a field must decide whether it moves with a hash slot.
         let Node {
             connection,
             parked,
             releases,
             answered_releases,
-            // The restarts that these fields record move with a hash slot as its `InheritedGuard`.
+            // These fields record server restarts. A moving hash slot takes that information along in its
+            // `InheritedGuard`.
             process: _,
             importers: _,
             // The remaining fields describe the server or its connection, and do not move with a hash slot.
