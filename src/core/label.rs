@@ -1,7 +1,7 @@
 //! The label of a holder: the readable part of a token, which tells people whose lock it is.
 //!
-//! A token with a label consists of its 32 hexadecimal digits, an `@`, and the label, such as `web-3:812`. Only the
-//! whole token counts for the algorithm.
+//! A token with a label consists of its 32 hexadecimal digits, an `@`, and the label, such as `web-3:812`. The
+//! algorithm only compares whole tokens, and never interprets the label.
 
 use super::request::HOLDER_BYTES;
 
