@@ -82,7 +82,8 @@ impl Channel {
         &self.incoming[self.consumed..]
     }
 
-    /// Raises the size limit of a frame to that of `CLUSTER SLOTS`, or restores the usual one. Call this between two frames.
+    /// Raises the frame size limit so that a reply to `CLUSTER SLOTS` fits, or restores the usual limit. Call this
+    /// between two frames.
     pub(super) fn allow_long_frames(&mut self, is_allowed: bool) {
         self.cutter = if is_allowed { Cutter::for_long_frames(slots::MEBIBYTES_MAX) } else { Cutter::new() };
     }

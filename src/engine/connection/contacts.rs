@@ -7,11 +7,12 @@ use crate::core::slot::HashSlot;
 use crate::net::stream::Endpoint;
 use crate::redis::handshake::Login;
 
-/// The last servers that have answered for a node.
+/// The server and the Sentinels that the client has last reached for one node, with the settings for connecting to
+/// them.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Contacts {
-    /// The server that the client has reached after all redirections. It may be unfit for locks.
+    /// The server that the client has reached after all redirections. This server may be unsuitable for locks.
     pub server: Option<Contact>,
     /// The Sentinel that was last asked for the master's address.
     pub sentinel: Option<Contact>,
@@ -60,7 +61,8 @@ pub struct ListedMaster {
     pub slots: Vec<HashSlot>,
 }
 
-/// The endpoints of the [`Contacts`]. They are kept without credentials, which may be replaced.
+/// The endpoints of the [`Contacts`]. No credentials are stored with the endpoints, because the credentials can change
+/// later.
 #[derive(Default)]
 pub(super) struct Answered {
     pub(super) server: Option<Arc<Endpoint>>,

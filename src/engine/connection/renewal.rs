@@ -64,8 +64,9 @@ impl Renewal {
         Renewal { file: self.active_password_file().cloned(), ..Renewal::default() }
     }
 
-    /// Returns the state for the connection to another master of the cluster. It has the same schedule, and every answer of
-    /// the provider goes to all masters, so the provider is asked once for all of them.
+    /// Returns the state for the connection to another master of the cluster. The new state has the same renewal
+    /// schedule, and every answer of the credential provider goes to all masters, so the provider is asked once for all
+    /// of them.
     pub(super) fn for_another_master(&self) -> Renewal {
         Renewal {
             configured: self.configured.clone(),

@@ -39,11 +39,12 @@ mod sentinels;
 /// The second is a refused login: a password may be changed on the server before the client gets the new one.
 pub(super) const FAILOVER_NS: u64 = 30_000 * NS_PER_MS;
 
-/// Where the next connection to a node goes.
+/// Chooses the address for the next connection to a node.
 pub(super) struct Route {
     path: Path,
     passes: Passes,
-    /// `Some` if the hosts in the URL are Sentinels. They then choose where connections start, instead of `cluster`.
+    /// `Some` if the hosts in the URL are Sentinels. This field, instead of `cluster`, then chooses the first address
+    /// of each connection attempt.
     pub(super) sentinels: Option<Box<SentinelDiscovery>>,
     pub(super) cluster: ClusterDiscovery,
     pub(super) hosts: HostChoice,
@@ -128,7 +129,7 @@ impl Route {
         }
     }
 
-    /// Directs the next connection to the address in a MOVED of the established connection.
+    /// Directs the next connection to `address`, which a MOVED reply on the established connection has named.
     pub(super) fn follow_moved(&mut self, address: &ServerAddress) {
         self.cluster.start_at_moved();
         self.redirect(address);
@@ -142,7 +143,8 @@ impl Route {
         Ok(())
     }
 
-    /// Directs the next connection to a master or to another Sentinel, after an answer that took `took_ns`.
+    /// Handles a Sentinel's `answer`, which took `took_ns` to arrive, by directing the next connection to a master or
+    /// to another Sentinel.
     pub(super) fn follow_sentinel(&mut self, answer: Answer, took_ns: u64) {
         if let Some(sentinels) = &mut self.sentinels
             && let Next::Master(master) = sentinels.record_answer(answer, took_ns)
@@ -155,12 +157,12 @@ impl Route {
         self.path.redirect(self.hosts.next_seed_at(address, self.path.dialled()));
     }
 
-    /// Whether the URL alone says where the node is, without Sentinels or a cluster.
+    /// Whether the client connects directly to the address in the URL, without asking Sentinels or a cluster.
     pub(super) fn is_direct(&self) -> bool {
         self.sentinels.is_none() && !self.is_in_cluster()
     }
 
-    /// Whether a cluster says where the node is.
+    /// Whether the node's server is found by asking the members of a cluster.
     pub(super) fn is_in_cluster(&self) -> bool {
         self.sentinels.is_none() && (self.cluster.is_cluster_confirmed() || self.is_redirected())
     }
@@ -209,12 +211,13 @@ impl Route {
         self.hosts.seed_at(address, self.path.dialled())
     }
 
-    /// Returns the CLI's contact for a member that the cluster lists.
+    /// Returns the settings with which the CLI can connect to the cluster member at the address `announced`.
     pub(super) fn member_contact(&self, announced: &ServerAddress, login: &Login) -> Contact {
         Contact::of_member(self.seed_at(announced), &self.hosts, Some(announced.clone()), login)
     }
 
-    /// Returns the CLI's contact for the connected cluster master, if that one master serves all of the client's locks.
+    /// Returns the settings with which the CLI can connect to the current cluster master, if that one master serves all
+    /// of the client's locks.
     pub(super) fn only_master_contact(&self, login: &Login) -> Contact {
         Contact::of_member(self.path.dialled().clone(), &self.hosts, None, login)
     }
@@ -329,8 +332,9 @@ impl Route {
         let Some(sentinels) = &mut self.sentinels else { return false };
         if self.path.is_redirected() {
             sentinels.record_failed_master();
-            // Ask the Sentinels once more if they might name another master. A third pass would add nothing, because
-            // the second already consults several Sentinels before it returns to the failed master.
+            // Ask the Sentinels once more if they might name another master. A third pass through the Sentinels would
+            // not help, because the second pass already consults several Sentinels before it returns to the failed
+            // master.
             return sentinels.is_choice_uncertain() && self.passes.try_begin_another(2);
         }
 

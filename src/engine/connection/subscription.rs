@@ -1,11 +1,11 @@
 //! Listens to one Sentinel while the client is connected to the master.
 //!
-//! After a planned failover, the old master grants locks for ten more seconds, and nothing on its connection says that it
-//! was replaced. The subscription is only a hint to ask the Sentinels again. So its failures are never reported, and are
-//! no reason to leave the master, which may be all that is left.
+//! After a planned failover, the old master grants locks for ten more seconds, and nothing on its connection says that
+//! it was replaced. The subscription is only a hint to ask the Sentinels again. So a failed subscription is never
+//! reported, and is no reason to disconnect from the master, which may be the only server that is still reachable.
 //!
-//! Its socket is not in the poll set, which has one descriptor for each node. The client reads it before each call, and at
-//! intervals while it holds or awaits a lock. For an idle client, the messages wait in the socket.
+//! The subscription's socket is not in the poll set, which has one descriptor for each node. The client reads it before
+//! each call, and at intervals while it holds or awaits a lock. For an idle client, the messages wait in the socket.
 
 use std::mem;
 
@@ -23,8 +23,8 @@ const POLL_INTERVAL_NS: u64 = 5 * NS_PER_MS;
 /// How often a client that holds or awaits a lock wakes up to read the subscription.
 const WAKE_INTERVAL_NS: u64 = 250 * NS_PER_MS;
 
-/// The back-off between connections to Sentinels doubles from this minimum up to `PAUSE_MAX_MS`. It is also the timeout
-/// for subscribing.
+/// The back-off between connections to Sentinels doubles from this minimum up to `PAUSE_MAX_MS`. The back-off is also
+/// the timeout for subscribing.
 const PAUSE_MIN_MS: u64 = 2_000;
 const PAUSE_MAX_MS: u64 = 32_000;
 /// The back-off after a forbidden command. It is long, because each refusal adds an entry to the Sentinel's ACL LOG.
@@ -47,7 +47,7 @@ pub(super) struct Subscription {
 
 #[derive(Default)]
 enum Stage {
-    /// There is no master to listen for.
+    /// The subscription is inactive, because the client is not connected to a master.
     #[default]
     Off,
     /// A Sentinel has named the master on this connection, but the master has not been reached yet.
@@ -60,8 +60,8 @@ enum Stage {
 }
 
 impl Subscription {
-    /// Records the index of the Sentinel that has named the master. `channel` is its connection, unless the dialer
-    /// keeps it.
+    /// Records the index of the Sentinel that has named the master. `channel` is the connection to that Sentinel, or
+    /// `None` if the dialer keeps the connection.
     pub(super) fn set_sentinel(&mut self, sentinel: usize, channel: Option<Channel>) {
         self.sentinel = sentinel;
         self.abort_and_enter(channel.map_or(Stage::Off, Stage::Prepared));
@@ -200,7 +200,7 @@ impl Subscription {
     }
 }
 
-/// An open connection to a Sentinel, and what it has said so far.
+/// An open connection to a Sentinel, and what the Sentinel has reported on it so far.
 struct Listener {
     channel: Channel,
     is_subscribed: bool,

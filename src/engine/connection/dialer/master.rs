@@ -1,4 +1,4 @@
-//! The dialer of one of several masters of a cluster.
+//! The dialer's methods for a cluster with several masters, in which each master has its own dialer.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ impl Dialer {
         Dialer { renewal: self.renewal.for_another_master(), accepts_several_masters: true, phase, ..dialer }
     }
 
-    /// Whether the client knows of several masters.
+    /// Whether requests are routed by hash slot, because the client knows of several masters in the cluster.
     pub(in crate::engine) fn routes_by_slot(&self) -> bool {
         self.sought.routes_by_slot()
     }
@@ -35,11 +35,13 @@ impl Dialer {
         })
     }
 
-    /// Records what the server of a handshake has said about its cluster. Fails if that is not the client's cluster.
+    /// Records the cluster topology that the server has reported in the handshake. Fails if the server belongs to a
+    /// different cluster than the client's.
     pub(super) fn accept_membership(&mut self, membership: Membership, greeting: &mut Greeting) -> Result<(), Fault> {
         let topology = Arc::new(membership.topology);
-        // A member may refuse to report the topology. Accept that if it redirects us, because the next server will be
-        // checked, or if another member has just redirected us to it.
+        // A cluster member may refuse to report the topology. That is acceptable in two cases: the member redirects the
+        // client, so that the next server is checked instead, or another member has just redirected the client to this
+        // member.
         let is_named_member = greeting.may_be_moving && self.route.cluster.source == AddressSource::Redirection;
         if topology.members().is_empty() && (greeting.elsewhere.is_some() || is_named_member) {
             return Ok(());
@@ -68,7 +70,8 @@ impl Dialer {
         self.phase = Phase::Resting { until_mono_ns: now.mono_ns };
     }
 
-    /// Forgets the master, and waits for [`Dialer::wake`]. The credentials and their schedule stay.
+    /// Disconnects from the master and forgets its address. The dialer is then idle until [`Dialer::wake`] is called,
+    /// but keeps the credentials and the schedule for renewing them.
     pub(in crate::engine) fn retire(&mut self, registration: &mut Registration) {
         self.close(registration);
         self.sought = SoughtMaster::default();

@@ -10,7 +10,7 @@ use crate::core::time::Now;
 use crate::engine::connection::registration::Registration;
 use crate::net::stream::{Stage, Stream};
 
-/// The port checks between two connection attempts.
+/// The state of the checks, between two connection attempts, of whether the server's port is open again.
 pub(super) struct PortCheck {
     /// The connection of the port check in progress.
     pub(super) stream: Option<Stream>,
@@ -19,7 +19,8 @@ pub(super) struct PortCheck {
 }
 
 impl Dialer {
-    /// Schedules the first check if the connection attempt that is failing now was refused.
+    /// Schedules the first port check, if the current connection attempt has failed because the server refused the
+    /// connection.
     pub(super) fn plan_port_check(&mut self, now: Now) {
         let is_refused = matches!(&self.phase, Phase::Connecting { stream, .. } if stream.was_refused());
         if is_refused
@@ -80,8 +81,8 @@ impl Dialer {
         if is_premature { Fault { kind: FaultKind::Refused, ..fault } } else { fault }
     }
 
-    /// Makes a request's NOPERM temporary if a port check has connected early, until the next regular attempt would
-    /// have been due.
+    /// Treats a NOPERM reply as temporary if a port check has cut the back-off short, because a server that has just
+    /// started may still lack its ACL permissions. This applies until the back-off would have ended.
     pub(in crate::engine) fn make_noperm_temporary_if_early(&self, now: Now, fault: &mut Fault) {
         if now.mono_ns < self.early_until_mono_ns && fault.text.starts_with("NOPERM") {
             fault.kind = FaultKind::Refused;

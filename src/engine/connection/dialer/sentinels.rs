@@ -7,7 +7,7 @@ use crate::engine::connection::route::Answer;
 use crate::redis::cluster::ServerAddress;
 
 impl Dialer {
-    /// Passes the answer of the Sentinel whose handshake has just ended to the route.
+    /// Passes a Sentinel's answer about the master to the route, which chooses the next server to connect to.
     pub(super) fn on_sentinel_answer(
         &mut self,
         now: Now,
@@ -44,7 +44,7 @@ impl Dialer {
         }
     }
 
-    /// Begins to listen for the failover of the master that has just been reached.
+    /// Subscribes to a Sentinel's failover announcements for the master that the client has just connected to.
     pub(super) fn subscribe(&mut self, now: Now) {
         if let Some(subscription) = &mut self.subscription
             && let Some(sentinels) = &self.route.sentinels

@@ -1,8 +1,9 @@
-//! Repeats the handshake of a connection on which a port check has logged in before the user had all its permissions.
+//! Repeats the handshake of a connection that logged in before the ACL user had all its permissions. This can happen
+//! when a port check reconnects as soon as a restarted server opens its port.
 //!
-//! Such a connection would lack `INFO` or notifications for as long as it lasts. But it must not be refused either,
-//! because a holder has to restore its key before another client asks for the lock. So the handshake is repeated when
-//! the next regular attempt would have been due, and then accepts whatever the server permits.
+//! Such a connection would lack `INFO` or notifications for as long as it lasts. But the client must still use the
+//! connection, because a lock holder has to restore its key before another client asks for the lock. So the handshake
+//! is repeated when the next regular attempt would have been due, and then accepts whatever the server permits.
 //!
 //! The connection keeps serving requests meanwhile, and the handshake has no timeout, because the server might refuse a
 //! new connection: the password may have changed, or `maxclients` may have been reached. Each batch of the handshake is
@@ -24,7 +25,7 @@ pub(super) struct SecondHandshake {
     next: Step,
     /// When the handshake is to begin or has begun, on the wait clock.
     begin_mono_ns: u64,
-    /// How many replies to the last batch have not arrived yet.
+    /// How many replies to the last batch of handshake commands have not arrived yet.
     owed_replies: usize,
 }
 
@@ -68,7 +69,8 @@ impl SecondHandshake {
 }
 
 impl Link {
-    /// When the next step of the second handshake is due, on the wait clock. `None` also while the server owes any replies.
+    /// When the next step of the second handshake is due, on the wait clock. `None` if no step is planned, or while any
+    /// replies are outstanding.
     #[inline]
     pub(super) fn second_handshake_due_mono_ns(&self) -> Option<u64> {
         let Connection { second_handshake, relogin, .. } = self.connection.as_ref()?;
@@ -115,7 +117,8 @@ impl Link {
         Ok(Vec::new())
     }
 
-    /// Applies what the handshake has learned. To the state machine, this is a reconnection that takes no time.
+    /// Applies the result of the repeated handshake to the connection. The state machine sees this as a disconnection
+    /// that is followed at once by a new connection.
     fn finish_second_handshake(
         &mut self,
         now: Now,
@@ -123,7 +126,8 @@ impl Link {
         mut greeting: Greeting,
     ) -> Result<Vec<LinkEvent>, Fault> {
         if self.dialer.is_overdue(now, begin_mono_ns) {
-            // The reading of the server's clock may be old. A request that needs the clock asks for it again.
+            // The handshake took so long that the server time in its reply may be stale, so discard that time. A
+            // request that needs the server's clock queries it again.
             greeting.info.time_us = 0;
         }
         self.dialer.accept_greeting(now, begin_mono_ns, &mut greeting)?;

@@ -33,7 +33,7 @@ pub(super) struct ClusterLink {
     /// The topology that the last refresh returned, until the router takes it.
     refreshed: Option<Arc<Topology>>,
     next_refresh_mono_ns: u64,
-    /// The slot for which an importer has last answered MOVED, and until when that is remembered.
+    /// The last hash slot for which the target of an ASK has answered MOVED, and the time at which this record expires.
     importer_refusal: Option<(HashSlot, u64)>,
 }
 
@@ -88,7 +88,7 @@ impl ClusterLink {
         self.refreshed = None;
     }
 
-    /// Keeps a later request from waking a link whose handle is closed.
+    /// Prevents a later request from making a dormant link connect after the handle has been closed.
     pub(super) fn on_handle_closed(&mut self) {
         self.is_dormant = false;
     }
@@ -213,7 +213,7 @@ impl Link {
         }
 
         // A server never redirects to itself. If MOVED names this link's address, the connection leads to a different
-        // server than assumed, and only a new handshake can find the slot.
+        // server than assumed, and only a new handshake can find the slot's master.
         if !self.cluster.is_from_importer && redirect.moved.as_ref().is_some_and(|(_, named)| self.has_address(named)) {
             redirect.moved = None;
         }

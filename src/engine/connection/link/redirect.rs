@@ -303,7 +303,8 @@ impl AskRedirect {
             let mut fault = fault.clone();
             let importer = self.importer_address();
             if routes_by_slot && !fault.text.contains(&importer) {
-                // Name the importer, or the router would attribute the error to the master that has answered ASK.
+                // Add the importing server's address to the error. Otherwise the router would attribute the error to
+                // the master that has answered ASK.
                 fault.text = format!("importer {importer}: {}", fault.text).into();
             }
             if now.mono_ns.saturating_sub(self.began_mono_ns) >= STALL_NS {

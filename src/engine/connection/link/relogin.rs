@@ -5,7 +5,8 @@
 //! the replies that come before them. If the server refuses the AUTH, the connection keeps its previous login
 //! (<https://redis.io/docs/latest/commands/auth/>).
 //!
-//! A refresh of a cluster's topology is hidden from the state machine in the same way, and takes turns with the logins.
+//! The reply to a refresh of a cluster's topology is hidden from the state machine in the same way. A refresh and a
+//! login are never in flight at the same time.
 
 use super::{Connection, Link};
 use crate::core::request::{Fault, FaultKind};

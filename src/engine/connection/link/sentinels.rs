@@ -1,4 +1,5 @@
-//! The link to a master whose Sentinels announce its failovers. `subscription.rs` listens to them.
+//! The link's methods for following the failovers that Sentinels announce. `subscription.rs` receives the
+//! announcements.
 
 use super::Link;
 use crate::core::time::Now;

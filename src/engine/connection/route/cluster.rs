@@ -1,11 +1,11 @@
-//! Finds a node's server through the members of a cluster. A plain server is the case of one host without members,
-//! because only a handshake tells the two apart.
+//! Finds a node's server by asking the members of a cluster. A standalone server is handled here too, as one host
+//! without other members, because the client learns only in the handshake whether a server is in a cluster.
 //!
-//! Other members are asked only if no host in the URL answers. The exception is one of several masters, which is first
-//! tried at its own address, so that it does not depend on the server in the URL.
+//! Other members are asked only if no host in the URL answers. But in a cluster with several masters, each master is
+//! first tried at its last known address, so that reaching the master does not depend on the server in the URL.
 //!
-//! Such a remembered address is only a hint, because it may belong to another cluster by now. The server there counts
-//! only if it lists an id of the client's cluster, and a failure there is never a configuration error.
+//! Such a remembered address is only a hint, because it may belong to another cluster by now. The server there is
+//! accepted only if it lists a member ID of the client's cluster, and a failure there is never a configuration error.
 
 use std::sync::Arc;
 
@@ -14,18 +14,20 @@ use crate::core::request::{Fault, FaultKind};
 use crate::core::router::{AddressSource, Member, Topology};
 use crate::redis::cluster::{REMEMBERED_MEMBERS_MAX, ServerAddress};
 
-/// How many remembered members one pass asks when it looks for one of several masters. One is too few, because the
-/// URL's host may have left the cluster together with its replica and the sought master.
+/// The maximum number of known cluster members that one pass through the addresses asks for a master, in a cluster with
+/// several masters. Asking one member is not enough, because the URL's host may have left the cluster together with its
+/// replica and the sought master.
 const MEMBERS_ASKED_MAX: usize = 4;
 
 /// Where the current connection attempt has begun.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
-    /// At a host in the URL, or at a remembered member of the cluster.
+    /// The connection attempt began at a host in the URL, or at a remembered member of the cluster.
     Seed,
-    /// At the address in a MOVED of the last connection.
+    /// The connection attempt began at the address that a MOVED reply on the previous connection named.
     Moved,
-    /// At an address that is only a hint, so the URL is tried before a failure is reported.
+    /// The connection attempt began at an address that may be outdated, so the URL is tried before a failure is
+    /// reported.
     Hint,
 }
 
@@ -37,12 +39,12 @@ pub(in crate::engine) struct ClusterDiscovery {
     url_hosts: usize,
     /// The index in `seeds` of the address that is dialled next. A pass through the list begins at 0.
     current: usize,
-    /// The seed that was dialled last is not in the URL.
+    /// The last start address (seed) that was dialled is a remembered cluster member, and not a host in the URL.
     is_start_remembered: bool,
     origin: Origin,
     /// A server has said that it is in a cluster.
     is_met: bool,
-    /// The route is for one of several masters.
+    /// The route leads to one master of a cluster that has several, so requests are routed by hash slot.
     routes_by_slot: bool,
     /// The last address that the cluster has reported for this master.
     pub(in crate::engine) last_address: Option<ServerAddress>,
@@ -53,7 +55,7 @@ pub(in crate::engine) struct ClusterDiscovery {
 }
 
 impl ClusterDiscovery {
-    /// `seeds` are the hosts in the URL.
+    /// Creates the state for a cluster of which only `seeds`, the hosts in the URL, are known.
     pub(super) fn new(seeds: Vec<Seed>) -> ClusterDiscovery {
         ClusterDiscovery {
             url_hosts: seeds.len(),
@@ -94,7 +96,7 @@ impl ClusterDiscovery {
         self.seeds.len() > self.url_hosts
     }
 
-    /// Begins a connection attempt at the seed whose turn it is, and returns that seed.
+    /// Begins a connection attempt at the current start address (seed), and returns that address.
     pub(super) fn start_at_seed(&mut self) -> Seed {
         self.origin = Origin::Seed;
         self.is_start_remembered = self.current >= self.url_hosts;
@@ -102,7 +104,8 @@ impl ClusterDiscovery {
         self.seeds[self.current].clone()
     }
 
-    /// Begins a connection attempt for one of several masters at its last address, and returns that address if it has one.
+    /// Begins a connection attempt at the master's last known address, in a cluster with several masters. Returns that
+    /// address, if there is one.
     pub(super) fn start_at_last_address(&mut self) -> Option<ServerAddress> {
         self.routes_by_slot = true;
         let address = self.last_address.clone()?;
@@ -112,7 +115,7 @@ impl ClusterDiscovery {
         Some(address)
     }
 
-    /// Begins a connection attempt at the address in a MOVED.
+    /// Begins a connection attempt at the address that a MOVED reply has named.
     pub(super) fn start_at_moved(&mut self) {
         self.origin = Origin::Moved;
     }
@@ -121,7 +124,8 @@ impl ClusterDiscovery {
         self.origin == Origin::Seed
     }
 
-    /// Whether the current attempt has begun at a hint, so that the URL must be tried before a failure is reported.
+    /// Whether the current connection attempt has begun at an address that may be outdated, so that the URL must be
+    /// tried before a failure is reported.
     pub(super) fn has_started_at_hint(&self) -> bool {
         self.origin == Origin::Hint
     }
@@ -132,8 +136,9 @@ impl ClusterDiscovery {
         self.known_topology.members().iter().find(is_there).map(|member| member.id.clone())
     }
 
-    /// Fails unless the server that has answered with `topology` belongs to the client's cluster. The client then knows
-    /// the cluster by that topology. `next` is where the server sends the client, if anywhere.
+    /// Fails unless the server that has answered with `topology` belongs to the client's cluster. On success, later
+    /// servers are checked against this topology. `next` is the address to which the server redirects the client, if
+    /// any.
     pub(super) fn accept_topology(
         &mut self,
         topology: &Arc<Topology>,
@@ -141,7 +146,7 @@ impl ClusterDiscovery {
     ) -> Result<(), Fault> {
         if !topology.is_of_cluster(&self.known_topology, self.source) {
             if self.origin == Origin::Moved {
-                // The cluster may have been rebuilt, which only the URL can confirm.
+                // The cluster may have been rebuilt, which only a host in the URL can confirm.
                 self.origin = Origin::Hint;
             }
             return Err(Fault::new(FaultKind::Refused, "does not belong to the client's cluster"));
@@ -150,8 +155,8 @@ impl ClusterDiscovery {
             return Ok(());
         }
 
-        // The cluster redirects to a dead master until its failover. That address may have been reassigned, so treat it
-        // as a hint.
+        // A cluster keeps redirecting to a dead master until the failover. Another server may have that master's
+        // address by now, so trust the address no more than that of a remembered member.
         let mut dead = topology.members().iter().filter(|it| it.is_unreachable).filter_map(|it| it.address.as_ref());
         let is_dead = next.is_some_and(|next| dead.any(|address| address.is_named_by(next)));
         self.source = if is_dead { AddressSource::RememberedMember } else { AddressSource::Redirection };
@@ -212,8 +217,9 @@ impl ClusterDiscovery {
         true
     }
 
-    /// Whether the pass goes on after the current seed. It tries every host in the URL, but few other members, so that
-    /// unreachable members do not delay the next try of the URL's hosts.
+    /// Whether another start address (seed) is left to try after the current one. One pass through the seeds tries
+    /// every host in the URL, but few other members, so that unreachable members do not delay the next try of the URL's
+    /// hosts.
     pub(super) fn has_next_seed(&self) -> bool {
         let members = if self.routes_by_slot { MEMBERS_ASKED_MAX } else { 1 };
         self.current + 1 < self.seeds.len().min(self.url_hosts + members)
@@ -229,7 +235,7 @@ impl ClusterDiscovery {
         self.rewind_to_first_seed();
     }
 
-    /// Lets the next pass begin, at the first host in the URL.
+    /// Makes the next pass through the start addresses begin at the first host in the URL.
     pub(in crate::engine) fn rewind_to_first_seed(&mut self) {
         self.current = 0;
     }

@@ -1,4 +1,5 @@
-//! Leads the CLI's own connections to a server, with the route's choice of hosts and its limit on redirections.
+//! Lets the CLI open its own connections to a server, with the same choice of hosts and the same limit on redirections
+//! as the library.
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ struct Member {
 
 /// A blocking connection, on which [`Contact::connect`] checks which server it has reached.
 pub trait Query {
-    /// Sends a command, and returns its error reply or its reply as text. Fails if the connection does.
+    /// Sends a command, and returns its error reply or its reply as text. Fails if the connection breaks.
     fn query(&mut self, command: [&[u8]; 2]) -> Result<Result<String, String>, String>;
 }
 
@@ -67,8 +68,8 @@ impl Contact {
     }
 }
 
-/// Connects to a member at its first host, or else at its alternative host. Either may fail, stay silent, or lead to
-/// another member.
+/// Connects to a cluster member at its preferred host, or else at its alternative host (its name or IP address). Either
+/// host may fail, stay silent, or lead to another member.
 fn connect_at_either_host<C: Query>(
     member: &Member,
     announced: &ServerAddress,
@@ -89,7 +90,8 @@ fn connect_at_either_host<C: Query>(
         doubtful => doubtful,
     };
 
-    // As for the library's own connections, the first host decides the error, because the second is only a guess.
+    // If both hosts fail, report the first host's error, because the second host is only a guess. The library's own
+    // connections follow the same rule.
     let (connection, _) = open_and_identify(&Seed { fallback: None, ..other_host }).or(first)?;
     Ok(connection)
 }

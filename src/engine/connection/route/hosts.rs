@@ -1,8 +1,9 @@
 //! Chooses whether to dial a redirection's target by IP address or by host name (`redis/cluster/endpoints.rs` has the
 //! rule).
 //!
-//! Two endpoint types take turns after failures. The client asks the cluster again between two tries, so that it notices
-//! a failover as early as with a single type. In all methods, `dialled` is the address of the current connection.
+//! After failures, the client alternates between two endpoint types, such as IP address and host name. The client asks
+//! the cluster again between two tries, so that it notices a failover as early as with a single type. In all methods,
+//! `dialled` is the address of the current connection.
 
 use std::sync::Arc;
 
@@ -11,14 +12,14 @@ use crate::core::request::{Fault, truncate_fault_text};
 use crate::net::tls::TlsContext;
 use crate::redis::cluster::{EndpointType, ServerAddress, endpoints};
 
-/// The endpoint types of one route, and how they have failed.
+/// Whether a route dials servers by IP address or by host name (the endpoint type), and which hosts have failed.
 pub(in crate::engine) struct HostChoice {
     /// The host names in the URL. The TLS certificate of a redirection's target may be for any of them.
     url_names: Arc<[String]>,
     /// The TLS settings for the targets of redirections. `None`: those connections do not use TLS.
     tls: Option<Arc<TlsContext>>,
-    /// The endpoint type to try first, and the one to try if that fails. They are equal once the URL's own type has led
-    /// to the master. `None` until a handshake has chosen them.
+    /// The endpoint type (such as IP address or host name) to try first, and the type to try if that fails. Both are
+    /// the same once the type that the URL uses has led to the master. `None` until a handshake has chosen the types.
     types: Option<[EndpointType; 2]>,
     /// The last failed address that has an alternative host. The next redirection to it uses the alternative.
     failed: Option<Seed>,
@@ -32,7 +33,7 @@ impl HostChoice {
         HostChoice { url_names, tls, types: None, failed: None, unreported: None }
     }
 
-    /// Returns the same choice without its failures, for another master of the cluster.
+    /// Returns a copy for another master of the cluster, with the same endpoint types but no recorded failures.
     pub(super) fn for_another_master(&self) -> HostChoice {
         HostChoice { types: self.types, ..HostChoice::new(Arc::clone(&self.url_names), self.tls.clone()) }
     }
@@ -63,7 +64,7 @@ impl HostChoice {
         Seed { fallback, ..Seed::with_certificate_names(host, address.port, self.tls.clone(), &self.url_names) }
     }
 
-    /// Returns the seed for the other host of the same server, if it has one.
+    /// Returns the dial target for the server's alternative host (its name or IP address), if the server has one.
     pub(in crate::engine) fn fallback_of(&self, seed: &Seed) -> Option<Seed> {
         let Fallback { host, types: [own, other] } = seed.fallback.as_ref()?;
         let fallback = Some(Fallback { host: seed.host.clone(), types: [*other, *own] });
@@ -78,7 +79,8 @@ impl HostChoice {
         if has_failed { self.fallback_of(&seed).unwrap_or(seed) } else { seed }
     }
 
-    /// Records that the server to which the client was redirected has failed, so that its other host has the next turn.
+    /// Records that the server to which the client was redirected has failed, so that the server's alternative host is
+    /// tried next.
     pub(super) fn record_failure(&mut self, dialled: &Seed) {
         if dialled.fallback.is_some() {
             self.failed = Some(dialled.clone());
@@ -111,8 +113,8 @@ impl HostChoice {
 
     /// Prefers the endpoint type of the current connection, which has led to the master, and forgets the failures.
     ///
-    /// The URL's own type remains the second choice. One success proves little: a name may stop working, or belong to a
-    /// load balancer that has chosen the master by chance.
+    /// The endpoint type that the URL uses remains the second choice. One success proves little: a name may stop
+    /// working, or belong to a load balancer that has chosen the master by chance.
     pub(super) fn keep_endpoint_type(&mut self, dialled: &Seed) {
         if let Some(fallback) = &dialled.fallback {
             let [of_url, _] = endpoints::default_types(&self.url_names[0]);

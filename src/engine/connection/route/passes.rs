@@ -9,21 +9,22 @@ use crate::core::time::{NS_PER_MS, Now};
 /// The maximum number of a host name's IP addresses that one attempt tries, if they answer but are unusable.
 pub(super) const ADDRESSES_TRIED_MAX: usize = 3;
 
-/// An attempt is a retry if it begins within this time after a failure. That is twice the longest back-off.
+/// A connection attempt counts as a retry if it begins within this time after a failed attempt. The value is twice the
+/// longest back-off.
 const RETRY_NS: u64 = 2_000 * NS_PER_MS;
 
 /// Counts how often the current connection attempt has started again at the URL. Each start is a *pass*.
 #[derive(Default)]
 pub(super) struct Passes {
-    /// When the last attempt failed, on the wait clock, until the next one begins.
+    /// When the last connection attempt failed, on the wait clock. Cleared when the next attempt begins.
     failed_mono_ns: Option<u64>,
     is_retry: bool,
-    /// How many passes have followed the first.
+    /// How many times the connection attempt has started again at the URL.
     repeated: usize,
 }
 
 impl Passes {
-    /// The state after an attempt that has failed now.
+    /// Returns the state that follows a connection attempt that has failed at the time `now`.
     pub(super) fn after_failure(now: Now) -> Passes {
         Passes { failed_mono_ns: Some(now.mono_ns), ..Passes::default() }
     }
@@ -45,7 +46,8 @@ impl Passes {
         !self.is_retry && self.repeated + 1 < useful.min(ADDRESSES_TRIED_MAX)
     }
 
-    /// Begins another pass if there is one. Returns whether it did.
+    /// Starts the connection attempt again at the URL, if another pass is allowed. Returns whether a new pass has
+    /// begun.
     pub(super) fn try_begin_another(&mut self, useful: usize) -> bool {
         if !self.has_another(useful) {
             return false;

@@ -1,4 +1,4 @@
-//! The servers that one connection attempt passes: the one at which it starts, and those to which it is redirected.
+//! Tracks the servers that one connection attempt visits: the first server, and the targets of any redirections.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use crate::net::stream::Endpoint;
 /// redirect the client forever.
 pub(super) const HOPS_MAX: u32 = 4;
 
-/// How far the current connection attempt has got.
+/// The start address of the current connection attempt, and the redirections that the attempt has followed.
 pub(super) struct Path {
     /// The address that was dialled first, before any redirection.
     pub(super) start: Seed,
-    /// The address to which the attempt was last redirected, if it was.
+    /// The target of the connection attempt's last redirection; `None` if there was no redirection.
     pub(super) target: Option<Seed>,
     /// The endpoint of `target`, until it is dialled.
     pub(super) pending: Option<Arc<Endpoint>>,

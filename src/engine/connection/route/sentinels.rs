@@ -1,7 +1,8 @@
 //! Finds a node's master through the Sentinels in its URL.
 //!
-//! A *pass* asks them one after another, until `choice.rs` finds an answer conclusive or each has had its turn. The client
-//! never learns of further Sentinels, because their addresses may belong to another set later.
+//! A *pass* asks the Sentinels one after another, until `choice.rs` finds an answer conclusive or all have been asked.
+//! The client never discovers Sentinels beyond those in the URL, because their addresses may later belong to another
+//! deployment.
 
 use super::passes::ADDRESSES_TRIED_MAX;
 use super::seed::Seed;
@@ -19,12 +20,12 @@ mod choice;
 const SECOND_OPINION_FACTOR: u64 = 3;
 const SECOND_OPINION_MIN_NS: u64 = 100 * NS_PER_MS;
 
-/// The Sentinels of a route, what they have said, and which of them it asks next.
+/// The Sentinels in a node's URL, their answers so far, and which Sentinel to ask next.
 pub(in crate::engine) struct SentinelDiscovery {
     pub(in crate::engine) login: Login,
     seeds: Vec<Seed>,
-    /// The index in `seeds` of the Sentinel that is asked next. They take turns, because one that is cut off from the
-    /// others keeps reporting the old master after a failover.
+    /// The index in `seeds` of the Sentinel that is asked next. The Sentinels are asked in rotation, because a Sentinel
+    /// that is cut off from the others keeps reporting the old master after a failover.
     current: usize,
     pass: Pass,
     prior: Prior,
@@ -40,7 +41,7 @@ struct Pass {
     asked: usize,
     /// How many Sentinels have sent no reply at all, not even an error.
     unreachable: usize,
-    /// How long the last answer took.
+    /// How long the last Sentinel took to answer.
     took_ns: u64,
 }
 
@@ -80,18 +81,20 @@ impl SentinelDiscovery {
         self.current
     }
 
-    /// The answer that the client believes, or would believe if the current pass ended now.
+    /// The Sentinel's answer that the client follows, or would follow if it asked no further Sentinels.
     pub(in crate::engine) fn preferred_answer(&self) -> Option<&Answer> {
         self.prior.best_answer(&self.pass.answers).or(self.prior.chosen.as_ref())
     }
 
-    /// Begins the next Sentinel's turn, and returns its address. `is_retry`: the attempt follows a failed one.
+    /// Returns the address of the Sentinel to ask next. `is_retry` is true if this connection attempt follows a failed
+    /// attempt.
     pub(super) fn start_at_seed(&mut self, is_retry: bool) -> Seed {
         self.prior.is_retry = is_retry;
         self.seeds[self.current].clone()
     }
 
-    /// The time limit for the next Sentinel, if a new client has one answer and no reason to doubt it.
+    /// The timeout for asking a second Sentinel. `None` unless the client has never chosen a master, and has exactly
+    /// one answer, which is trustworthy.
     pub(super) fn second_sentinel_timeout_ns(&self) -> Option<u64> {
         match &self.pass.answers[..] {
             [only] if only.is_trustworthy() && self.prior.chosen.is_none() => {
@@ -162,7 +165,8 @@ impl SentinelDiscovery {
         Next::Master(master)
     }
 
-    /// Fails unless the chosen server is a master. Adds to `info` for how long the Sentinels have known it as one.
+    /// Fails unless the chosen server is a master. Adds to `info` for how long the Sentinels have known the server as
+    /// the master.
     pub(super) fn accept_master(&self, info: &mut ServerInfo) -> Result<(), Fault> {
         if info.is_replica {
             return Err(Fault::new(FaultKind::Refused, "is a replica, which the Sentinels still call the master"));
@@ -176,7 +180,7 @@ impl SentinelDiscovery {
         self.prior.has_failed = true;
     }
 
-    /// Whether another pass might choose another master than the one that has failed.
+    /// Whether asking the Sentinels again might yield a different master than the one that has failed.
     pub(super) fn is_choice_uncertain(&self) -> bool {
         self.is_choice_uncertain
     }

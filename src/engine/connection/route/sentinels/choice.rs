@@ -1,7 +1,8 @@
 //! Decides which Sentinel to believe. These rules use no I/O and no clock.
 //!
-//! One Sentinel may be new, cut off, or part of another set with the same name. So the client goes to another master than
-//! last time only when a failover to it was announced, when two Sentinels name it, or when there is nobody left to ask.
+//! A Sentinel may be new, partitioned, or part of another deployment with the same master name. So the client switches
+//! to a different master only when a failover to that master was announced, when two Sentinels name that master, or
+//! when no Sentinel is left to ask.
 
 use crate::redis::cluster::ServerAddress;
 use crate::redis::sentinel::Description;
@@ -45,9 +46,11 @@ impl Answer {
 pub(in crate::engine) enum Failover {
     /// This server has replaced the client's master.
     To(ServerAddress),
-    /// The Sentinel is leading a failover of the client's master, whose promotion came before the subscription began.
+    /// The Sentinel is leading a failover of the client's master, but the client has missed the announcement of the new
+    /// master, which was promoted before the subscription began.
     Missed,
-    /// The Sentinel has another master with a higher epoch. It has either seen a failover, or belongs to another set.
+    /// The Sentinel names a different master with a higher configuration epoch. Either the Sentinel has seen a
+    /// failover, or it belongs to another deployment.
     Suspected,
 }
 
@@ -60,14 +63,15 @@ pub(super) struct Prior {
     pub(super) failover: Option<Failover>,
     /// The connection attempt to the chosen master has failed.
     pub(super) has_failed: bool,
-    /// This attempt follows a failed one, as during an outage.
+    /// The current connection attempt follows a failed attempt, as happens during an outage.
     pub(super) is_retry: bool,
     /// The URL has only one host.
     pub(super) has_single_host: bool,
 }
 
 impl Prior {
-    /// Whether the `new` answer can be believed without asking further. `earlier` are the other answers of this pass.
+    /// Whether the client can follow the `new` answer without asking another Sentinel. `earlier` are the previous
+    /// answers in this pass through the Sentinels.
     pub(super) fn is_conclusive(&self, earlier: &[Answer], new: &Answer) -> bool {
         // Distrust a Sentinel without peers: a restarted pod can form a deployment of its own, even at the expected
         // master's address.
@@ -75,7 +79,8 @@ impl Prior {
             return false;
         }
 
-        // During an outage, the Sentinels are busy and the next attempt follows soon, so each attempt asks only one.
+        // On a retry, one Sentinel that names the previous master is enough. During an outage, the Sentinels are busy,
+        // and the next connection attempt follows soon anyway.
         let may_return = self.is_retry || !self.has_failed && !new.is_down;
         match &self.failover {
             Some(Failover::To(master)) if *master == new.master => true,
@@ -111,8 +116,8 @@ impl Prior {
         answers.iter().rev().max_by_key(rank)
     }
 
-    /// Whether the answer vouches for a master that the client has left on a mere suspicion. If that Sentinel only lags,
-    /// it will announce the failover.
+    /// Whether `answer` says that the previous master is still the master and is reachable, although the client
+    /// suspected a failover. If the answering Sentinel is only lagging, it will announce the failover later.
     fn is_suspicion_refuted_by(&self, answer: &Answer) -> bool {
         self.failover == Some(Failover::Suspected) && self.names_previous_master(answer) && !answer.is_down
     }
