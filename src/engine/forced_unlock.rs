@@ -21,8 +21,8 @@ impl Redlock {
         Ok(self.force_unlock_with_retries(resource, 0)?.len())
     }
 
-    /// Like [`Redlock::force_unlock`], but outlasts an outage for `retry_ms`, and returns the tokens of the removed
-    /// holders. Not a stable interface.
+    /// Like [`Redlock::force_unlock`], but keeps retrying during an outage for up to `retry_ms`, and returns the tokens
+    /// of the removed holders. Not a stable interface.
     #[doc(hidden)]
     pub fn force_unlock_with_retries(&self, resource: &[u8], retry_ms: u64) -> Result<Vec<Bytes>, Error> {
         let key = self.checked_key(resource)?;
@@ -40,8 +40,8 @@ impl Redlock {
         Call::start(&self.shared, call, 0, Some(key), |success, _| Some(removed_tokens(success).len()))
     }
 
-    /// Starts [`Redlock::force_unlock`] for an event loop. Its event has [`Work::Unlock`], and an inspection whose
-    /// `holders` are those that were removed. Not a stable interface.
+    /// Starts [`Redlock::force_unlock`] for an event loop. The completion event has [`Work::Unlock`], and an inspection
+    /// whose `holders` are those that were removed. Not a stable interface.
     #[doc(hidden)]
     pub fn submit_force_unlock(&self, resource: &[u8], tag: u64) -> Result<(), Error> {
         let key = self.checked_key(resource)?;

@@ -94,8 +94,8 @@ impl Entropy for SystemEntropy {
         }
     }
 
-    /// Returns a new queue ticket. Tickets are hexadecimal in every token format, because all clients recognise the
-    /// keys of waiters by that.
+    /// Returns a new queue ticket. Tickets are hexadecimal in every token format, because all clients rely on the
+    /// hexadecimal form to recognise the keys of waiters.
     fn ticket(&mut self) -> Bytes {
         encode_hex(self.take_random_bytes(), &mut uuid::Uuid::encode_buffer())[..TICKET_BYTES].into()
     }

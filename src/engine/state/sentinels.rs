@@ -1,11 +1,12 @@
-//! Passes the failovers that Sentinels announce to the state machine. A handle without subscriptions never gets here.
+//! Passes the failovers that Sentinels announce to the state machine. A handle without subscriptions to Sentinels never
+//! calls this code.
 
 use super::State;
 use crate::core::time::Now;
 use crate::engine::connection::Link;
 
 impl State {
-    /// Leaves the masters that their Sentinels have replaced.
+    /// Reads the Sentinels' failover announcements, and disconnects from each master that has been replaced.
     #[inline(never)]
     pub(super) fn follow_sentinels(&mut self, now: Now) {
         for link in 0..self.links.len() {
@@ -17,8 +18,8 @@ impl State {
         }
     }
 
-    /// The state machine's next deadline, or the time to read a subscription if that is earlier. A machine without a
-    /// deadline has no lease and no call, so an idle client does not wake up for the Sentinels.
+    /// The state machine's next deadline, or the time to read the Sentinels' announcements if that is earlier. A state
+    /// machine without a deadline has no lease and no call, so an idle client does not wake up for the Sentinels.
     #[inline(never)]
     pub(super) fn deadline_with_subscriptions(&self) -> Option<u64> {
         let of_machine = self.router.next_deadline()?;

@@ -37,7 +37,7 @@ const BATCH_MIN: usize = 4;
 /// expected tasks is reduced by the fraction `1 / GIVE_UP_ONE_IN`.
 const GIVE_UP_ONE_IN: usize = 16;
 
-/// Holds the result of an operation until the future that waits for it takes it. A promise has its own mutex, so the
+/// Holds the result of an operation until the waiting future fetches the result. A promise has its own mutex, so the
 /// future can check for the result without taking the state mutex.
 #[derive(Debug, Default)]
 pub(crate) struct Promise(Mutex<PromiseState>);

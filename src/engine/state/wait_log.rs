@@ -90,7 +90,7 @@ impl State {
                 continue;
             }
 
-            // Building the report starts the lookup of the lock's holders, so it is done before the report is due.
+            // Building the report starts the lookup of the lock's holders, so the report is built before it is due.
             let Some(report) = self.build_wait_report(now, op, &claim, &obstacle, prefix_bytes) else { continue };
             if is_due {
                 self.wait_log.reported.insert(op, kind);
@@ -106,7 +106,7 @@ impl State {
     pub(crate) fn wait_reports(&mut self, now: Now, after_ms: u64, prefix_bytes: usize) -> Vec<WaitReport> {
         let mut reports = Vec::new();
         for (op, claim, obstacle, is_due) in self.long_waits(now, after_ms) {
-            // Building the report starts the lookup of the lock's holders, so it is done before the report is due.
+            // Building the report starts the lookup of the lock's holders, so the report is built before it is due.
             let report = self.build_wait_report(now, op, &claim, &obstacle, prefix_bytes);
             if is_due {
                 reports.extend(report);

@@ -45,8 +45,8 @@ impl Shared {
         let link = state.links[0].new_sibling();
         self.flush_and_unlock(state);
 
-        // Reject the topology of another cluster. Behind a proxy that cannot be checked, because the handle knows no
-        // cluster members.
+        // Reject the topology if it describes another cluster. This check is skipped behind a proxy, where the handle
+        // knows no cluster members to compare with.
         let known = link.known_topology();
         if !known.members().is_empty() && !topology.is_of_cluster(known, AddressSource::RememberedMember) {
             return Err(Error::plain(Status::NoQuorum, "does not belong to the client's cluster"));
