@@ -60,15 +60,16 @@ pub struct ClientBuilder {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum RestartGuard {
-    /// With several nodes, this is `Seen`. With one node, a restart delays only the locks that this client had seen
-    /// held.
+    /// With several nodes, this mode is the same as `Seen`. With one node, a restart delays only the locks that this
+    /// client knew to be held before the restart.
     #[default]
     Auto,
     /// A restarted node counts toward the quorum at once.
     Off,
-    /// Keeps out the nodes whose restart this client has observed.
+    /// Keeps a node out of the quorum if this client has observed the node's restart.
     Seen,
-    /// Keeps out every node that may have been running for less than [`ClientBuilder::max_ttl`], which must be set.
+    /// Keeps out of the quorum every node that may have been running for less than [`ClientBuilder::max_ttl`], which
+    /// must be set.
     Strict,
 }
 
@@ -222,10 +223,10 @@ impl ClientBuilder {
 
     /// Sets a function that supplies passwords that expire, such as the tokens of AWS IAM or Microsoft Entra ID.
     ///
-    /// The client calls it at the start, when about 80 % of a password's lifetime has passed (every 5 minutes if the lifetime
-    /// is unknown), and when a server refuses the login. It runs on a thread of its own, so it may block without delaying
-    /// extensions. If it fails, the old password stays in use, it is called again after a back-off, and its error is the
-    /// `source` of the errors that follow from it.
+    /// The client calls the provider at the start, when about 80 % of a password's lifetime has passed (every 5 minutes
+    /// if the lifetime is unknown), and when a server refuses the login. The provider runs on its own thread, so it may
+    /// block without delaying extensions. If the provider fails, the client keeps the old password and calls the
+    /// provider again after a back-off. The provider's error becomes the `source` of any resulting errors.
     pub fn credential_provider<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
         mut self,
         provider: impl Fn() -> Result<Credentials, E> + Send + Sync + 'static,
@@ -236,8 +237,8 @@ impl ClientBuilder {
 
     /// Like [`ClientBuilder::credential_provider`], for an async function, such as one that calls the SDK of a cloud.
     ///
-    /// With the feature `tokio`, its futures run on the Tokio runtime in which this method is called. Otherwise a thread of the
-    /// client polls them, which is not enough for futures that need a runtime.
+    /// With the feature `tokio`, the provider's futures run on the Tokio runtime in which this method is called.
+    /// Otherwise a thread of the client polls them, which is not enough for futures that need a runtime.
     ///
     /// ```
     /// # use libredlock::{Client, Credentials};
@@ -289,8 +290,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets which restarted nodes are kept out of the quorum for a while. Every value wins over `REDLOCK_RESTART_GUARD`,
-    /// including [`RestartGuard::Auto`].
+    /// Sets which restarted nodes are kept out of the quorum for a while. Any value that is set here, even
+    /// [`RestartGuard::Auto`], overrides `REDLOCK_RESTART_GUARD`.
     pub fn restart_guard(mut self, guard: RestartGuard) -> ClientBuilder {
         self.restart_guard = Some(match guard {
             RestartGuard::Auto => engine::RestartGuard::Auto,
@@ -311,9 +312,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long a call waits for a node's reply. The default is 100 ms, or 1 s if the quorum needs the node. Setting it
-    /// makes both the node timeout and the connect timeout exact, so use at least four times the round trip to your
-    /// servers.
+    /// Sets how long a call waits for a node's reply. The default is 100 ms, or 1 s if the quorum needs the node. If
+    /// you set this option, neither the node timeout nor the connect timeout is extended for such a node, so use at
+    /// least four times the round trip to your servers.
     pub fn node_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.options.node_timeout_ms = ms(timeout);
         self.extra.exact_node_timeout = true;
@@ -428,7 +429,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the PEM file with the client certificate, for servers that ask for one. It needs a key too.
+    /// Sets the PEM file with the client certificate, for servers that ask for one. The certificate's private key must
+    /// be set too.
     pub fn tls_cert_file(mut self, path: impl Into<PathBuf>) -> ClientBuilder {
         self.options.tls_cert_file = Some(path.into());
         self

@@ -16,9 +16,10 @@ use crate::time::{ms, wait_ms};
 /// The connections to one server, or to several independent ones. Create one client for the application, and clone it
 /// wherever it is needed: clones are cheap and share the connections.
 ///
-/// Locks and guards keep working after the client is dropped. If none is left, dropping the last clone blocks until the nodes
-/// have confirmed all pending releases, for at most the [close timeout](ClientBuilder::close_timeout). The process waits
-/// in the same way when it exits, so the releases are not cut off if a task or a `static` has outlived `main`.
+/// Locks and guards keep working after the client is dropped. If no lock or guard is left, dropping the client's last
+/// clone blocks until the nodes have confirmed all pending releases, for at most the
+/// [close timeout](ClientBuilder::close_timeout). The process waits in the same way when it exits, so the releases are
+/// not cut off if a task or a `static` has outlived `main`.
 #[derive(Clone)]
 pub struct Client(Arc<Clones>);
 
@@ -59,8 +60,8 @@ impl Client {
         Lock::new(Arc::clone(self.session()), name.as_ref())
     }
 
-    /// Waits until a quorum of nodes is connected. Locks do not need this. Call it to find a wrong address or password at the
-    /// start of the application.
+    /// Waits until a quorum of nodes is connected. Taking a lock does not require this call. Use it to find a wrong
+    /// address or password at the start of the application.
     ///
     /// # Errors
     /// [`ErrorKind::NoQuorum`] with the state of each node after the timeout, and [`ErrorKind::Config`] as soon as too many
@@ -96,7 +97,8 @@ impl Client {
         found.map(Inspection::new)
     }
 
-    /// Releases a lock by its owner token. Any process may have acquired it: see [`Guard::detach`](crate::Guard::detach).
+    /// Releases a lock by its owner token. Any process may have acquired the lock: see
+    /// [`Guard::detach`](crate::Guard::detach).
     ///
     /// # Errors
     /// [`ErrorKind::Lost`] if the lock does not belong to this token. [`ErrorKind::NoQuorum`] or [`ErrorKind::Unknown`] if too
@@ -120,9 +122,9 @@ impl Client {
 
     /// Frees a stuck lock by its name, and returns how many holders it has removed: 0 if the lock was free.
     ///
-    /// It looks once at who holds the lock, releases exactly those owner tokens, and ends their minimum hold times. It
-    /// does not stop the holders. Do not call it in a loop, because it would find the next holder. Without an executor,
-    /// use [`block_on`](crate::block_on):
+    /// This method queries the lock's holders once, releases exactly those owner tokens, and ends their minimum hold
+    /// times. It does not stop the holders' work. Do not call it in a loop, because a later call would remove the next
+    /// holder. Without an executor, use [`block_on`](crate::block_on):
     ///
     /// ```
     /// # let locks = libredlock::Client::from_env()?;
@@ -217,9 +219,10 @@ impl Client {
 
     /// Closes the client and all its clones. Waiting and later calls fail with [`ErrorKind::Closed`].
     ///
-    /// A lock is never released under running work. Instead, its extensions stop, its [`Lease`](crate::Lease) reports
-    /// [`ErrorKind::Closed`], and it is released as soon as its guard is dropped. While there are such guards, this call returns
-    /// at once. Otherwise it waits until the nodes have confirmed all pending releases.
+    /// Closing never releases a lock whose guard still exists. Instead, the lock's extensions stop, its
+    /// [`Lease`](crate::Lease) reports [`ErrorKind::Closed`], and it is released as soon as its guard is dropped. While
+    /// there are such guards, this call returns at once. Otherwise it waits until the nodes have confirmed all pending
+    /// releases.
     ///
     /// # Errors
     /// [`ErrorKind::Unknown`] if releases are still unconfirmed after the [close timeout](ClientBuilder::close_timeout).

@@ -15,7 +15,8 @@ use crate::log::log;
 pub(crate) struct Closer {
     handle: Redlock,
     timeout_ms: i64,
-    /// Held while the handle closes. A second caller must wait for the first one, because the process may end next.
+    /// This mutex is held while the handle closes. A second caller must wait until the close has finished, because the
+    /// process may exit as soon as that caller returns.
     turn: Mutex<()>,
     has_closed: AtomicBool,
 }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-/// Returns the provider that the application has installed, or else the one that a feature selects. It never installs one,
-/// because the application's own call would then fail.
+/// Returns the rustls cryptography provider that the application has installed, or else the provider that a Cargo
+/// feature selects. This function never installs a provider, because the application could then no longer install its
+/// own.
 pub(crate) fn provider() -> Result<Arc<CryptoProvider>, String> {
     // `ring` comes first. It is not a default feature, so an application with both features has chosen it explicitly.
     let built_in: &[fn() -> CryptoProvider] = &[

@@ -12,7 +12,8 @@ use crate::closing::Closer;
 /// The pause between two checks for pending releases, or between two attempts to lock [`CLIENTS`].
 const PERIOD: Duration = Duration::from_millis(1);
 
-/// How many times a thread tries to lock [`CLIENTS`]. In a forked child, a thread of the parent may hold it forever.
+/// How many times a thread tries to lock [`CLIENTS`]. In a forked child, a thread of the parent may hold that mutex
+/// forever.
 const TRIES_MAX: usize = 1_000;
 
 /// The clients whose releases the exit handler waits for. An empty list means that the handler is not registered yet.
@@ -34,8 +35,8 @@ pub(crate) fn register(closer: &Arc<Closer>) {
 }
 
 /// The exit handler, which waits for pending releases. It neither closes a client nor releases a lock, because other
-/// threads work until the process ends. It does not log either, because the thread-local variables of a subscriber are
-/// already destroyed.
+/// threads work until the process ends. It does not log either, because the thread-local variables of a `tracing`
+/// subscriber are already destroyed.
 extern "C" fn await_releases() {
     #[cfg(windows)]
     if crate::net::sys::are_other_threads_killed() {

@@ -27,7 +27,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Takes over a lease. If the client was closed in the meantime, the lease is released unused.
+    /// Wraps a lease in a guard. If the client has been closed since the lock call began, the lease is released
+    /// instead.
     pub(crate) fn new(lease: Grant, session: &Arc<Session>, reserve_ms: u64, waited: Duration) -> Result<Guard, Error> {
         let counted = match session.register_guard() {
             Ok(counted) => counted,

@@ -9,8 +9,8 @@ use crate::core::report::Quoted;
 use crate::engine;
 use crate::error::NodeReport;
 
-/// The state of a lock when the nodes were asked: see [`Client::inspect`](crate::Client::inspect). It may have changed
-/// since, so use it for display, and take the lock in order to act.
+/// The state of a lock when the nodes were asked: see [`Client::inspect`](crate::Client::inspect). The state may have
+/// changed since, so use it only for display. To act on the protected resource, take the lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspection {
     holder: Option<Holder>,
@@ -37,7 +37,7 @@ impl Inspection {
         self.holder.is_some()
     }
 
-    /// The holder, if the lock is held. For a read lock, it stands for all readers.
+    /// The holder, if the lock is held. For a read lock, the returned holder stands for all readers.
     #[must_use]
     pub fn holder(&self) -> Option<&Holder> {
         self.holder.as_ref()
@@ -94,7 +94,8 @@ impl Holder {
         self.0.is_own
     }
 
-    /// Whether the lock was released, and this is the remainder of its [minimum hold time](crate::Lock::min_hold).
+    /// Whether the lock was released, and this entry only stands for the remainder of its
+    /// [minimum hold time](crate::Lock::min_hold).
     #[must_use]
     pub fn is_min_hold(&self) -> bool {
         *self.0.token == *RESTING

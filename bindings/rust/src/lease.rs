@@ -13,10 +13,11 @@ use crate::log::log;
 use crate::session::{SessionKeepAlive, WAIT_TAG};
 use crate::time::NO_LIMIT;
 
-/// Tells whether a lock is still held. [`Guard::lease`](crate::Guard::lease) returns it, and a guard has its methods too.
+/// Tells whether a lock is still held. [`Guard::lease`](crate::Guard::lease) returns the lease, whose methods can also
+/// be called directly on the guard.
 ///
-/// Clone it to pass it to other tasks or threads. A clone does not keep the lock: once the guard is gone, it reports the
-/// lock as lost.
+/// Clone the lease to pass it to other tasks or threads. A clone does not keep the lock held: once the guard is gone,
+/// the clone reports the lock as lost.
 #[derive(Clone)]
 pub struct Lease {
     held: Weak<Held>,
@@ -116,10 +117,12 @@ pub(crate) struct Held {
     /// This field must be dropped after `lease`. Dropping it may close the handle, which would release a detached lease
     /// that still exists.
     pub(crate) session: SessionKeepAlive,
-    /// The work must stop when only this many milliseconds are left. Only a leader has such a reserve.
+    /// The safety margin: the work must stop when the lease has only this many milliseconds left. Only an elected
+    /// leader has such a margin.
     reserve_ms: u64,
     since: Instant,
-    /// Why the lock is lost. A leader that was told to step down must not go on after a late extension.
+    /// Why the lock is lost. The reason is never cleared, because a leader that was told to step down must not resume
+    /// its work if a late extension succeeds.
     loss: OnceLock<Error>,
     /// Whether the observers have been notified of the lock's release or loss.
     is_reported: AtomicBool,
@@ -154,7 +157,8 @@ impl Held {
         Ok(())
     }
 
-    /// Returns a future that completes when the lease ends, or when a leader's lease is down to its reserve.
+    /// Returns a future that completes when the lease ends, or when a leader's lease has only its safety margin
+    /// (`reserve_ms`) left.
     fn watch(&self) -> Result<Started, Error> {
         self.check()?;
         let wait_ms = if self.reserve_ms > 0 { self.ms_until_reserve().cast_signed() } else { NO_LIMIT };

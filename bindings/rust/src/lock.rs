@@ -33,12 +33,13 @@ const DEFAULT_TTL_MS: u64 = 10_000;
 /// ```
 ///
 /// # Errors
-/// Awaiting it fails with [`ErrorKind::NotAcquired`] if another client held the lock until a limited wait ended, and with
-/// [`ErrorKind::NoQuorum`] if too few nodes answered by then. [`ErrorKind::Invalid`], [`ErrorKind::Config`] and
-/// [`ErrorKind::Closed`] also end a wait without limit.
+/// Awaiting the lock fails with [`ErrorKind::NotAcquired`] if another client held the lock until a limited wait ended,
+/// and with [`ErrorKind::NoQuorum`] if too few nodes answered by then. [`ErrorKind::Invalid`], [`ErrorKind::Config`]
+/// and [`ErrorKind::Closed`] also end a wait without limit.
 ///
 /// # Cancel safety
-/// Dropping the future leaves no key behind, even if the lock has just been granted. It loses its place in the queue.
+/// Dropping the future leaves no key behind, even if the lock has just been granted. The caller loses its place in the
+/// lock's queue.
 #[derive(Clone)]
 #[must_use = "nothing is locked until this is awaited"]
 pub struct Lock {
@@ -91,8 +92,8 @@ impl Lock {
         self
     }
 
-    /// Makes the lock a read lock. Readers share the name with each other, and exclude those who lock it without this
-    /// option.
+    /// Makes the lock a read lock. Several readers can hold the lock at once, and they exclude callers that lock the
+    /// same name without this option.
     pub fn shared(mut self) -> Lock {
         self.request.shared = true;
         self
@@ -139,8 +140,8 @@ impl Lock {
     /// Tries to acquire the lock without waiting, and returns `None` if the lock is taken.
     ///
     /// # Errors
-    /// The same errors as awaiting the lock, except for [`ErrorKind::NotAcquired`]. Nodes that fail are an error,
-    /// because skipping the work would hide that nobody does it.
+    /// The same errors as awaiting the lock, except for [`ErrorKind::NotAcquired`]. If too many nodes fail, the result
+    /// is an error instead of `None`, because the caller would otherwise skip work that no other client is doing.
     ///
     /// # Cancel safety
     /// As for awaiting the lock.

@@ -57,7 +57,7 @@ async fn read_replies(handle: Redlock, mut attached: Attached) -> Option<()> {
     // Disarm the guard during registration. If registering fails, or Tokio panics because I/O is not enabled, the flag
     // then stays set, and no further task is spawned.
     let is_attached = attached.0.take();
-    // The handle keeps the descriptor open, and is dropped after this variable.
+    // The file descriptor stays open while Tokio uses it, because its owner `handle` is dropped after `descriptor`.
     #[allow(deprecated, reason = "its replacement needs the latest Tokio")]
     let descriptor = AsyncFd::with_interest(handle.fd().ok()?, Interest::READABLE).ok()?;
     attached.0 = is_attached;

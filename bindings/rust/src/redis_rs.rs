@@ -8,12 +8,12 @@ impl ClientBuilder {
     /// Adds the server of a client of the crate `redis`, version 1: its address, database, login and use of TLS. The lock client
     /// makes its own connections.
     ///
-    /// That crate does not reveal certificates, so [`ClientBuilder::build`] refuses a client that has any: use
+    /// The crate `redis` does not reveal certificates, so [`ClientBuilder::build`] refuses a client that has any: use
     /// [`ClientBuilder::server`] and [`ClientBuilder::tls_ca_pem`] then.
     ///
-    /// It also forgets the parameters of its URL that it does not know, such as `min_replicas`, and the Sentinels that named its
-    /// server. Call [`ClientBuilder::min_replicas`] or [`ClientBuilder::defaults_from_env`] for the former, and
-    /// pass a `redis+sentinel://` URL for the latter.
+    /// A `redis` client also discards unknown URL parameters, such as `min_replicas`, and the Sentinels that named its
+    /// server. Call [`ClientBuilder::min_replicas`] or [`ClientBuilder::defaults_from_env`] for the former, and pass a
+    /// `redis+sentinel://` URL for the latter.
     pub fn server_of(mut self, client: &::redis::Client) -> ClientBuilder {
         let info = client.get_connection_info();
         let settings = info.redis_settings();

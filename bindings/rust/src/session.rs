@@ -84,7 +84,7 @@ impl Session {
         self.start_call(start)?.await.map_err(|error| self.convert_error(error))
     }
 
-    /// In the test mode, checks the arguments of a call as the library would if it made that call.
+    /// In the test mode, validates the arguments of a call by the same rules as for a real call.
     pub(crate) fn validate_in_test_mode(
         &self,
         name: &[u8],

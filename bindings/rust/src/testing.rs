@@ -28,7 +28,8 @@ pub enum TestMode {
 /// Deletes the locks in the memory of this process, including their minimum hold times. Call it between tests. It never
 /// touches a server. A holder loses its lock as if the key had been deleted, and fencing tokens keep growing.
 ///
-/// `None` empties all nodes in memory, including those of tests in other threads. A URL empties only its node, if that exists.
+/// If `url` is `None`, all in-memory nodes are emptied, including those that tests in other threads use. Otherwise only
+/// the node with that URL is emptied, if it exists.
 ///
 /// ```
 /// libredlock::reset_memory(Some("memory://per-process/reports"))?;
@@ -142,7 +143,8 @@ impl FakeServer {
         }
     }
 
-    /// The leases that hold this name, with this token if one is given.
+    /// Returns the leases that hold the lock `name`. If `token` is given, only leases with that owner token are
+    /// returned.
     fn holders(&self, name: &[u8], token: Option<&[u8]>) -> Vec<Arc<FakeLease>> {
         let mut leases = self.live_leases();
         leases.retain(|lease| lease.holds(name) && token.is_none_or(|token| token == lease.token));
