@@ -1,8 +1,8 @@
 //! Resolves host names in short-lived threads.
 //!
-//! `getaddrinfo` has no timeout and blocks as long as the name servers take. If a connection attempt is abandoned, the
-//! thread continues, and the next attempt for the same name, of any handle, waits for it instead of starting another
-//! one. Even if DNS hangs, there is one thread per name, and the next attempt uses a late answer.
+//! `getaddrinfo` has no timeout and blocks as long as the name servers take. If a connection attempt is abandoned, its
+//! lookup thread continues. The next attempt for the same name, from any handle, waits for that thread and uses its
+//! answer. So there is only one thread per name, even if DNS hangs.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -36,7 +36,7 @@ pub(super) struct Resolver {
 #[derive(Debug)]
 pub(super) struct Resolution {
     host: String,
-    /// The process that started the query: a forked child has no thread that could answer it.
+    /// Identifies the process that started the query, because a forked child does not inherit the lookup thread.
     fork_generation: u32,
     answer: Mutex<Option<LookupResult>>,
     answered: EventFd,

@@ -62,7 +62,7 @@ impl Notifier {
         self.notifying.fetch_add(1, Ordering::SeqCst);
         let fd = self.fd.load(Ordering::SeqCst);
         if fd != NONE && fork_generation() == self.process.load(Ordering::SeqCst) {
-            // `unregister` waits for this call before the descriptor is closed.
+            // The descriptor is still open, because `unregister` waits until this call has finished.
             signal_from_handler(fd);
         }
         self.notifying.fetch_sub(1, Ordering::SeqCst);

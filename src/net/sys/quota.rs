@@ -8,8 +8,8 @@ use super::os::is_main_thread;
 /// The maximum number of threads that sleep on a descriptor of their own. `redlock.h` documents this number.
 const SLEEPERS_MAX: u32 = 64;
 
-/// The number of sleepers in the lower half, and their fork generation in the upper half. A forked child has none of its
-/// parent's threads, so it counts from zero.
+/// The lower 32 bits count the threads that sleep on a descriptor, and the upper 32 bits hold their fork generation. A
+/// forked child has none of its parent's threads, so it counts from zero.
 static SLEEPERS: AtomicU64 = AtomicU64::new(0);
 
 /// One thread's permission to sleep on a descriptor. Dropping it makes room for another thread.

@@ -1,7 +1,7 @@
 //! Reads the scheduling priority of a thread. The library never changes it, because a seccomp filter such as systemd's
 //! `SystemCallFilter=~@resources` kills the process for that.
 
-/// The priority of the current thread, which the threads that it starts inherit: its nice value, from -20 to 19. 20 if it
+/// Returns the nice value of the current thread, from -20 to 19, which new threads inherit. Returns 20 if the thread
 /// runs only on idle processors (SCHED_IDLE), and -21 under a real-time policy.
 #[must_use]
 pub fn niceness() -> i32 {

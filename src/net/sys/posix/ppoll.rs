@@ -7,8 +7,8 @@ use super::super::timespec;
 /// If all descriptors are below this number, the bit sets for `pselect` fit on the stack.
 const STACK_FDS_MAX: usize = 1024;
 
-/// The timeout of the sleep in which a pending signal is handled. It expires if another thread handles the signal
-/// first.
+/// The timeout of the short `pselect` that lets a pending signal be delivered. The timeout expires only if another
+/// thread handles the signal first.
 const SIGNAL_NS: u64 = 1_000_000;
 
 /// The longest timeout that `pselect` accepts on macOS, about three years.
@@ -102,7 +102,7 @@ fn sleep_in_pselect(
 /// Whether a signal is pending that `mask` does not block.
 fn is_any_signal_pending(mask: &libc::sigset_t) -> bool {
     let mut pending = *mask;
-    // SAFETY: both sets are valid, and a signal that does not exist is in none.
+    // SAFETY: both signal sets are valid, and `sigismember` never reports an invalid signal number as a member.
     unsafe {
         libc::sigpending(&mut pending);
         (1..=64).any(|signal| libc::sigismember(&pending, signal) == 1 && libc::sigismember(mask, signal) == 0)
