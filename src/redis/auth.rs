@@ -64,7 +64,8 @@ pub fn has_expired(frame: &[u8]) -> bool {
     error::message(frame).is_some_and(|words| matches!(error::code(words), b"NOAUTH" | b"WRONGPASS"))
 }
 
-/// The fault for a Sentinel's NOAUTH. The usual advice would lead to the master's password, which Sentinels never get.
+/// The fault for a Sentinel's NOAUTH error. The usual advice would make the user set the master's password, which is
+/// never sent to Sentinels.
 pub(super) fn sentinel_needs_password() -> Fault {
     Fault::new(FaultKind::Permanent, "NOAUTH Authentication required: add the parameter sentinel_password to the URL")
 }

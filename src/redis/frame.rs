@@ -19,7 +19,7 @@ pub const NUMBER_BYTES_MAX: usize = 20;
 /// Maximum number of elements in a frame, at all levels together. The largest legitimate frame is HELLO's map with its
 /// modules.
 pub const ELEMENTS_MAX: usize = 4096;
-/// A cutter for long frames allows one more element per this many additional bytes.
+/// If the size limit of a frame is raised, the element limit grows by one for every this many additional bytes.
 const EXTRA_BYTES_PER_ELEMENT: usize = 8;
 /// Maximum nesting. HELLO's map contains a list of maps that contain lists: 4.
 pub const DEPTH_MAX: usize = 8;

@@ -18,7 +18,7 @@ pub const CHANNELS: [&str; 2] = ["+switch-master", "+promoted-slave"];
 /// The longest host name (RFC 1035 §2.3.4).
 const HOST_BYTES_MAX: usize = 255;
 
-/// The answer to `SENTINEL MASTER`. The default stands for a Sentinel that does not permit that command.
+/// The reply to `SENTINEL MASTER`. The default value is used if the Sentinel does not permit that command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Description {
     /// The master's address in this reply. Until all replicas follow a new master, the Sentinel that leads the failover

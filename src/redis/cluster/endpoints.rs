@@ -1,9 +1,9 @@
 //! Decides whether the members of a cluster are dialled at their IP addresses, at their announced host names, or at the
-//! host through which the client has come.
+//! host where the client has reached another member.
 //!
-//! The client dials the others as it has dialled the first one, unless the cluster asks for something else. If that
-//! fails, it tries a second type. Obeying `cluster-preferred-endpoint-type` alone would not do: its default is `ip`, also
-//! in clusters whose certificates or routes fit only the names.
+//! The client uses the same endpoint type as for the first member, unless the cluster prefers another type. If that
+//! fails, the client tries a second type. It cannot rely on `cluster-preferred-endpoint-type` alone, because that
+//! setting defaults to `ip` even in clusters whose certificates or routes work only with host names.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,8 +11,9 @@ use std::net::IpAddr;
 use super::ServerAddress;
 use crate::core::router::Topology;
 
-/// `CLUSTER SLOTS` repeats a master and its replicas for each range of slots. With more ranges than this, that answer is
-/// too long to ask for a mere preference, so only the IP addresses and the names are tried.
+/// With more slot ranges than this, `CLUSTER SLOTS` is not sent just to learn the preferred endpoint type, and only IP
+/// addresses and host names are tried. The reply would be too long, because it repeats a master and its replicas for
+/// each range.
 const RANGES_MAX: usize = 1_024;
 
 /// Which host is dialled for a member. These correspond to the values of `cluster-preferred-endpoint-type`.

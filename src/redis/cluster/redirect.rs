@@ -26,8 +26,8 @@ pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
     Some(SlotNotServed { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
 }
 
-/// Marks an error that only the migration of one slot has caused, so that it counts as temporary, and nothing is concluded
-/// about the master's other slots. Scripts get errors of their own if a key that they have not declared has moved.
+/// Marks a fault that was caused by the migration of one hash slot. Such a fault is temporary, and says nothing about
+/// the master's other slots. A script fails with different error messages if one of its undeclared keys has moved.
 pub(crate) fn mark_if_migrating(fault: &mut Fault) {
     let is_of_script = ["a non local key", "rehashing of slot"].iter().any(|phrase| fault.text.contains(phrase));
     if is_of_script || fault.text.starts_with("TRYAGAIN") || fault.text.starts_with("ASK ") {

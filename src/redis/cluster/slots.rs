@@ -1,7 +1,8 @@
 //! Parses the answer to `CLUSTER SLOTS` (<https://redis.io/docs/latest/commands/cluster-slots/>).
 //!
-//! It has the endpoints that the cluster prefers, which `CLUSTER NODES` lacks. But it says neither who has answered nor
-//! who has failed, and it is much longer. So it replaces `CLUSTER NODES` only for a user who may not run that command.
+//! Unlike `CLUSTER NODES`, this reply lists the cluster's preferred endpoints. But it identifies neither the answering
+//! member nor the failed members, and is much longer. So it replaces `CLUSTER NODES` only for a user who may not run
+//! that command.
 
 use std::collections::BTreeMap;
 

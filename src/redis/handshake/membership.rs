@@ -12,7 +12,7 @@ use crate::redis::cluster::{EndpointType, endpoints, slots};
 use crate::redis::error;
 use crate::redis::pack::pack;
 
-/// What a handshake needs to accept a cluster of several masters, and to look for one of them.
+/// The parameters of the search for one master in a cluster with several masters.
 #[derive(Debug)]
 pub(crate) struct MasterSearch {
     pub(crate) sought: SoughtMaster,
@@ -90,7 +90,8 @@ impl Handshake {
         self.send_step(out, Step::Slots, &["CLUSTER", "SLOTS"]);
     }
 
-    /// Uses the answer to `CLUSTER SLOTS` as the topology if there is no other, and chooses the endpoint types.
+    /// Chooses the endpoint types from the reply to `CLUSTER SLOTS`. The reply also provides the topology if
+    /// `CLUSTER NODES` has not.
     fn apply_slots_reply(&mut self) -> Result<(), Fault> {
         let Some(MasterSearch { sought, dialled, expected_id, .. }) = &self.search else { return Ok(()) };
         let ranges = self.server.slot_ranges.take();
