@@ -40,7 +40,7 @@ impl Milliseconds {
         UNIT_WARNING.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Returns signed milliseconds, in which the library takes waits.
+    /// Returns the milliseconds as `i64`, the type that the library uses for wait times.
     pub fn signed(self) -> i64 {
         i64::try_from(self.0).unwrap_or(i64::MAX)
     }
@@ -67,7 +67,8 @@ impl FromStr for Milliseconds {
     }
 }
 
-/// Whether a plain number is one that people write for milliseconds: round thousands, but not whole hours.
+/// Whether a number without a unit was probably meant as milliseconds: a large multiple of 1,000 that is not a whole
+/// number of hours in seconds.
 fn looks_like_milliseconds(number: u64) -> bool {
     number >= 5_000 && number.is_multiple_of(1_000) && !number.is_multiple_of(3_600)
 }

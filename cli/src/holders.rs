@@ -8,9 +8,9 @@ use serde_json::json;
 
 use crate::duration::Milliseconds;
 
-/// How many holders one line names.
+/// The maximum number of holders that one line of output names.
 const NAMED_MAX: usize = 3;
-/// See [`is_blocked`].
+/// The status text for a lock that nobody holds and nobody can acquire. See [`is_blocked`].
 const BLOCKED: &str = "blocked by keys of which no owner has a quorum";
 
 /// The state of a lock according to the nodes' answers.
@@ -18,7 +18,7 @@ const BLOCKED: &str = "blocked by keys of which no owner has a quorum";
 pub enum State {
     /// A quorum of nodes has the same token.
     Held,
-    /// No quorum can have the same token.
+    /// No token can be on a quorum of nodes.
     Free,
     /// Too few nodes have answered to tell the lock's state.
     Unknown,
@@ -45,12 +45,12 @@ pub fn state(seen: &Inspection) -> State {
     }
 }
 
-/// Whether nobody holds the lock, and yet too few nodes are without a key for anyone to acquire it.
+/// Whether the lock has no holder, but so many nodes have a key that no client can reach a quorum.
 pub fn is_blocked(seen: &Inspection) -> bool {
     state(seen) == State::Free && nodes_with_key(seen).count() > spare_node_count(seen)
 }
 
-/// How many nodes a quorum can do without.
+/// How many nodes may be unavailable while the rest still form a quorum.
 fn spare_node_count(seen: &Inspection) -> usize {
     (seen.nodes.len() - 1) / 2
 }
@@ -171,7 +171,7 @@ fn describe_time_left(remaining_ms: Option<u64>) -> String {
     }
 }
 
-/// Names those who hold the lock, as far as they have labels: `web-3:812, web-4:99 and 3 others`.
+/// Lists the lock's holders by label, and counts the rest: `web-3:812, web-4:99 and 3 others`.
 pub fn holder_names(seen: &Inspection) -> Option<String> {
     let holders = &seen.holders;
     let names: Vec<&str> = holders.iter().filter_map(|holder| label_of(&holder.token)).take(NAMED_MAX).collect();
@@ -183,7 +183,7 @@ pub fn holder_names(seen: &Inspection) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", ") + others)
 }
 
-/// The token by which the lock can be released, unless it stands for all who share the lock.
+/// Returns the owner token as text, or `None` for the placeholder value that all readers of a read lock share.
 fn token_text(token: &[u8]) -> Option<String> {
     (*token != *SHARED).then(|| String::from_utf8_lossy(token).into_owned())
 }

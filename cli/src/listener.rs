@@ -1,8 +1,8 @@
 //! Notices a Ctrl-C that only the job has received.
 //!
-//! A terminal signals only its foreground process group. While that is the job's, neither `redlock` nor the script that has
-//! called it gets SIGINT, and a job that handles the signal leaves no trace of it. So a second process of this program,
-//! the listener, joins the job's group until the job's first process ends.
+//! A terminal signals only its foreground process group. While the job is in the foreground, neither `redlock` nor the
+//! calling script gets SIGINT, and if the job handles the signal, they cannot tell that it was sent. So a second
+//! process of this program, the listener, joins the job's group until the job's first process ends.
 
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -26,7 +26,7 @@ pub struct CtrlCListener {
 }
 
 impl CtrlCListener {
-    /// Starts `program`, which is this one, as a listener in the job's process group.
+    /// Starts a listener in the job's process group. `program` is the command that runs `redlock` itself.
     pub fn start(mut program: Command, group: Pid) -> io::Result<CtrlCListener> {
         program.arg("__listen").process_group(group.as_raw());
         program.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -69,8 +69,9 @@ pub fn listen() -> Outcome {
 fn await_end_of_input() -> io::Result<bool> {
     let signals = Signals::new(Signal::SIGINT.into())?;
     let input = io::stdin().as_raw_fd();
-    // `redlock` forwards signals that were sent to it alone, and the group's leader may be `timeout -s INT`. Any other
-    // process counts like the terminal, because a nested `redlock run` passes Ctrl-C on in this way.
+    // Ignore SIGINT from the parent `redlock`, which forwards signals that were sent to it alone, and from the group's
+    // leader, which may be `timeout -s INT`. SIGINT from any other process counts as Ctrl-C, because a nested
+    // `redlock run` passes Ctrl-C on in this way.
     let ignored_senders = [getppid(), getpgrp()].map(Sender::Process);
 
     let mut was_interrupted = false;

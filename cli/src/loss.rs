@@ -1,4 +1,4 @@
-//! Finds out why a lock was lost: what each node says about it, that this process did not run, or that the clock was set.
+//! Explains why a lock was lost, from the nodes' replies, pauses of this process, and steps of the wall clock.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -12,25 +12,26 @@ use crate::duration::Milliseconds;
 use crate::exit;
 use crate::session::Session;
 
-/// Shorter delays are caused by a busy machine.
+/// A wake-up that is later than this counts as a pause of the process. Shorter delays are normal on a busy machine.
 const PAUSE_NS: u64 = 250_000_000;
 
-/// Smaller steps of the clock are corrections.
+/// Steps of the wall clock up to this size are ordinary corrections, and are not reported.
 const STEP_NS: u64 = 1_000_000_000;
-/// The loss that a step causes is noticed with the next extension at the latest.
+/// For how long a step of the wall clock can explain a lost lock. Such a loss is noticed by the next extension at the
+/// latest.
 const STEP_RECENT_NS: u64 = 60_000_000_000;
 
 /// Notices that this process was stopped, the machine suspended, or its clock set forward.
 pub struct Pauses {
-    /// When this process should do something next.
+    /// When this process is due to wake up.
     due_ns: u64,
     /// The last known deadline of the lock.
     deadline_ns: u64,
-    /// The length of a pause in which that deadline has passed. Any other pause cannot explain a loss.
+    /// The length of the pause during which the lock's deadline passed. Other pauses cannot explain a loss.
     pause: Option<Milliseconds>,
     /// When the machine started, by the wall clock.
     started_ns: u64,
-    /// How far that clock was last set forward, and when this was noticed.
+    /// The size of the wall clock's last forward step, and when the step was noticed.
     step_ns: u64,
     stepped_ns: u64,
 }
@@ -61,8 +62,9 @@ impl Pauses {
         self.due_ns = self.due_ns.saturating_add(u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Records a wake-up. Call this also after work that may have stopped the process, such as Ctrl-Z. `left_ms` returns the
-    /// lock's remaining time. It is read after the clock, because the process can be stopped between the two.
+    /// Records a wake-up. Call this also after anything that may have stopped the process, such as Ctrl-Z. `left_ms`
+    /// returns the lock's remaining time. It is called after the clock is read, because the process can be stopped
+    /// between the two readings.
     pub fn record_wakeup(&mut self, left_ms: impl FnOnce() -> Option<u64>) {
         let now_ns = boottime_ns();
         let late_ns = now_ns.saturating_sub(self.due_ns);
@@ -153,7 +155,7 @@ fn reason_of_node(token: Option<&[u8]>, node: &InspectedNode, note: Option<Strin
         return Some(fault.text.to_string());
     }
     match &node.token {
-        // The note is about a restart, or a setting by which keys are evicted.
+        // The node has no key. `note` may give the cause: a restart, or an eviction policy.
         None => note.or_else(|| Some("the key was deleted".to_owned())),
         // A key with the value `RESTING` was released by this process after the loss.
         Some(found) if token.is_none_or(|token| **found == *token) || **found == *RESTING => note,

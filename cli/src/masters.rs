@@ -1,7 +1,8 @@
 //! Finds the masters of a cluster whose locks are spread over all of them.
 //!
-//! The library learns of a change only when a lock runs into it, so its list is just the starting point. Each master is
-//! asked for its own slots. One that does not answer counts if another lists it with a slot that nobody else claims.
+//! The library notices a topology change only when it affects a lock, so the library's list of masters is just the
+//! starting point. Each master is asked for its own hash slots. An unreachable master is included if another master
+//! lists it with a slot that no answering master claims.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +14,11 @@ use crate::client::Client;
 use crate::nodes;
 use crate::probe::{Answer, Probe, code, is_refusal};
 
-/// How often the discovery goes on to masters that the previous ones have named. A failover or a new master needs one such step.
+/// The maximum number of further discovery rounds, each of which queries the masters named in the round before. A
+/// failover or a new master needs one such round.
 const STEPS_MAX: usize = 3;
-/// How many keys [`detect_redirections`] tries. They are in different slots, so some belong to any master with a fair share.
+/// How many keys [`detect_redirections`] tries. The keys are in different hash slots, so every master with a fair share
+/// of the slots owns some of them.
 const SAMPLES: usize = 32;
 
 /// A master that has slots.
@@ -23,18 +26,18 @@ pub struct Master {
     /// The master's host and port, or its id if the cluster does not know them.
     pub address: String,
     pub contact: Option<MasterContact>,
-    /// Empty if the master has not answered.
+    /// The master's replicas. The list is empty if the master has not answered.
     pub replicas: Vec<MasterContact>,
     pub share: Share,
     id: String,
 }
 
-/// The slots whose keys a master may have.
+/// The hash slots for which a master may store keys.
 #[derive(Default, PartialEq, Eq)]
 pub struct Share {
     /// The master's own slots, in ascending order.
     pub slots: Vec<HashSlot>,
-    /// The slots that it is importing or giving away, each with the id of the other master.
+    /// The hash slots that the master is importing or migrating, each with the ID of the other master.
     moving: BTreeMap<HashSlot, String>,
 }
 
@@ -56,14 +59,14 @@ pub fn behind_proxy(client: &Client, probe: &mut Probe) -> Vec<MasterContact> {
     report.view.masters.into_iter().filter_map(|master| master.contact).collect()
 }
 
-/// Whether this master shares the locks with others that the library cannot know, because the user may not call
-/// `CLUSTER NODES`. Only redirections show that.
+/// Whether the cluster has other masters that the library cannot discover, because the user may not call
+/// `CLUSTER NODES`. Only redirections reveal such masters.
 pub fn detect_hidden(probe: &mut Probe, prefix: &[u8]) -> bool {
     slot::hash_tag(prefix).is_none() && detect_redirections(probe, prefix) == Some(true) && is_listing_refused(probe)
 }
 
-/// Whether this server sends some keys with this prefix to another one. Returns `None` if it does not tell, as when the user
-/// may not access those keys.
+/// Whether the server redirects some keys with this prefix to another server. Returns `None` if the replies are
+/// inconclusive, for example because the user may not access those keys.
 pub fn detect_redirections(probe: &mut Probe, prefix: &[u8]) -> Option<bool> {
     let keys: Vec<_> = (0..SAMPLES).map(|number| [prefix, format!("redlock:{number}").as_bytes()].concat()).collect();
     let answers = probe.ask_all::<i64, 2>(&Vec::from_iter(keys.iter().map(|key| [b"PTTL", &key[..]]))).ok()?;
@@ -164,7 +167,7 @@ fn list_masters<C>(
     }
 
     if masters.is_empty() {
-        // Nobody has said who the masters are, so any of these servers may be one.
+        // No server has reported any masters, so list every failed server as a possible master.
         let unheard = |(server, error)| (Master::at(Some(server), String::new()), Err(error));
         masters.extend(failed.into_values().map(unheard));
     }
@@ -173,7 +176,7 @@ fn list_masters<C>(
     masters
 }
 
-/// The masters that have not answered, and that are listed with a slot which none of the answering ones has.
+/// Returns the masters that have not answered, but are listed with a hash slot that no answering master claims.
 fn missing_masters(reports: &[&Report]) -> Vec<ListedMaster> {
     let mut is_claimed = vec![false; HASH_SLOTS.into()];
     for &slot in reports.iter().flat_map(|report| &report.share.slots) {
@@ -228,7 +231,8 @@ impl Share {
     }
 }
 
-/// Returns a slot that is on its way to a master which is not among `masters`, because it has no slots yet.
+/// Returns a hash slot that is migrating to a new master. That master is missing from `masters`, because it owns no
+/// slots yet.
 pub fn slot_moving_to_unlisted_master(masters: &[Master]) -> Option<HashSlot> {
     for Master { share, .. } in masters {
         for (&slot, importer_id) in &share.moving {
@@ -240,7 +244,8 @@ pub fn slot_moving_to_unlisted_master(masters: &[Master]) -> Option<HashSlot> {
     None
 }
 
-/// The answer of the cluster as a node: the answers of all masters, or else the errors with their masters' addresses.
+/// Combines the masters' answers into one answer for the cluster. If any masters have failed, returns their errors with
+/// their addresses.
 pub fn all_answers<'a, T>(answers: impl IntoIterator<Item = (&'a str, &'a Answer<T>)>) -> Answer<Vec<&'a T>> {
     let mut values = Vec::new();
     let mut errors = Vec::new();
@@ -253,7 +258,8 @@ pub fn all_answers<'a, T>(answers: impl IntoIterator<Item = (&'a str, &'a Answer
     if errors.is_empty() { Ok(values) } else { Err(errors.join("; ")) }
 }
 
-/// Describes a node or a master in JSON: the field that names it, and then its `fields` or its error.
+/// Builds the JSON object for a node or a master. It contains `field: name`, and either the answer's `fields` or the
+/// error.
 pub fn to_json<T>((field, name): (&str, &str), answer: &Answer<T>, fields: impl Fn(&T) -> Value) -> Value {
     let mut object = answer.as_ref().map_or_else(|error| json!({ "error": error }), fields);
     object[field] = name.into();

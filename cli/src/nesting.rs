@@ -6,7 +6,7 @@ use redlock::engine::Inspection;
 
 /// The variable with the owner token of the innermost `redlock run`.
 pub const TOKEN: &str = "REDLOCK_TOKEN";
-/// The variable with the owner tokens of those around it. They contain no spaces.
+/// The variable with the owner tokens of the outer `redlock run` commands. The tokens contain no spaces.
 pub const OUTER_TOKENS: &str = "REDLOCK_OUTER_TOKENS";
 
 /// The owner tokens of all enclosing commands, the outermost first.

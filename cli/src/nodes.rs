@@ -20,7 +20,8 @@ pub struct Server {
 
 /// Returns the server of each node, or why a lock could not use that node now.
 pub fn find_servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
-    // The inspection makes the library connect. Any name will do, because a refusal is an answer too.
+    // Inspect a lock to make the library connect. The name does not matter, because even a refusal shows that the
+    // server is reachable.
     let outcomes: Vec<Outcome> = match client.inspect(b"redlock") {
         Ok(seen) => seen.nodes.into_iter().map(|node| node.outcome).collect(),
         Err(error) if error.nodes.is_empty() => return Err(error),
@@ -36,9 +37,9 @@ pub fn find_servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
     Ok(servers.collect())
 }
 
-/// Waits until a quorum is connected: for as long as one attempt to lock would, and then for another connect timeout,
-/// in which the library finds out why a port stays silent. Then calls [`find_servers`]. Of a cluster with several
-/// masters, it is enough to know their addresses.
+/// Waits until a quorum is connected, and then calls [`find_servers`]. The wait is limited to the time of one lock
+/// attempt plus a connect timeout, in which the library diagnoses silent ports. A cluster with several masters needs no
+/// quorum here, only the addresses of its masters.
 pub fn await_quorum(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
     let found = find_servers(client)?;
     if found.iter().flatten().count() > found.len() / 2 || is_spread(client)? {

@@ -4,10 +4,10 @@
 //! consists of the groups of all its descendants, except those that have left the session with `setsid`. This process
 //! adopts the job's orphans, so they remain its descendants.
 //!
-//! When a signal is forwarded, a process is left to its parent if that parent can be expected to stop it. A shell cannot,
-//! because it passes nothing on, and an orphan has no such parent. Nor can the parent of `timeout`, because it does not
-//! know that its child has left the group. When `redlock` itself stops the job, SIGKILL is near, so it relies on nobody
-//! except the first process in the mode `mixed`.
+//! A forwarded signal skips the processes whose parents can be expected to stop them. It is sent directly to orphans,
+//! to the children of a shell, which forwards no signals, and to `timeout`, whose parent does not know that it has left
+//! the group. When `redlock` itself stops the job, SIGKILL follows soon, so it relies on no parent except the first
+//! process in the kill mode `mixed`.
 
 mod table;
 
@@ -21,12 +21,12 @@ use table::Process;
 /// How often to search for further groups after SIGKILL or SIGSTOP. A group may be created during each search.
 const SEARCHES_MAX: usize = 16;
 
-/// The process groups that must not be taken for those of a job.
+/// The process groups that do not belong to the job, and so must not be signalled.
 pub struct Bystanders(Vec<Pid>);
 
 impl Bystanders {
-    /// Call this before the job starts. A shell that executes `redlock` passes its own children on to it, such as the
-    /// logger in `> >(logger)`.
+    /// Records the existing process groups. Call this before the job starts. If a shell replaces itself with `redlock`,
+    /// this process inherits the shell's children, such as the logger in `> >(logger)`.
     pub fn snapshot() -> Bystanders {
         let inherited = table::descendants(|_| true).into_iter().map(|process| process.group);
         Bystanders(inherited.chain([getpgrp()]).collect())
@@ -52,20 +52,21 @@ impl Target {
 
 /// The processes of a running job.
 pub struct Processes {
-    /// The first process, and the ID of its group.
+    /// The ID of the job's first process, which is also the ID of its process group.
     first: Pid,
     has_first_ended: bool,
     mode: KillMode,
     bystanders: Bystanders,
     /// The signals that were passed to the job.
     sent: SigSet,
-    /// The signals among them that went to all of its groups.
+    /// The signals that were sent to all process groups of the job.
     sent_to_all: SigSet,
     /// The last signal that asked the job to end.
     terminating: Option<Signal>,
     /// The last terminating signal, if it came after the end of the first process.
     late: Option<Signal>,
-    /// Who has got which terminating signal. An orphan must not get it again.
+    /// The terminating signals sent so far, with their recipients, so that an orphan does not get the same signal
+    /// twice.
     reached: Vec<(Target, Signal)>,
     /// `redlock` itself is stopping the job.
     is_stopping: bool,
@@ -87,7 +88,7 @@ impl Processes {
         }
     }
 
-    /// Passes on a signal that announces something, such as SIGUSR1 or SIGWINCH.
+    /// Forwards a signal that does not ask the job to end, such as SIGUSR1 or SIGWINCH.
     pub fn notify(&mut self, signal: Signal) {
         self.sent.add(signal);
         let _ = if self.is_first_in_charge() { kill(self.first, signal) } else { killpg(self.first, signal) };
@@ -179,10 +180,10 @@ impl Processes {
         killpg(self.first, None) != Err(Errno::ESRCH) || self.groups(|_| true).len() > 1
     }
 
-    /// Whether only processes exist that have changed their user, so that this one may not signal them.
+    /// Whether all remaining processes of the job run as another user, so that this process may not signal them.
     pub fn are_beyond_reach(&self) -> bool {
         let answers: Vec<_> = self.groups(|_| true).into_iter().map(|group| killpg(group, None)).collect();
-        // macOS says the same of a group whose processes have ended and are not reaped yet.
+        // macOS also returns EPERM for a group that consists of zombies, so the first process is checked too.
         answers.contains(&Err(Errno::EPERM))
             && !answers.contains(&Ok(()))
             && (cfg!(target_os = "linux") || kill(self.first, None) == Err(Errno::EPERM))
@@ -192,8 +193,8 @@ impl Processes {
         self.mode == KillMode::Mixed && !self.has_first_ended
     }
 
-    /// Signals the processes that lack the signal and have no parent to stop them. `group_has_it` says that the first group
-    /// has received it in another way.
+    /// Sends `signal` to the processes that have not received it, and whose parents will not stop them. `group_has_it`
+    /// means that the job's first process group has already received the signal.
     fn send_to_unsupervised(&mut self, signal: Signal, group_has_it: bool) {
         let members = self.members(|_| true);
         let first_group = Target::Group(self.first);
@@ -209,7 +210,8 @@ impl Processes {
 
         for process in &members {
             let target = if by_group { Target::Group(process.group) } else { Target::Process(process.id) };
-            // A parent that got the signal earlier does not count, because its new children are its clean-up.
+            // Consider only parents that get the signal now. A parent that got it earlier may have started new children
+            // to clean up, and those must keep running.
             let is_signalled_parent =
                 |parent: &&Process| parent.id == process.parent && targets.iter().any(|target| target.includes(parent));
             let neglects_it = |parent: &Process| {
@@ -236,8 +238,8 @@ impl Processes {
 
     fn send_to_all(&mut self, signal: Signal, except: Option<Pid>) {
         self.sent_to_all.add(signal);
-        // The search comes before the first signal, so that it does not find the steps of the job's own clean-up. A
-        // nested `redlock run` forwards the signal to its job, which would otherwise get it twice.
+        // List the groups before sending any signal, so that the job's clean-up processes are not included. Skip the
+        // children of a nested `redlock run`, because it forwards the signal to them itself.
         for group in self.groups(|process| !process.is_redlock()) {
             if Some(group) != except {
                 let _ = killpg(group, signal);

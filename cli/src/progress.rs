@@ -12,7 +12,8 @@ use terminal_size::Width;
 use crate::args::Connection;
 use crate::{exit, nesting};
 
-/// With `--quiet`, a failure of the nodes that lasts shorter is not worth a mail from cron. A longer one is an error.
+/// With `--quiet`, a failure of the nodes is reported only after this time, so that a brief outage does not make cron
+/// send mail.
 const QUIET: Duration = Duration::from_secs(10);
 
 /// Shows a status line on a terminal. Without a terminal, prints only the first warning.
@@ -20,10 +21,11 @@ pub struct Progress {
     is_quiet: bool,
     is_terminal: bool,
     has_line: bool,
-    /// Since when the wait has had another cause than a holder.
+    /// Since when the wait has been caused by a problem, rather than by another client holding the lock.
     failing_since: Option<Instant>,
     has_told: bool,
-    /// This process runs under another `redlock run`, and has not warned yet that it waits for that command's lock.
+    /// This process runs under another `redlock run`, so it may be waiting for that command's lock. The flag is cleared
+    /// after the warning about this deadlock.
     may_wait_for_itself: bool,
 }
 
@@ -49,7 +51,7 @@ impl Progress {
 
         let line = exit::printable(line);
         if self.is_terminal && !self.is_quiet {
-            // Only a single line can be replaced by the next one.
+            // Truncate the status line, because the next update could not overwrite a line that has wrapped.
             let _ = write!(
                 io::stderr(),
                 "\r\x1b[K{}",
@@ -72,7 +74,7 @@ impl Progress {
         }
     }
 
-    /// Whether [`Progress::warn_of_self_deadlock`] may have anything to say.
+    /// Whether the caller should look up the lock's holders for [`Progress::warn_of_self_deadlock`].
     pub fn wants_holders(&self) -> bool {
         self.may_wait_for_itself
     }

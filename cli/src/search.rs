@@ -28,7 +28,7 @@ use scanner::{SEVERAL_SERVERS, Scanner, Values};
 pub const KEYS_MAX: u64 = 100_000;
 /// The permissions that a search needs.
 pub const PERMISSIONS: &str = "+scan and +getrange as well as +pttl";
-/// The further permissions that it needs on the masters of a cluster.
+/// The additional permissions that a search needs on the masters of a cluster.
 pub const CLUSTER_PERMISSIONS: &str = "+cluster|nodes and +asking";
 
 /// A search, and the result of its last round.
@@ -39,7 +39,7 @@ pub struct Search {
     pub nodes: Vec<Node>,
     /// Empty unless the locks are spread over the masters of a cluster.
     pub masters: Vec<Master>,
-    /// Slots have moved between these masters during the round, so it may have missed a key on both sides.
+    /// Hash slots have migrated during the round, so the scan may have missed a key on both its old and its new master.
     pub has_met_moves: bool,
     /// The round has examined all keys of the nodes that could be searched.
     pub has_seen_all_keys: bool,
@@ -48,7 +48,7 @@ pub struct Search {
 /// The search on one node.
 pub struct Node {
     scanner: Option<Scanner>,
-    /// How often the library had reconnected when the scanner was made. A later connection may lead to another server.
+    /// The library's reconnect count when the scanner was created. After a reconnect, the node may be another server.
     reconnects: u64,
     /// The keys of holders and waiters, or why the node could not be searched.
     pub values: Answer<Values>,
@@ -79,7 +79,8 @@ impl Search {
         let keys: BTreeSet<Vec<u8>> = self.keys().into_iter().cloned().collect();
         let mut servers = Vec::new();
         let mut known = Vec::new();
-        // While any master of a cluster answers, it knows the others better than the library does.
+        // Ask the library for the servers only if no cluster master is connected, because a master has a more recent
+        // list of the other masters.
         if self.masters.is_empty() || self.nodes.iter().all(|node| !node.is_connected()) {
             servers = locate(client)?;
             known = masters::known(client)?;
@@ -98,7 +99,7 @@ impl Search {
         Ok(())
     }
 
-    /// The masters to search instead of the only node, if that is a proxy whose scan has failed.
+    /// If the only node is a proxy on which SCAN has failed, returns the masters behind it, to be searched directly.
     fn masters_behind_proxy(&mut self, client: &Client) -> Vec<MasterContact> {
         match &mut self.nodes[..] {
             [Node { scanner: Some(scanner), values: Err(error), .. }] if error == SEVERAL_SERVERS => {
@@ -168,7 +169,8 @@ impl Search {
         scanners
     }
 
-    /// Lets `scan` continue on each node with its entry of `inputs`, and then reads what it has found and the known `keys`.
+    /// Calls `scan` for each node with that node's entry of `inputs`. Then reads the values of the newly found keys and
+    /// of the known `keys`.
     fn scan<T: Send>(
         &mut self,
         mut keys: BTreeSet<Vec<u8>>,
@@ -223,8 +225,8 @@ impl Search {
         self.has_seen_all_keys && self.has_enough_answers() && !self.has_met_moves
     }
 
-    /// Whether enough nodes could be searched. A quorum is enough, because it shares a node with that of each lock. Of a
-    /// cluster, every master is needed.
+    /// Whether enough nodes could be searched. A quorum is enough, because it overlaps with the quorum of every held
+    /// lock. In a cluster, every master is needed.
     pub fn has_enough_answers(&self) -> bool {
         let needed = if self.masters.is_empty() { self.quorum() } else { self.masters.len() };
         self.nodes.iter().filter(|node| node.values.is_ok()).count() >= needed
@@ -240,7 +242,7 @@ impl Search {
         self.nodes.iter().flat_map(|node| &node.values).flat_map(Values::keys).collect()
     }
 
-    /// How many keys under the prefix a strict search has left out. One that several nodes have counts once.
+    /// How many keys under the prefix a strict search has left out. A key that exists on several nodes counts once.
     pub fn left_out(&self) -> usize {
         let scanners = self.nodes.iter().flat_map(|node| &node.scanner);
         let left_out: BTreeSet<_> = scanners.flat_map(|scanner| &scanner.left_out).collect();
@@ -253,12 +255,13 @@ impl Search {
         keys.filter(|key| !key.is_waiter).flat_map(|key| key.names).collect()
     }
 
-    /// The locks that are held or awaited, by name. A holder needs a quorum of nodes, whichever permit it has on each.
+    /// Counts the holders and waiters of each lock, by name. A holder counts if its token is on a quorum of nodes, even
+    /// in different semaphore slots.
     pub fn usage(&self) -> BTreeMap<&[u8], Usage> {
         let keys = self.keys();
         let mut waiters = BTreeSet::new();
         let mut holders: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
-        // Without the tokens, each key stands for one holder.
+        // If the user may not read the tokens, count each key as one holder.
         let has_tokens = self.nodes.iter().flat_map(|node| &node.values).flatten().all(|(_, value)| value != UNREAD);
 
         for (number, node) in self.nodes.iter().enumerate() {
@@ -300,12 +303,12 @@ impl Node {
         self.scanner.as_mut().map(|scanner| &mut scanner.probe)
     }
 
-    /// The server's answer, if the user may search the node but may not inspect the keys.
+    /// The server's permission error, if the user may scan the node but may not inspect the keys.
     pub fn refusal(&self) -> Option<&String> {
         self.scanner.as_ref()?.refusal()
     }
 
-    /// Returns a scanner for the server that is the node now. One slow answer does not restart the scan.
+    /// Returns a scanner for the node's current server. A single slow reply does not restart the scan.
     fn scanner_for(&mut self, client: &Client, server: Answer<nodes::Server>, mode: Mode) -> Answer<&mut Scanner> {
         let server = server?;
         let scanner = match self.scanner.take() {

@@ -2,10 +2,10 @@
 
 use nix::unistd::Pid;
 
-/// Who has sent a signal, on systems that say so.
+/// The sender of a signal, on systems that report it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sender {
-    /// For SIGINT, this means the terminal.
+    /// The kernel has sent the signal. A SIGINT from the kernel comes from the terminal.
     Kernel,
     Process(Pid),
 }

@@ -17,7 +17,8 @@ const CLOSE_MS: u64 = 100;
 /// Two clients that use only the examined node, so they get the timeouts for a node that the quorum needs.
 pub struct Clients {
     pub holder: Client,
-    /// Competes with the holder. Calls of the same client would wait for each other without asking the server.
+    /// A second client that competes with the holder. Two calls of one client would queue locally, without asking the
+    /// server.
     pub rival: Client,
     /// Why the node cannot be used.
     pub fault: Option<Fault>,
@@ -45,7 +46,8 @@ impl Clients {
 }
 
 impl Drop for Clients {
-    /// The trial has awaited each release. The usual close would spend seconds on repeating those that the server refuses.
+    /// Closes the clients with a short timeout, because the test locks' releases have already been awaited. A normal
+    /// close would spend seconds retrying releases that the server refuses.
     fn drop(&mut self) {
         for client in [&self.holder, &self.rival] {
             let _ = client.close_briefly(CLOSE_MS);

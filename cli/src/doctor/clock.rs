@@ -11,7 +11,7 @@ const RATE_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Clock {
     /// How far the node's clock is ahead.
     pub offset_us: i64,
-    /// How much faster it runs, in parts per million; approximate.
+    /// Roughly how much faster the node's clock runs, in parts per million.
     pub rate_ppm: i64,
     /// The maximum error of the offset.
     pub uncertainty_us: i64,
@@ -24,7 +24,8 @@ struct Reading {
     uncertainty_us: i64,
 }
 
-/// Sends `query`, which is answered like TIME, twice. Returns `None` if the answers are not those of a server's clock.
+/// Measures the node's clock by sending `query` twice. The query must reply in the format of TIME. Returns `None` if
+/// the replies do not come from a server's clock.
 pub fn read_clock(probe: &mut Probe, query: &[&str]) -> Answer<Option<Clock>> {
     let first = read_offset(probe, query)?;
     let begun = Instant::now();

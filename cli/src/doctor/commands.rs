@@ -1,10 +1,10 @@
-//! Finds the single commands that a server refuses.
+//! Sends individual commands to find out which of them a server refuses.
 
 use redis::Value;
 
 use crate::probe::Probe;
 
-/// Long enough for the examination, and short enough to expire if it is interrupted.
+/// The TTL of the test key. The key outlasts the checks, but expires soon if `redlock doctor` is interrupted.
 const KEY_LIFE_MS: &str = "5000";
 /// The ACL rule that [`try_commands`] returns for a script that may not read the clock.
 pub const TIME_IN_SCRIPTS: &str = "time +eval";
@@ -12,8 +12,8 @@ pub const TIME_SCRIPT: &str = "return redis.call('TIME')";
 
 /// Returns the commands that the server refuses, each as its ACL rule and with the server's message.
 ///
-/// These are the commands about which a trial tells nothing: the library silently does without most of them, and the
-/// permissions for the others matter on a replica too, where no lock can be taken.
+/// Test locks cannot replace this check. The library silently works without most of these commands, and the other
+/// commands must also be permitted on replicas, where no lock can be taken.
 pub fn try_commands(probe: &mut Probe, key: &str) -> Vec<(&'static str, String)> {
     let mut refused = Vec::new();
     let needed: [(&'static str, &[&str]); 5] = [
@@ -27,15 +27,17 @@ pub fn try_commands(probe: &mut Probe, key: &str) -> Vec<(&'static str, String)>
         if let Err(message) = probe.ask::<Value>(words) {
             refused.push((rule, message));
             if words[0] == "EVAL" {
-                // The failure of a further script would say nothing about its commands.
+                // Skip the remaining scripts. If EVAL itself is refused, their errors would say nothing about the
+                // commands that they call.
                 break;
             }
         }
     }
 
-    // These may be answered with an error even if they are permitted. No script has this digest, and no client this id.
+    // These commands may fail even if they are permitted, so only permission errors count. The digest matches no
+    // script, and the ID matches no client.
     let optional: [(&'static str, &[&str]); 5] = [
-        // Only the release or extension of a read lock by its token needs this one.
+        // ZRANGE is needed only to release or extend a read lock by its token.
         ("zrange", &["ZRANGE", key, "0", "0"]),
         ("evalsha", &["EVALSHA", &"0".repeat(40), "0"]),
         ("client|info", &["CLIENT", "INFO"]),

@@ -1,4 +1,4 @@
-//! The findings about the lock types that have failed their trial.
+//! Reports the lock types whose test locks have failed.
 
 use redlock::engine::Options;
 
@@ -8,7 +8,7 @@ use super::finding::{Finding, Severity};
 use super::refusals::{is_about_keys, key_permission_cure};
 use super::trial::{Failure, Feature};
 
-/// Returns one finding for each reason of a failure, which names all features that have failed for it.
+/// Groups the failed features by the cause of their failure, and returns one finding for each group.
 pub fn check_lock_types(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     let mut groups: Vec<(&Failure, Vec<Feature>)> = Vec::new();
     for (feature, failure) in &exam.failed_trials {
@@ -50,8 +50,8 @@ fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failu
     Finding::new(severity, "lock-type", vec![node], message).with_cure(cure)
 }
 
-/// Returns the command that permits all that these features need. Up to Redis 7.0, a script's error does not say which
-/// command was refused.
+/// Returns the ACL command that grants all permissions for these features, because up to Redis 7.0 a script's error
+/// does not name the refused command.
 fn command_permission_cure(user: &str, features: &[Feature]) -> String {
     let mut rules = Vec::new();
     for rule in features.iter().flat_map(|&feature| acl_rules(feature).split(' ')) {
@@ -62,7 +62,7 @@ fn command_permission_cure(user: &str, features: &[Feature]) -> String {
     format!("ACL SETUSER {user} {}", rules.join(" "))
 }
 
-/// The permissions for a feature's scripts. Those of plain locks are needed by all others too.
+/// The ACL rules that a feature's scripts need. Every feature also needs the rules for plain locks.
 fn acl_rules(feature: Feature) -> &'static str {
     match feature {
         Feature::Plain | Feature::Multi | Feature::Waiting => "+eval +get +pttl +pexpire +del",

@@ -1,4 +1,4 @@
-//! How long a failover keeps a node from extending locks, and the TTL that outlasts it (docs/failover.md).
+//! Estimates how long a failover prevents lock extensions, and recommends a TTL that outlasts it (docs/failover.md).
 
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
@@ -6,15 +6,16 @@ use super::replicas::replica_count;
 use crate::duration::Milliseconds;
 use crate::run::GRACE;
 
-/// From noticing the failure until a replica is the master.
+/// The time from the detection of a master's failure until a replica is promoted.
 const PROMOTION_S: u64 = 2;
-/// From then until another replica follows the new master, without the delay of a full synchronisation.
+/// The time from the promotion until another replica follows the new master, excluding the delay before a full
+/// synchronisation.
 const FOLLOWING_S: u64 = 2;
 /// The default of `repl-diskless-sync-delay`.
 const SYNC_DELAY_S: u64 = 5;
 /// With `min-replicas-to-write`, clients allow this long for the old master to stop.
 const OLD_MASTER_S: u64 = 12;
-/// Until a client has found the new master. After a master that hangs, this takes up to about 3.2 s.
+/// The time that a client needs to find the new master. If the old master hangs, this takes up to about 3.2 s.
 const RECONNECTING_S: u64 = 4;
 /// The TTL that outlasts a fast failover with a spare replica.
 const LEAST_USEFUL_TTL_S: u64 = 40;
@@ -47,7 +48,7 @@ pub fn check_failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option
         format!("nothing to do if every client has the TTL of this one, which is {ttl}")
     };
 
-    // The advice is for clients that wait for replicas, whether or not this one does yet.
+    // Give the advice about a spare replica even if this client does not use `min_replicas` yet.
     if replica_count(exam) <= exam.min_replicas.max(1) {
         cure += ". With min_replicas and no spare replica, the outage lasts until the failed server is back as a \
                  replica: add 1.5 times that time, or add a replica";
@@ -55,7 +56,8 @@ pub fn check_failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option
     Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).with_cure(cure))
 }
 
-/// The length of a failover is unknown, as at a hosted service. Without `min_replicas`, another finding recommends a TTL.
+/// Checks the TTL when the length of a failover is unknown, as with a hosted service. Clients without `min_replicas`
+/// are skipped, because another finding recommends a TTL for them.
 fn check_ttl_for_unknown_outage(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
     if exam.min_replicas == 0 || ttl.0 / 1_000 >= LEAST_USEFUL_TTL_S {
         return None;

@@ -4,7 +4,7 @@ use super::commands::is_permission_error;
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
 
-/// For so long after a failover, clients allow for leases of the master that was replaced.
+/// For how long after a failover clients assume that the old master may still grant leases.
 const REPLICA_LAG_MAX_S: u64 = 10;
 
 const SET_MIN_REPLICAS: &str = "two replicas, with REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL that outlasts a failover in the \
@@ -12,7 +12,7 @@ const SET_MIN_REPLICAS: &str = "two replicas, with REDLOCK_MIN_REPLICAS=1 and a 
 
 const STOPS_WRITES: &str = "min-replicas-to-write also stops the application's own writes while no replica is there";
 
-/// Returns the findings about the replicas of a node. A node that is a replica itself has another finding.
+/// Returns the findings about a master's replicas. Another check reports a node that is itself a replica.
 pub fn check_replication(node: usize, exam: &Exam) -> Vec<Finding> {
     if !matches!(exam.info_field("role"), "master" | "") {
         return Vec::new();
@@ -56,7 +56,7 @@ pub fn extend_acl_cures(exam: &Exam, found: &mut [Finding]) {
     }
 }
 
-/// No setting makes a master with one replica both safe and available.
+/// Reports a master with only one replica, because no setting makes such a pair both safe and available.
 fn check_single_replica(node: usize, exam: &Exam) -> Option<Finding> {
     if replica_count(exam) != 1 {
         return None;

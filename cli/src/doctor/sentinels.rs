@@ -18,7 +18,7 @@ use crate::nodes;
 use crate::probe::{Answer, Probe, is_refusal};
 use crate::settings::Settings;
 
-/// How often, and for how long, one host is asked in order to find further Sentinels behind it.
+/// The limits on the number and total time of the connections that look for further Sentinels behind one host.
 const VISITS_MAX: usize = 8;
 const VISITS_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -33,26 +33,26 @@ struct Host {
     stands_for_several: bool,
 }
 
-/// What one Sentinel says.
+/// One Sentinel's view of the master.
 struct View {
-    /// The Sentinel's own id, if it tells.
+    /// The Sentinel's ID, if the Sentinel reports it.
     id: Option<String>,
     master: ServerAddress,
     /// The master's `run_id`, if the Sentinel knows it.
     run_id: Option<String>,
-    /// How many Sentinels of this master it knows, including itself.
+    /// How many Sentinels monitor the master according to this Sentinel, including itself.
     set_size: Option<u64>,
     /// The Sentinel's error in answer to the commands with which clients listen for failovers.
     listening_error: Option<String>,
 }
 
-/// Returns the findings about a node's Sentinels. Only a disagreement is more than a note, because the others cost at most
-/// availability, or time in a failover.
+/// Returns the findings about a node's Sentinels. All findings are notes, except a disagreement about the master,
+/// because the other problems only reduce availability or slow down a failover.
 pub fn check_sentinels(node: usize, url: &str, clients: &Clients, settings: &Settings) -> Vec<Finding> {
     let Ok(url::NodeUrl { sentinels: Some(listed), min_replicas, .. }) = url::parse(url) else { return Vec::new() };
     let contacts = clients.holder.contacts().unwrap_or_default().pop().unwrap_or_default();
     if contacts.sentinel.is_none() {
-        // No Sentinel has answered, which the finding about the node says.
+        // No Sentinel has answered. The node's connection error already reports this.
         return Vec::new();
     }
 
@@ -76,7 +76,7 @@ pub fn check_sentinels(node: usize, url: &str, clients: &Clients, settings: &Set
     found
 }
 
-/// The questions to all Sentinels of one node.
+/// The settings for querying all Sentinels of one node.
 struct Survey<'a> {
     master: &'a str,
     host_count: u64,
@@ -94,7 +94,8 @@ impl Survey<'_> {
         Host { address: format!("{host}:{port}"), user: user.to_owned(), views, stands_for_several }
     }
 
-    /// Asks a host again while Sentinels that the URL does not list may be behind it.
+    /// Queries the Sentinels at one host. Reconnects for as long as the host may lead to further Sentinels that the URL
+    /// does not list.
     fn ask_sentinels_at(&self, contact: &Contact) -> Answer<Vec<View>> {
         let deadline = Instant::now() + VISITS_TIME_MAX;
         let first = self.ask_sentinel(contact)?;
@@ -139,7 +140,8 @@ impl Survey<'_> {
     }
 }
 
-/// A server that is no Sentinel quotes the master's name, which in a malformed URL may be the rest of a password.
+/// Removes the quoted arguments from an error. A server that is not a Sentinel quotes the master's name, which in a
+/// malformed URL may be the rest of a password.
 fn without_arguments(mut error: String) -> String {
     error.truncate(error.find(", with args").unwrap_or(error.len()));
     error
@@ -158,7 +160,8 @@ fn has_several_addresses(host: &str, port: u16) -> bool {
 }
 
 impl View {
-    /// Sentinels may know one server under different addresses.
+    /// Whether both Sentinels name the same master. The `run_id` is compared too, because Sentinels may know one server
+    /// under different addresses.
     fn agrees_with(&self, other: &View) -> bool {
         self.master == other.master || self.run_id.is_some() && self.run_id == other.run_id
     }
@@ -188,7 +191,7 @@ fn check_agreement(node: usize, hosts: &[Host]) -> Option<Finding> {
     Some(Finding::new(Severity::Warning, "sentinel-disagreement", vec![node], message).with_cure(cure))
 }
 
-/// Clients ask only the Sentinels in their URL, and never learn of others.
+/// Checks that the URL lists all Sentinels, because clients ask only the listed Sentinels and never discover others.
 fn check_completeness(node: usize, hosts: &[Host]) -> Option<Finding> {
     let known = all_views(hosts).filter_map(|(_, view)| view.set_size).max()?;
     let listed = hosts.len() as u64;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 
-/// Enough for the longest lock name on the largest number of nodes.
+/// The size limit of the metrics file. It suffices for the longest lock name on the largest number of nodes.
 const BYTES_MAX: u64 = 16 << 20;
 /// The pause between two attempts to lock the file.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);

@@ -14,28 +14,29 @@ pub struct Process {
     pub id: Pid,
     pub parent: Pid,
     pub group: Pid,
-    /// The name of its program, as `ps` shows it.
+    /// The name of the process's program, as `ps` shows it.
     pub name: Vec<u8>,
 }
 
 impl Process {
-    /// Whether it is a shell. Its name does not tell, because a script runs under the name of its file.
+    /// Whether the process is a shell. The command line is checked, because a shell that runs a script has the script's
+    /// name as its process name.
     pub fn is_shell(&self) -> bool {
         fs::read(format!("/proc/{}/cmdline", self.id)).is_ok_and(|line| starts_shell(&String::from_utf8_lossy(&line)))
     }
 
-    /// Whether it is timeout(1) and leads a process group, as it does without `--foreground`.
+    /// Whether the process is timeout(1) and leads a process group, as `timeout` does without `--foreground`.
     pub fn is_timeout(&self) -> bool {
         self.name == b"timeout" && self.group == self.id
     }
 
-    /// Whether it is a nested `redlock`, which forwards signals to its own job.
+    /// Whether the process is a nested `redlock`, which forwards signals to its own job.
     pub fn is_redlock(&self) -> bool {
         self.name == b"redlock"
     }
 }
 
-/// Whether these arguments, which NUL separates, are those of a shell. The name of a login shell begins with a dash.
+/// Whether this NUL-separated command line starts a shell. The name of a login shell begins with a dash.
 fn starts_shell(arguments: &str) -> bool {
     let mut names = arguments.split('\0').filter_map(|path| path.rsplit('/').next());
     let program = names.find(|name| *name != "busybox").unwrap_or_default();

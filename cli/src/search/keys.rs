@@ -1,26 +1,26 @@
-//! Tells the keys of locks from the application's own, by their names and values (docs/wire.md).
+//! Distinguishes lock keys from the application's keys, by their names and values (docs/wire.md).
 
 use redlock::core::claim::{RESTING, SHARED};
 use redlock::core::label::label_of;
 use redlock::core::request::{HOLDER_BYTES, TICKET_BYTES};
 use redlock::redis::{claim::MARK, counter, queue};
 
-/// How much of a value is needed to recognise it.
+/// How many bytes of a key's value must be read to recognise an owner token.
 pub const VALUE_BYTES: usize = HOLDER_BYTES + MARK.len();
-/// Stands for a value that the user may not read. No token is empty.
+/// The placeholder for a value that the user may not read. It cannot be mistaken for a token, which is never empty.
 pub const UNREAD: &[u8] = b"";
 
 /// The parsed name of a key that may belong to a lock.
 pub struct Key<'a> {
-    /// The names that the lock may have, without the prefix. There can be two, because a server with hash slots has the
-    /// further keys of `x` under `{x}`.
+    /// The names that the lock may have, without the prefix. There can be two, because in cluster mode the additional
+    /// keys of the lock `x` begin with `{x}`.
     pub names: Vec<&'a [u8]>,
-    /// The key is a waiter's place in the queue. Otherwise its value is a holder's.
+    /// The key is a waiter's place in the queue. Otherwise the key belongs to a holder.
     pub is_waiter: bool,
 }
 
 impl Key<'_> {
-    /// Returns `None` for a key outside the prefix, and for one that stands for neither a holder nor a waiter.
+    /// Parses a key's name. Returns `None` if the key lacks the prefix, or belongs to neither a holder nor a waiter.
     pub fn parse<'a>(key: &'a [u8], prefix: &[u8]) -> Option<Key<'a>> {
         let (locks, is_waiter) = match split_place_key(key) {
             None if key.ends_with(counter::SUFFIX) => return None,
@@ -30,7 +30,8 @@ impl Key<'_> {
                 if !is_waiter && !ticket.starts_with(b"slot-") {
                     return None;
                 }
-                // `{a}{b}` is a name of its own, because braces around `a}{b` would not make that a hash tag.
+                // Keep the braces of a name like `{a}{b}`. The library cannot have added them, because `a}{b` is no
+                // valid hash tag.
                 let inner = without_braces(lock).filter(|inner| !inner.contains(&b'}'));
                 ([inner, Some(lock.strip_suffix(queue::SUFFIX).unwrap_or(lock))], is_waiter)
             }
@@ -55,15 +56,15 @@ pub fn without_braces(key: &[u8]) -> Option<&[u8]> {
 /// What a search does with a key that could be either a lock or the application's data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Leaves it out. A lock must expire, and have a waiter or a token in a known format.
+    /// Leaves the key out. A lock must expire, and have a waiter or a token in a known format.
     Strict,
-    /// Counts it as a lock if it is under a prefix, or if the user may not read it.
+    /// Counts the key as a lock if a key prefix is set, or if the user may not read the key.
     Lenient,
 }
 
 impl Mode {
-    /// Whether neither a key's value nor its expiry matters. The caller or another library may have chosen the token,
-    /// and redis-py's locks do not expire by default.
+    /// Whether every key counts as a lock, regardless of its value and expiry. The caller or another library may have
+    /// chosen the token, and redis-py's locks do not expire by default.
     pub fn accepts_any_key(self, prefix: &[u8]) -> bool {
         self == Mode::Lenient && !prefix.is_empty()
     }
@@ -82,7 +83,7 @@ pub fn token_in(value: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// A version 4 UUID without dashes, perhaps followed by a label.
+/// Whether the token has this library's format: a version 4 UUID without dashes, perhaps followed by a label.
 fn is_generated(token: &[u8]) -> bool {
     let Some((digits, rest)) = token.split_at_checked(32) else { return false };
     digits.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
@@ -91,7 +92,7 @@ fn is_generated(token: &[u8]) -> bool {
         && (rest.is_empty() || label_of(token).is_some())
 }
 
-/// 16 bytes in Base64. The last digit has only two bits.
+/// Whether the token has redsync's format: 16 bytes in Base64, whose last digit encodes only two bits.
 fn is_of_redsync(token: &[u8]) -> bool {
     let [digits @ .., b'A' | b'Q' | b'g' | b'w', b'=', b'='] = token else { return false };
     digits.len() == 21 && digits.iter().all(|digit| digit.is_ascii_alphanumeric() || b"+/".contains(digit))

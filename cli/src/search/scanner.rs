@@ -20,10 +20,10 @@ const NO_EXPIRY: i64 = -1;
 /// The error if the answer to SCAN joins the pages of several servers, as Envoy's does.
 pub const SEVERAL_SERVERS: &str = "is a proxy that answers SCAN for several servers; use the URL of a server";
 
-/// The beginnings of the values, by key.
+/// Maps each key to the first bytes of its value.
 pub type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// When a scan stops.
+/// The limits on the number of keys and the duration of a scan.
 #[derive(Clone, Copy)]
 pub struct Budget {
     /// About how many keys each node examines, including the application's.
@@ -35,17 +35,17 @@ pub struct Budget {
 pub struct Scanner {
     pub probe: Probe,
     mode: Mode,
-    /// The server is one of several masters, so a key may be on its way from or to another one.
+    /// The server is one of a cluster's masters, so keys may be migrating to or from it.
     is_among_masters: bool,
     cursor: u64,
     page_keys: u64,
     /// The server has not refused `CLIENT NO-TOUCH`, which exists since Redis 7.2.
     has_no_touch: bool,
-    /// The server's answer, if the user may not call PTTL. A lenient search then does without it.
+    /// The server's error if the user may not call PTTL. A lenient search then continues without PTTL.
     pttl_refusal: Option<String>,
-    /// The server's answer, if the user may not call GETRANGE.
+    /// The server's error if the user may not call GETRANGE.
     getrange_refusal: Option<String>,
-    /// The keys under the prefix whose value or lack of an expiry does not fit a lock.
+    /// The keys under the prefix that were skipped, because they never expire or their value is not a known token.
     pub left_out: BTreeSet<Vec<u8>>,
 }
 
@@ -71,7 +71,7 @@ impl Scanner {
 
     /// Continues the scan. Returns the keys of holders and waiters, and whether this call has examined all keys.
     pub fn scan(&mut self, prefix: &[u8], budget: Budget) -> Answer<(Vec<Vec<u8>>, bool)> {
-        // The further keys of a lock may begin with a brace.
+        // The pattern starts with `*`, because a lock's additional keys may have a brace before the prefix.
         let pattern = format!("*{}*", literal_pattern(&String::from_utf8_lossy(prefix)));
         let is_from_start = self.cursor == 0;
         let mut keys_left = budget.keys;
@@ -119,7 +119,7 @@ impl Scanner {
                     self.cursor = next;
                     return Ok(keys);
                 }
-                // The names do not fit into one reply.
+                // The SCAN reply has exceeded the size limit, so ask for fewer keys per page.
                 Err(error) if error.starts_with("a frame ") && self.page_keys > 1 => self.page_keys /= 10,
                 Err(error) if error.starts_with("closed ") => {
                     return Err(format!("{error} after SCAN, which many proxies lack"));
@@ -130,7 +130,7 @@ impl Scanner {
         }
     }
 
-    /// The server's answer, if the user may not inspect the keys.
+    /// The server's permission error, if the user may not inspect the keys.
     pub fn refusal(&self) -> Option<&String> {
         self.pttl_refusal.as_ref().or(self.getrange_refusal.as_ref())
     }
@@ -146,7 +146,7 @@ impl Scanner {
         let mut values = Values::new();
         let last_byte = (VALUE_BYTES - 1).to_string();
         for batch in keys.chunks(2 * BATCH_KEYS) {
-            // The probe may have connected again since the last batch.
+            // Send NO-TOUCH before each batch, because the probe may have reconnected and lost the setting.
             if self.has_no_touch {
                 self.has_no_touch = self.probe.ask::<Value>(&["CLIENT", "NO-TOUCH", "ON"]).is_ok();
             }
@@ -194,8 +194,8 @@ impl AsMut<Probe> for Scanner {
     }
 }
 
-/// Asks one command about several keys. One of several masters answers MOVED for a key that it is importing, unless the
-/// query says that it knows this. If it still does, the key's slot has left it.
+/// Sends one query for each key. A cluster master answers MOVED for a key that it is importing, so such queries are
+/// repeated with ASKING. A second MOVED means that the key's hash slot has left this master.
 fn ask_about_keys<T: FromRedisValue, const WORDS: usize>(
     probe: &mut Probe,
     queries: &[[&[u8]; WORDS]],
@@ -214,7 +214,8 @@ fn ask_about_keys<T: FromRedisValue, const WORDS: usize>(
     Ok(answers)
 }
 
-/// Returns the answers of `ask`, or `None` if the user may not call its command, which `refusal` remembers.
+/// Returns the answers of `ask`, or `None` if the user lacks the permission for its command. The permission error is
+/// stored in `refusal`.
 fn if_permitted<T>(
     refusal: &mut Option<String>,
     ask: impl FnOnce() -> Answer<Vec<Answer<Option<T>>>>,

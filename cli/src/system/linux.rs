@@ -1,4 +1,4 @@
-//! Signals and processes on Linux. `posix.rs` has the same for macOS.
+//! Handles signals and processes on Linux. `posix.rs` provides the same functions for macOS.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, RawFd};
@@ -16,11 +16,12 @@ pub const CAN_DIE_WITH_PARENT: bool = true;
 /// Whether [`Signals::take`] returns senders.
 pub const KNOWS_SENDERS: bool = true;
 
-/// Signals that this thread reads, instead of their default actions.
+/// A set of signals that this thread reads from a descriptor. Their default actions are suppressed.
 pub struct Signals(SignalFd);
 
 impl Signals {
-    /// Receives these signals, even those that the process was started to ignore: a job may have its own handler.
+    /// Starts receiving these signals. That includes signals that were ignored at start-up, because the job may install
+    /// its own handler for them.
     pub fn new(set: SigSet) -> io::Result<Signals> {
         stop_ignoring_children();
         set.thread_block()?;
@@ -43,8 +44,8 @@ impl Signals {
     }
 }
 
-/// Stops or ends this process by a signal that it otherwise reads, unless it was started to ignore it. `send` must
-/// send the signal to this process or to its group.
+/// Triggers the default action of an intercepted signal, which stops or ends this process, unless the signal was
+/// ignored at start-up. `send` must send the signal to this process or to its group.
 pub fn take_default_action(signal: Signal, send: fn(Signal) -> nix::Result<()>) {
     let _ = send(signal);
     let _ = SigSet::from(signal).thread_unblock();

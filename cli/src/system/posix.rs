@@ -13,13 +13,13 @@ pub const CAN_DIE_WITH_PARENT: bool = false;
 /// Whether [`Signals::take`] returns senders.
 pub const KNOWS_SENDERS: bool = false;
 
-/// Signals that this thread reads, instead of their default actions. They are blocked outside of these methods, so that they
-/// interrupt no other call.
+/// A set of signals that this thread catches, which suppresses their default actions. The signals are blocked outside
+/// of this type's methods, so that they interrupt no other call.
 pub struct Signals(SigSet);
 
 impl Signals {
-    /// Receives these signals, except those that the process was started to ignore: with a handler here, the job of `nohup` would
-    /// not inherit that.
+    /// Starts receiving these signals, except those that were ignored at start-up, as under `nohup`. Installing a
+    /// handler would keep the job from inheriting the ignored state.
     pub fn new(set: SigSet) -> io::Result<Signals> {
         set.thread_block()?;
         for signal in set.iter().filter(|&signal| signal == Signal::SIGCHLD || !is_ignored(signal as i32)) {
@@ -48,8 +48,8 @@ fn unblocked<T>(set: SigSet, work: impl FnOnce() -> T) -> io::Result<T> {
     Ok(result)
 }
 
-/// Stops or ends this process by a signal that it otherwise reads, unless it was started to ignore it. `send` must
-/// send the signal to this process or to its group.
+/// Triggers the default action of an intercepted signal, which stops or ends this process, unless the signal was
+/// ignored at start-up. `send` must send the signal to this process or to its group.
 pub fn take_default_action(signal: Signal, send: fn(Signal) -> nix::Result<()>) {
     if !is_ignored(signal as i32) && caught::release(signal as i32).is_ok() {
         let _ = unblocked(signal.into(), || send(signal));
@@ -57,13 +57,13 @@ pub fn take_default_action(signal: Signal, send: fn(Signal) -> nix::Result<()>) 
     }
 }
 
-/// POSIX has no such call. The guard of the job kills it.
+/// Does nothing, because POSIX has no parent-death signal. The guard process kills the job instead.
 pub fn die_with_parent() -> nix::Result<()> {
     Ok(())
 }
 
-/// On macOS, launchd reaps all orphans.
+/// Does nothing, because launchd reaps all orphans on macOS.
 pub fn adopt_orphans() {}
 
-/// A process has the name of its file.
+/// Does nothing, because the process already has the name of its executable.
 pub fn name_process() {}
