@@ -49,6 +49,27 @@ fn a_user_who_may_not_list_holders_frees_exclusive_locks_and_is_told_of_permits(
 }
 
 #[test]
+fn the_smallest_user_frees_a_plain_lock_and_is_told_of_permits() {
+    // The second key pattern hides the further permits, so that user cannot tell that a name is free.
+    for (keys, for_free_name) in [("~*", Ok(0)), ("~job", Err(Status::Config))] {
+        let cluster = Cluster::start(1);
+        let user = format!("ACL SETUSER least on >pw {keys} +set +eval +get +del +pttl +pexpire +getrange");
+        cluster[0].cli(&user.split(' ').collect::<Vec<_>>());
+        let holder = connect(&cluster);
+        let operator = connect_with(&[cluster[0].url().replace("://", "://least:pw@")], &options());
+        let force = || operator.force_unlock(b"job").map_err(|error| error.status);
+
+        cluster[0].cli(&["SET", "job", "stuck"]);
+        assert_eq!(force(), Ok(1));
+        assert_eq!(force(), for_free_name);
+
+        let _permits = [(); 3].map(|()| holder.lock(&LockRequest { limit: 3, ..request("job", 0) }).expect("room"));
+        assert_eq!(force(), Err(Status::Config));
+        assert_eq!(holder.force_unlock(b"job"), Ok(3));
+    }
+}
+
+#[test]
 fn all_permits_are_freed_through_a_sentinel_and_in_memory() {
     let master = Node::start(&[]);
     let sentinel = Sentinel::start(&master, "sentinel down-after-milliseconds main 30000");

@@ -183,7 +183,7 @@ fn a_quorum_is_enough_and_fewer_nodes_are_an_error() {
     set_everywhere(&cluster, "stuck again");
     cluster[1].kill();
     cluster[2].kill();
-    assert_fails(&handle, Status::NoQuorum, "nothing was removed");
+    assert_fails(&handle, Status::NoQuorum, "nothing was removed, because too few nodes confirmed who holds");
     assert!(cluster[0].get("job").is_some());
 }
 

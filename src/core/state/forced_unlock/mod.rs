@@ -191,8 +191,10 @@ impl ForcedUnlock {
                     self.round.record_answer(node, Answer::Failed(fault.into()), now);
                 }
             }
-            // A node that refuses this query too does not support semaphores.
-            (Request::Slots { .. }, Reply::Refused(fault)) if fault.kind == FaultKind::Permanent => {}
+            // A node that refuses this query too does not support semaphores. If only a permission is missing, however,
+            // other users may hold permits.
+            (Request::Slots { .. }, Reply::Refused(fault))
+                if fault.kind == FaultKind::Permanent && !fault.text.starts_with("NOPERM") => {}
             (_, Reply::Refused(fault) | Reply::Unclear(fault)) => {
                 self.round.record_answer(node, Answer::Failed(fault.into()), now);
             }

@@ -34,7 +34,8 @@ impl ForcedUnlock {
     /// The error for a step in which too many nodes have failed.
     pub fn failure(&self, status: Status) -> Failure {
         let detail = match self.step {
-            Step::Inspect => "nothing was removed".to_owned(),
+            Step::Inspect if self.round.done.is_empty() => "nothing was removed".to_owned(),
+            Step::Inspect => "nothing was removed, because too few nodes confirmed who holds the lock".to_owned(),
             Step::EndMinHolds if self.targets.is_empty() => "the minimum hold time may remain".to_owned(),
             Step::EndMinHolds | Step::FindClaims | Step::Release => {
                 format!("{} may remain", format_holder_count(self.targets.len()))
@@ -94,7 +95,9 @@ impl ForcedUnlock {
 
         let text = match token {
             RESTING => "a minimum hold time remains, which may be that of the next holder",
-            SHARED => "the key of a read lock remains until it expires, because it lists no readers",
+            SHARED => {
+                "the key of a read lock remains, because it lists no readers (connect as they do, or let it expire)"
+            }
             _ if count_nodes_with(&self.before, token) < self.quorum() => {
                 "a key remains that was not found on a quorum of nodes, so it can only be released by its owner token"
             }
