@@ -9,7 +9,7 @@ use redlock::engine::{Error, LockRequest, Redlock};
 use serde_json::json;
 
 use crate::args::{Bench, Connection};
-use crate::exit::{Failure, Outcome};
+use crate::exit::{self, Failure, Outcome};
 use crate::masters;
 use crate::nodes;
 use crate::probe::{Answer, Probe};
@@ -129,7 +129,7 @@ fn print_report(
             "threads": options.threads, "pairs": samples.0.len(), "pairs_per_second": rate,
             "pair_us": percentiles(samples), "nodes": nodes,
         });
-        return writeln!(out, "{result}");
+        return writeln!(out, "{}", exit::printable_json(&result));
     }
 
     let threads = if options.threads == 1 { "1 thread".to_owned() } else { format!("{} threads", options.threads) };

@@ -28,7 +28,8 @@ pub fn unlock(connection: &Connection, name: &str) -> Outcome {
     let mut out = io::stdout().lock();
     if connection.json {
         let holders: Vec<Value> = removed.iter().map(|token| holder_to_json(token)).collect();
-        writeln!(out, "{}", json!({ "name": name, "removed": holders.len(), "holders": holders }))?;
+        let result = json!({ "name": name, "removed": holders.len(), "holders": holders });
+        writeln!(out, "{}", exit::printable_json(&result))?;
     } else if removed.is_empty() {
         writeln!(out, "{}: removed 0 holders", exit::printable(name))?;
     } else {

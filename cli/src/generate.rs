@@ -37,7 +37,10 @@ pub fn manual() -> Outcome {
 
     writeln!(text, ".SH COMMANDS")?;
     for mut subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).cloned() {
-        writeln!(text, ".SS {}", escape_roff(subcommand.render_usage().to_string().trim_start_matches("Usage: ")))?;
+        let usage = subcommand.render_usage().to_string();
+        let forms: Vec<&str> = usage.trim_start_matches("Usage: ").lines().map(str::trim).collect();
+        writeln!(text, ".SS {}", escape_roff(&forms.join(", or ")))?;
+
         let about = subcommand.get_long_about().or(subcommand.get_about());
         writeln!(text, "{}", escape_roff(&about.map(ToString::to_string).unwrap_or_default()))?;
         for argument in

@@ -50,7 +50,7 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
         let locks: Vec<_> = locks.iter().map(|(name, seen)| to_json(&String::from_utf8_lossy(name), seen)).collect();
         let nodes = nodes_to_json(&urls, &search.masters, &errors);
         let list = json!({ "locks": locks, "complete": is_complete, "keys_left_out": left_out, "nodes": nodes });
-        writeln!(out, "{list}")?;
+        writeln!(out, "{}", exit::printable_json(&list))?;
     } else if !locks.is_empty() {
         draw(&mut out, &locks)?;
     } else if !connection.quiet && is_complete && left_out == 0 {

@@ -42,6 +42,27 @@ fn force_escapes_a_foreign_token_in_text_and_json() {
 }
 
 #[test]
+fn json_has_no_raw_control_characters() {
+    let cluster = Cluster::start(1);
+    let token = "a\x7f\u{9b}\u{202e}";
+    cluster[0].cli(&["SET", "job", token]);
+    for line in ["--json status job", "--json unlock --force job"] {
+        let output = run(&cluster, line);
+        assert!(stdout(&output).contains(r"a\u007f\u009b\u202e") && stdout(&output).is_ascii(), "{output:?}");
+        assert_eq!(json(&output)["holders"][0]["token"], token);
+    }
+}
+
+#[test]
+fn wrong_usage_shows_both_forms_of_unlock() {
+    let cluster = Cluster::start(1);
+    for line in ["unlock job", "unlock --force job token"] {
+        let said = stderr(&run(&cluster, line));
+        assert!(said.contains("] <NAME> <TOKEN>\n") && said.contains("] --force <NAME>\n"), "{said}");
+    }
+}
+
+#[test]
 fn force_fails_for_wrong_arguments_other_data_and_missing_nodes() {
     let cluster = Cluster::start(1);
     cluster[0].cli(&["RPUSH", "job", "data"]);
