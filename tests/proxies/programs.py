@@ -103,9 +103,10 @@ class Programs(contextlib.ExitStack):
         lines += [f"timeout {kind} 60s" for kind in ("connect", "client", "server")]
         return self._start(port, "haproxy", "-db", "-f", self._write(port, lines))
 
-    def twemproxy(self, servers: list[Program], connections: int = 1) -> Program:
+    def twemproxy(self, servers: list[Program], connections: int = 1, *, has_tags: bool = True) -> Program:
         port = next(PORTS)
-        lines = ["locks:", f"  listen: {HOST}:{port}", "  redis: true", '  hash_tag: "{}"']
+        lines = ["locks:", f"  listen: {HOST}:{port}", "  redis: true"]
+        lines += ['  hash_tag: "{}"'] if has_tags else []
         lines += [f"  server_connections: {connections}", "  servers:"]
         lines += [f"   - {server.address}:1" for server in servers]
         statistics = [f"--stats-addr={HOST}", f"--stats-port={next(PORTS)}"]

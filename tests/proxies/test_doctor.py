@@ -19,3 +19,18 @@ def test_the_doctor_checks_the_members_behind_envoy_if_it_can(programs: Programs
     done = Deployment("envoy_cluster", programs.envoy(masters, password=password)).redlock("doctor")
     assert done.returncode == status, done.stdout + done.stderr
     assert (f":{masters[1].port}: evicts keys" in done.stdout) == (status == 78), done.stdout
+    assert "waiters have to poll" in done.stdout
+    assert "--prefix '{locks}:'" in done.stdout
+
+
+def test_the_doctor_always_notices_a_proxy_that_ignores_hash_tags(programs: Programs) -> None:
+    proxy = programs.twemproxy([programs.redis() for _ in range(2)], has_tags=False)
+    for _ in range(8):
+        assert "multi-locks" in Deployment("twemproxy_shards", proxy, "{locks}:").redlock("doctor").stdout
+
+
+def test_the_doctor_says_what_twemproxy_hides(programs: Programs) -> None:
+    done = Deployment("twemproxy", programs.twemproxy([programs.redis()])).redlock("doctor")
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert "eviction policy was not checked" in done.stdout
+    assert "forced unlocks can miss the permits" in done.stdout

@@ -114,11 +114,19 @@ def test_a_close_releases_all_locks(client: Client, rival: Client, name: str) ->
     assert not any(is_busy(rival, one) for one in locks)
 
 
+def test_a_forced_unlock_removes_all_readers_and_permits(deployment: Deployment, client: Client, name: str) -> None:
+    for kind in "--shared", "--limit=3":
+        for _ in range(3):
+            assert deployment.redlock("lock", kind, name).returncode == 0
+        assert client.force_unlock(name) == 3
+
+
 def test_the_doctor_finds_no_error(deployment: Deployment) -> None:
     done = deployment.redlock("doctor")
     # 1 stands for warnings, such as that these servers keep no data on disk.
     assert done.returncode in (0, 1), done.stdout + done.stderr
     assert "error:" not in done.stdout
+    assert "ACL SETUSER" not in done.stdout
 
 
 def test_the_cli_lists_the_locks_or_says_why_not(deployment: Deployment, client: Client, name: str) -> None:

@@ -14,11 +14,13 @@ use super::clients::Clients;
 use super::exam::{Exam, examine, has_hash_tag, summary};
 use super::finding::{Finding, Severity, print_all};
 use super::findings::{check_clocks, check_master, check_replica, check_round_trip};
-use super::refusals::describe_unreachable;
+use super::proxy::check_proxy;
+use super::refusals::{check_tracking, describe_unreachable};
 use super::replicas::extend_acl_cures;
 use super::trial::Trial;
 use crate::args::Connection;
 use crate::duration::Milliseconds;
+use crate::exit;
 use crate::masters;
 use crate::nodes;
 use crate::probe::{Answer, Probe, is_refusal};
@@ -32,6 +34,8 @@ pub struct Cluster {
     exams: Vec<Answer<Exam>>,
     /// How many slots have no master.
     unserved_slots: usize,
+    /// The findings about the proxy through which clients reach the members.
+    about_proxy: Vec<Finding>,
 }
 
 struct Member {
@@ -77,7 +81,7 @@ impl Cluster {
         let served: BTreeSet<_> = masters.iter().flat_map(|master| &master.share.slots).collect();
         // If no master has answered, nothing is known about the slots.
         let unserved_slots = if served.is_empty() { 0 } else { usize::from(HASH_SLOTS) - served.len() };
-        Cluster { members, exams, unserved_slots }
+        Cluster { members, exams, unserved_slots, about_proxy: Vec::new() }
     }
 
     /// Examines the members behind a proxy, which hides their settings. The trial's locks still go through the proxy.
@@ -91,7 +95,12 @@ impl Cluster {
         let mut probe = Probe::open(&proxy, clients.holder.timeouts()).ok()?;
         let known = masters::behind_proxy(&clients.holder, &mut probe);
 
-        let cluster = Cluster::examine(url, clients, known, settings);
+        let mut cluster = Cluster::examine(url, clients, known, settings);
+        for finding in [check_tracking(0, node), check_proxy(0, node, &settings.options)].into_iter().flatten() {
+            // The proxy is no member, so the message itself must name it.
+            let message = format!("node 1 {}", finding.message);
+            cluster.about_proxy.push(Finding { nodes: Vec::new(), message, ..finding });
+        }
         if cluster.exams.iter().any(Result::is_ok) { Some(cluster) } else { None }
     }
 
@@ -124,6 +133,7 @@ impl Cluster {
         }
 
         let mut found = merge_findings(found);
+        found.extend_from_slice(&self.about_proxy);
         found.sort_by_key(|finding| Reverse(finding.severity));
         found
     }
@@ -210,7 +220,7 @@ impl Cluster {
     pub fn print(&self, connection: &Connection, url: &str, found: &[Finding]) -> io::Result<()> {
         let mut out = io::stdout().lock();
         if connection.json {
-            return writeln!(out, "{}", self.to_json(url, found));
+            return writeln!(out, "{}", exit::printable_json(&self.to_json(url, found)));
         }
 
         if !connection.quiet {

@@ -11,7 +11,7 @@ use redlock::redis::url;
 use serde_json::json;
 
 use super::clock::{Clock, read_clock};
-use super::commands::{TIME_SCRIPT, try_commands};
+use super::commands::{TIME_SCRIPT, is_permission_error, try_commands};
 use super::trial::{Failure, Feature, Trial};
 use crate::masters;
 use crate::probe::{Answer, Probe};
@@ -46,6 +46,8 @@ pub struct Exam {
     pub clock: Option<Clock>,
     /// Commands that the library needs and the node refused, for whatever reason, with the node's message.
     pub refused: Vec<(&'static str, String)>,
+    /// Which of `info`, `client|tracking` and `config|get` the node lacks, so that no permission would help.
+    pub unsupported: Vec<&'static str>,
     /// The lock types that do not work. None is tried on a node that refuses writes.
     pub failed_trials: Vec<(Feature, Failure)>,
     /// Whether the node accepts `CLIENT TRACKING`, and so notifies waiters.
@@ -129,6 +131,8 @@ impl Exam {
             format!("Valkey {version}")
         } else if let Some(version) = self.info.get("redis_version") {
             format!("Redis {version}")
+        } else if self.unsupported.contains(&"info") {
+            "unknown server (INFO is not supported)".to_owned()
         } else {
             "unknown server (INFO is not permitted)".to_owned()
         }
@@ -179,7 +183,9 @@ pub fn examine(
     let mut probe = Probe::open(server, timeouts)?;
     let pings = probe.measure_round_trips(PINGS)?;
     let round_trip = pings[pings.len() / 2];
-    let info = read_info(&mut probe);
+
+    let mut unsupported = Vec::new();
+    let info = read_info(&mut probe, &mut unsupported);
 
     let key = trial.unused_key();
     let mut refused = try_commands(&mut probe, &key);
@@ -202,8 +208,15 @@ pub fn examine(
     }
 
     let hello = probe.ask::<Value>(&["HELLO", "3"]);
-    let has_tracking = hello.is_ok() && probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]).is_ok();
-    let config = read_config(&mut probe);
+    let tracking = match &hello {
+        Ok(_) => probe.ask::<Value>(&["CLIENT", "TRACKING", "ON", "OPTIN"]),
+        Err(error) => Err(error.clone()),
+    };
+    if is_unsupported(&tracking) {
+        unsupported.push("client|tracking");
+    }
+
+    let config = read_config(&mut probe, &mut unsupported);
     let number = |name: &str| config.get(name)?.parse::<u64>().ok();
 
     let cluster_size = read_cluster_size(&mut probe);
@@ -219,8 +232,9 @@ pub fn examine(
         round_trip,
         clock: clock.ok().flatten(),
         refused,
+        unsupported,
         failed_trials,
-        has_tracking,
+        has_tracking: tracking.is_ok(),
         persistence: Persistence::from_config(&config).or(Persistence::from_info(&info)),
         cluster_size,
         has_other_hosts: !node.members.is_empty(),
@@ -241,9 +255,19 @@ pub fn examine(
     })
 }
 
+/// Whether a command has failed for another reason than a missing permission.
+fn is_unsupported<T>(answer: &Answer<T>) -> bool {
+    answer.as_ref().is_err_and(|error| !is_permission_error(error))
+}
+
 /// Returns the fields of INFO, or none if it is refused.
-fn read_info(probe: &mut Probe) -> HashMap<String, String> {
-    let mut info = parse_info(&probe.ask::<String>(&["INFO"]).unwrap_or_default());
+fn read_info(probe: &mut Probe, unsupported: &mut Vec<&'static str>) -> HashMap<String, String> {
+    let answer = probe.ask::<String>(&["INFO"]);
+    if is_unsupported(&answer) {
+        unsupported.push("info");
+    }
+
+    let mut info = parse_info(&answer.unwrap_or_default());
     // Every cache of ElastiCache Serverless reports the run_id `0`, which identifies nothing.
     info.retain(|name, value| name != "run_id" || value.bytes().any(|digit| digit != b'0'));
     info
@@ -266,9 +290,12 @@ fn read_cluster_size(probe: &mut Probe) -> u32 {
 }
 
 /// Returns those of the server's settings that it reveals, in one round trip.
-fn read_config(probe: &mut Probe) -> HashMap<String, String> {
+fn read_config(probe: &mut Probe, unsupported: &mut Vec<&'static str>) -> HashMap<String, String> {
     let queries = CONFIG_NAMES.map(|name| [&b"CONFIG"[..], b"GET", name.as_bytes()]);
     let answers = probe.ask_all::<HashMap<String, String>, 3>(&queries).unwrap_or_default();
+    if answers.iter().all(is_unsupported) {
+        unsupported.push("config|get");
+    }
     answers.into_iter().flat_map(Result::unwrap_or_default).collect()
 }
 

@@ -26,7 +26,7 @@ impl Severity {
 }
 
 /// One misconfiguration.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Finding {
     pub severity: Severity,
     /// An identifier for programs.

@@ -217,6 +217,9 @@ fn check_persistence(node: usize, exam: &Exam, options: &Options) -> Option<Find
 
 fn persistence_cure(exam: &Exam, persistence: Persistence) -> String {
     let commands = match persistence {
+        Persistence::AtLeastNearly if exam.unsupported.contains(&"config|get") => {
+            return "check that the server's configuration has appendfsync always".to_owned();
+        }
         Persistence::AtLeastNearly => {
             return format!("ACL SETUSER {} +config|get; then run redlock doctor again", exam.acl_user());
         }

@@ -14,18 +14,20 @@ pub const USE_HASH_TAG: &str = "a prefix with a hash tag in every client, such a
 /// shares its connections between clients, so it cannot track keys for one, even if it passes INFO and TIME on.
 pub fn check_proxy(node: usize, exam: &Exam, options: &Options) -> Option<Finding> {
     let is_cluster = exam.cluster_size > 0 || exam.hidden_masters.is_some();
-    if is_cluster || has_hash_tag(options) {
+    if (is_cluster && !exam.is_cluster_proxy()) || has_hash_tag(options) {
         return None;
     }
 
     let has_odd_clock = exam.clock.is_none() && exam.refused.iter().all(|(command, _)| *command != "time");
-    let message = if exam.is_cluster_proxy() {
+    let message = if is_cluster {
+        "is a proxy in front of a cluster: if one master hangs, a client can also lose its locks on the others"
+    } else if exam.is_cluster_proxy() {
         "is a proxy that calls itself a cluster, as Envoy does since 1.37: a semaphore gets too many holders if other \
          clients reach the server directly or through an older Envoy, and so does a multi-lock if the proxy spreads keys \
-         over several servers"
+         over several servers; in both cases, inspections and forced unlocks can miss holders"
     } else if !exam.has_tracking || exam.info_field("run_id").is_empty() || has_odd_clock {
         "may be a proxy, such as Envoy or twemproxy: if it spreads keys over several servers, the names of a multi-lock \
-         can get a second holder"
+         can get a second holder, and inspections and forced unlocks can miss the permits of a semaphore"
     } else {
         return None;
     };

@@ -106,8 +106,15 @@ fn check_command_permissions(node: usize, exam: &Exam, options: &Options) -> Vec
 
 fn check_info(node: usize, exam: &Exam) -> Option<Finding> {
     if exam.info.is_empty() {
-        let message = "does not permit INFO: restarts, replicas, lost data and servers listed twice cannot be detected";
-        let cure = format!("ACL SETUSER {} +info", exam.acl_user());
+        let (verb, cure) = if exam.unsupported.contains(&"info") {
+            ("support", "if it is a proxy, also run redlock doctor on each server behind it".to_owned())
+        } else {
+            ("permit", format!("ACL SETUSER {} +info", exam.acl_user()))
+        };
+        let message = format!(
+            "does not {verb} INFO: restarts, replicas, lost data and servers listed twice cannot be detected, and the \
+             eviction policy was not checked"
+        );
         return Some(Finding::new(Severity::Warning, "hidden-info", vec![node], message).with_cure(cure));
     }
 
@@ -119,14 +126,17 @@ fn check_info(node: usize, exam: &Exam) -> Option<Finding> {
     None
 }
 
-fn check_tracking(node: usize, exam: &Exam) -> Option<Finding> {
+pub fn check_tracking(node: usize, exam: &Exam) -> Option<Finding> {
     if exam.has_tracking {
         return None;
     }
 
     let message = "does not notify clients when a key changes (CLIENT TRACKING): waiters have to poll";
-    let cure =
-        format!("ACL SETUSER {} +client|tracking +client|caching; not available before Redis 6", exam.acl_user());
+    let cure = if exam.unsupported.contains(&"client|tracking") {
+        "if waiters must react faster, connect directly to Valkey, or to Redis 6 or later".to_owned()
+    } else {
+        format!("ACL SETUSER {} +client|tracking +client|caching", exam.acl_user())
+    };
     Some(Finding::new(Severity::Note, "tracking", vec![node], message).with_cure(cure))
 }
 

@@ -33,6 +33,9 @@ const QUEUEING_TIME: Duration = Duration::from_millis(50);
 const QUEUEING_ROUND_TRIPS: u32 = 3;
 /// How many names are tried to find one in a master's slots. Even for a master with one slot, that takes 16,384 on average.
 const NAME_TRIES_MAX: u32 = 1 << 20;
+/// How many names the multi-lock has after its first. A proxy that spreads them over two servers puts all of them on the
+/// first name's server in about one of a million trials.
+const FURTHER_NAMES: usize = 20;
 
 /// A lock type, or another use of locks that has its own commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,11 +125,19 @@ impl Trial<'_> {
             Feature::Plain | Feature::Waiting => {}
             Feature::Fenced => request.fence = true,
             Feature::MinHold => request.min_hold_ms = MIN_HOLD_MS,
-            Feature::Multi => request.more_resources.push(format!("{name}:second").into_bytes()),
+            Feature::Multi => request.more_resources = self.further_names(&name),
             Feature::Read => request.shared = true,
             Feature::Semaphore => request.limit = 2,
         }
         request
+    }
+
+    /// Returns the other names of a multi-lock. They end randomly, because some proxies keep similar names together.
+    fn further_names(&self, first: &str) -> Vec<Vec<u8>> {
+        // A cluster refuses a misplaced key, so one name is enough there.
+        let count = if self.share.is_some() { 1 } else { FURTHER_NAMES };
+        let random = RandomState::new();
+        (0..count).map(|number| format!("{first}:{:x}", random.hash_one(number)).into_bytes()).collect()
     }
 
     /// Takes a lock, or all permits of a semaphore, and releases it whatever its checks find.
@@ -166,9 +177,9 @@ impl Trial<'_> {
         self.clients.holder.lock(request).map_err(|error| Failure::of_call("the acquisition", &error))
     }
 
-    /// Inspects each name of a lock. Locks work without the permission for that, so failed inspections are left out.
+    /// Inspects a lock's first two names. Locks work without the permission for that, so failures are left out.
     fn inspect(&self, request: &LockRequest) -> Vec<Inspection> {
-        let names = [&request.resource].into_iter().chain(&request.more_resources);
+        let names = [&request.resource].into_iter().chain(request.more_resources.first());
         names.filter_map(|name| self.clients.holder.inspect(name).ok()).collect()
     }
 
@@ -199,10 +210,17 @@ impl Trial<'_> {
         config.least_ttl_ms(request.min_hold_ms)
     }
 
-    /// Another client must not get the lock. It asks for the last name of a multi-lock, which a proxy may have misplaced.
+    /// Another client must not get the lock. It asks for a multi-lock's further names, which a proxy may misplace.
     fn check_exclusion(&self, request: &LockRequest) -> Result<(), Failure> {
-        let resource = request.more_resources.last().unwrap_or(&request.resource).clone();
-        let competing = LockRequest { resource, limit: request.limit, ttl_ms: TTL_MS, ..LockRequest::default() };
+        if request.more_resources.is_empty() {
+            return self.check_taken(&request.resource, request);
+        }
+        nodes::in_parallel(&request.more_resources, |name| self.check_taken(name, request)).into_iter().collect()
+    }
+
+    fn check_taken(&self, name: &[u8], request: &LockRequest) -> Result<(), Failure> {
+        let competing =
+            LockRequest { resource: name.to_vec(), limit: request.limit, ttl_ms: TTL_MS, ..LockRequest::default() };
         match self.clients.rival.lock(&competing) {
             Err(error) if error.status == Status::NotAcquired => Ok(()),
             Err(error) => {

@@ -17,6 +17,7 @@ fn healthy(number: usize) -> Exam {
         round_trip: Duration::from_micros(100),
         clock: Some(Clock { offset_us: 0, rate_ppm: 0, uncertainty_us: 50 }),
         refused: Vec::new(),
+        unsupported: Vec::new(),
         failed_trials: Vec::new(),
         has_tracking: true,
         persistence: Some(Persistence::All),
@@ -108,13 +109,13 @@ fn a_node_that_may_be_a_proxy_needs_a_hash_tag() {
 
 #[test]
 fn a_proxy_that_reports_cluster_mode_is_not_taken_for_a_master() {
-    for (cluster_size, expected) in [(0, vec![(Severity::Note, "proxy")]), (3, vec![])] {
+    for cluster_size in [0, 3] {
         let found = judged(&Options::default(), |exam| {
             exam.info.insert("redis_mode".to_owned(), "cluster".to_owned());
             exam.info.remove("role");
             exam.cluster_size = cluster_size;
         });
-        assert_eq!(found, expected);
+        assert_eq!(found, [(Severity::Note, "proxy")]);
     }
 }
 
