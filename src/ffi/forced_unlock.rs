@@ -16,8 +16,8 @@ use super::status::redlock_status_t;
 /// readers, all permits of a semaphore, and a lock that only waits out its minimum hold time. Do not
 /// call it in a loop, because each call looks anew and would find the next holder.
 ///
-/// removed_count: receives the number of holders that were removed, which is 0 if the lock was free.
-/// NULL if it is not needed.
+/// removed_count: NULL, or it receives the number of holders that were removed. That is 0 if the lock
+/// was free.
 ///
 /// Returns REDLOCK_E_NO_QUORUM if too few nodes answered, REDLOCK_E_CONFIG for a key of another type
 /// or a value of more than 256 bytes, and REDLOCK_E_UNKNOWN if something else remains, such as the
@@ -40,7 +40,8 @@ pub unsafe extern "C" fn redlock_force_unlock(
     }
 }
 
-/// redlock_force_unlock() for arbitrary bytes. Waits: as long as that function. Since 0.16.0.
+/// redlock_force_unlock() for arbitrary bytes. removed_count: NULL if it is not needed.
+/// Waits: as long as that function. Since 0.16.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_force_unlock_bytes(
     rl: *const redlock_t,
