@@ -60,7 +60,8 @@ LATER = {
 }
 
 
-@pytest.mark.filterwarnings("error")
+# The collector may find the unclosed Redis clients of earlier tests at any moment.
+@pytest.mark.filterwarnings("error", "ignore::ResourceWarning")
 @pytest.mark.parametrize("kind", LATER)
 def test_a_body_that_would_run_without_the_lock_is_refused(client: Client, name: str, kind: str) -> None:
     for call in (client.locked(name)(LATER[kind]), lambda: client.lead(name, LATER[kind])):
