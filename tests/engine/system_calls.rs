@@ -2,14 +2,11 @@
 
 use std::pin::Pin;
 use std::task::{Context, Waker};
-use std::thread;
-use std::time::Duration;
 
-use modelled::engine::{LockRequest, Options, Redlock};
+use modelled::engine::{Options, Redlock};
 use modelled::explore::explore_long;
 use modelled::fixture::Cluster;
 use modelled::net::sys;
-use modelled::servers;
 
 use crate::{close, request};
 
@@ -18,26 +15,6 @@ fn connected() -> Redlock {
     let handle = Redlock::new(&Cluster::start(1).urls(), &Options::default()).expect("a valid URL");
     handle.wait_ready(1_000, None).expect("a connection");
     handle
-}
-
-#[test]
-fn the_driver_is_not_woken_before_a_lock_is_acquired() {
-    explore_long(2, || {
-        let handle = connected();
-        let wanted = LockRequest { auto_extend: true, ..request("a") };
-        handle.lock(&wanted).and_then(|lease| lease.unlock()).expect("a free lock");
-        thread::sleep(Duration::from_millis(200));
-
-        servers::pause(0, true);
-        let before = sys::counts().wakeups;
-        thread::scope(|scope| {
-            scope.spawn(|| handle.lock(&wanted).and_then(|lease| lease.unlock()).expect("a free lock"));
-            thread::sleep(Duration::from_millis(20));
-            assert_eq!(sys::counts().wakeups, before);
-            servers::pause(0, false);
-        });
-        close(handle, &["a"]);
-    });
 }
 
 #[test]

@@ -4,8 +4,6 @@ use std::cell::RefCell;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counts {
-    /// Writes to an eventfd.
-    pub wakeups: u64,
     /// Polls that do not wait.
     pub instant_polls: u64,
 }

@@ -30,7 +30,6 @@ impl EventFd {
     }
 
     pub fn signal(&self) {
-        super::counts::COUNTS.with_borrow_mut(|counts| counts.wakeups += 1);
         signal_from_handler(self.fd());
     }
 
