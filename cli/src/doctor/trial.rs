@@ -18,6 +18,7 @@ use super::clients::Clients;
 use crate::masters::Share;
 use crate::nodes;
 use crate::probe::Probe;
+use crate::search::TRIAL_PREFIX;
 
 /// The TTL of the test locks. As a string, it sorts before the minimum hold time, which exposes a server whose scripts
 /// compare the two as strings and so shorten the lock.
@@ -109,8 +110,8 @@ impl Trial<'_> {
         // Process ids are not unique among containers.
         let random = RandomState::new().hash_one(std::process::id());
         let numbered = |number: u32| match has_tag {
-            true => format!("redlock-doctor:{{{random:x}:{number}}}"),
-            false => format!("redlock-doctor:{random:x}:{number}"),
+            true => format!("{TRIAL_PREFIX}{{{random:x}:{number}}}"),
+            false => format!("{TRIAL_PREFIX}{random:x}:{number}"),
         };
 
         let Some(share) = self.share.filter(|share| !share.slots.is_empty()) else { return numbered(0) };

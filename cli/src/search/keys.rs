@@ -9,6 +9,8 @@ use redlock::redis::{claim::MARK, counter, queue};
 pub const VALUE_BYTES: usize = HOLDER_BYTES + MARK.len();
 /// The placeholder for a value that the user may not read. It cannot be mistaken for a token, which is never empty.
 pub const UNREAD: &[u8] = b"";
+/// How the names of the doctor's trial locks begin. Searches leave them out, because they are not the application's.
+pub const TRIAL_PREFIX: &str = "redlock-doctor:";
 
 /// The parsed name of a key that may belong to a lock.
 pub struct Key<'a> {
@@ -20,8 +22,14 @@ pub struct Key<'a> {
 }
 
 impl Key<'_> {
-    /// Parses a key's name. Returns `None` if the key lacks the prefix, or belongs to neither a holder nor a waiter.
+    /// Parses a key's name. Returns `None` if the key lacks the prefix, belongs to a trial lock, or belongs to neither a
+    /// holder nor a waiter.
     pub fn parse<'a>(key: &'a [u8], prefix: &[u8]) -> Option<Key<'a>> {
+        // The doctor may have been given a longer key prefix than this search.
+        if key.windows(TRIAL_PREFIX.len()).any(|window| window == TRIAL_PREFIX.as_bytes()) {
+            return None;
+        }
+
         let (locks, is_waiter) = match split_place_key(key) {
             None if key.ends_with(counter::SUFFIX) => return None,
             None => ([Some(key), None], false),
@@ -101,6 +109,15 @@ fn is_of_redsync(token: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_trial_locks_of_the_doctor_are_left_out() {
+        for (key, prefix) in [("redlock-doctor:1", ""), ("app:redlock-doctor:1", "app:"), ("app:redlock-doctor:1", "")]
+        {
+            assert!(Key::parse(key.as_bytes(), prefix.as_bytes()).is_none(), "{key}");
+        }
+        assert!(Key::parse(b"app:doctor:1", b"app:").is_some());
+    }
 
     #[test]
     fn only_braces_that_form_the_hash_tag_may_have_been_added_to_a_name() {
