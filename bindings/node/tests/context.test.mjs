@@ -1,6 +1,6 @@
 // The AsyncLocalStorage context in which listeners run.
 import assert from "node:assert/strict";
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, createHook } from "node:async_hooks";
 import { test } from "node:test";
 
 import { aborted, connected, newName, until } from "./support.mjs";
@@ -45,4 +45,18 @@ test("a_close_aborts_a_signal_in_the_context_of_its_holder", async () => {
 
   await assert.rejects(work, { code: "CLOSED" });
   assert.equal(seen, "holder");
+});
+
+test("a_captured_context_does_not_look_like_an_open_handle", async (t) => {
+  const client = await connected();
+  t.after(() => client.close());
+  const lease = await client.lock(newName(), 600_000);
+  /** @type {{ hasRef?: () => boolean }[]} */
+  const resources = [];
+
+  const hook = createHook({ init: (_id, _type, _trigger, resource) => void resources.push(resource) }).enable();
+  lease.signal.throwIfAborted();
+  hook.disable();
+
+  assert.deepEqual(resources.map((resource) => resource.hasRef?.()), [false]);
 });
