@@ -3,35 +3,31 @@ import { types } from "node:util";
 
 import { warnOnce } from "./log";
 
+/** An arrow function that consists of one call without arguments, such as `() => next.handle()`. */
+const BARE_CALL = /^(?:\([\w$, ]*\)|[\w$]+)\s*=>\s*[\w$.#]+\(\)$/;
+
 /**
- * Checks the result of one function. Create it just before the call, and await the function's promise directly.
+ * Calls the function that runs under a lock, and warns if it has left all its work for later.
  *
- * A function that has awaited something gets no warning. It has probably done its work, and only wraps the outcome, as in
- * `of(await save())`.
+ * The result alone cannot show that, because a function may do its work and then wrap the outcome, as in `of(save())`.
  */
-export class LazyWorkCheck {
-  #hasAwaited = false;
-
-  constructor() {
-    // The caller has an immediate result after one microtask, and any other result after at least two.
-    void Promise.resolve().then().then(() => (this.#hasAwaited = true));
+export function callBody<A extends unknown[], R>(body: (...values: A) => R, ...values: A): R {
+  const result = body(...values);
+  if (typeof result !== "object" || result === null) {
+    return result;
   }
 
-  warnIfLazy(result: unknown): void {
-    if (this.#hasAwaited) {
-      return;
-    }
-    if (types.isGeneratorObject(result)) {
-      warnOnce("a function has returned a generator, whose body runs after the lock is released: iterate over it inside the function");
-    } else if (isColdObservable(result)) {
-      warnOnce("a function has returned an Observable, whose work begins after the lock is released: return lastValueFrom(observable)");
-    }
+  if (types.isGeneratorFunction(body)) {
+    warnOnce("a generator function runs only after the lock is released: pass a function that iterates over the generator");
+  } else if (isColdObservable(result) && BARE_CALL.test(Function.prototype.toString.call(body))) {
+    warnOnce("a function has returned an Observable, whose work begins after the lock is released: return lastValueFrom(observable)");
   }
+  return result;
 }
 
 /** Runs no getter or proxy trap. Stores and Redis clients can subscribe but lack `forEach`, and a Subject has no work to begin. */
-function isColdObservable(value: unknown): boolean {
-  if (typeof value !== "object" || value === null || types.isProxy(value) || !("subscribe" in value)) {
+function isColdObservable(value: object): boolean {
+  if (types.isProxy(value) || !("subscribe" in value)) {
     return false;
   }
   const symbol = (Symbol as { observable?: symbol }).observable;

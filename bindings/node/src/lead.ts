@@ -1,5 +1,5 @@
 import { hasCode, LockError } from "./errors";
-import { LazyWorkCheck } from "./lazy-work";
+import { callBody } from "./lazy-work";
 import { throwUnlessRepeated, type Lease } from "./lease";
 import { debug, summarised } from "./log";
 import type { LockOptions } from "./options";
@@ -76,9 +76,7 @@ async function serve<T>(
   await onChange?.(true);
   debug('leading "%s"', name);
   try {
-    const check = new LazyWorkCheck();
-    const value = await body(term);
-    check.warnIfLazy(value);
+    const value = await callBody(body, term);
     return term.signal.aborted ? undefined : { value };
   } catch (error) {
     if (term.signal.aborted && isBecauseOf(term.signal, error)) {

@@ -14,6 +14,7 @@ async function warningsOf(program) {
      const rx = require("rxjs");
      const { Redlock } = require("./lib/compat/redlock");
      function* rows() { yield 1; }
+     const next = { handle: () => rx.defer(async () => 1) };
      async function main() { ${program} }
      main().then(main);`,
     { name: newName() },
@@ -24,16 +25,15 @@ async function warningsOf(program) {
 
 /** @type {Record<string, [string, RegExp]>} */
 const MISTAKES = {
-  an_observable: ["await client.using(name, () => rx.defer(async () => 1))", /Observable/],
-  an_observable_of_an_async_function: ["await client.using(name, async (_) => rx.defer(async () => 1))", /Observable/],
-  a_generator: ["assert.deepEqual([...await client.using(name, () => rows())], [1])", /generator/],
+  an_observable: ["await client.using(name, () => next.handle())", /Observable/],
+  an_observable_of_a_function_with_a_signal: ["await client.using(name, (_) => next.handle())", /Observable/],
+  a_generator: ["assert.deepEqual([...await client.using(name, rows)], [1])", /generator/],
   an_async_generator: ["await client.using(name, async function* () {})", /generator/],
-  an_observable_of_a_leader: ["await client.lead(name, () => rx.interval(1000))", /Observable/],
-  a_generator_in_the_layer: ["await new Redlock([process.env.REDIS_URL]).using([name], 60000, async () => rows())", /generator/],
+  an_observable_of_a_leader: ["await client.lead(name, () => next.handle())", /Observable/],
+  a_generator_in_the_layer: ["await new Redlock([process.env.REDIS_URL]).using([name], 60000, rows)", /generator/],
   a_generator_in_the_test_mode: ['require("libredlock").testing.mode = "bypass"; await client.using(name, rows)', /generator/],
   a_third_argument_of_lock: ["await (await client.lock(name, 60000, { autoExtend: true })).release()", /extra argument/],
-  a_callback_of_try_lock: ["await (await client.tryLock(name, 60000, () => {}))?.release()", /extra argument/],
-  an_option_after_the_function: ["await client.using(name, 60000, () => {}, { fence: true })", /extra argument/],
+  a_third_argument_of_try_lock: ["await (await client.tryLock(name, 60000, { retryCount: 0 }))?.release()", /extra argument/],
 };
 
 for (const [mistake, [program, expected]] of Object.entries(MISTAKES)) {
@@ -46,7 +46,19 @@ for (const [mistake, [program, expected]] of Object.entries(MISTAKES)) {
 
 test("results_of_finished_work_get_no_warning", async () => {
   const program = `
+    let balance = 0;
+    const save = () => ++balance;
+    const saveAndList = () => (save(), rows());
+    const saveLater = async () => rx.of(save());
+    const subject = () => new rx.BehaviorSubject(1);
+    const store = () => ({ subscribe() {}, dispatch() {}, "@@observable"() {} });
     const bodies = [
+      () => { save(); return rows(); },
+      () => saveAndList(),
+      () => saveLater(),
+      () => rx.of(save()),
+      () => rx.of(balance),
+      async () => { save(); return next.handle(); },
       () => rx.lastValueFrom(rx.defer(async () => 1)),
       async () => rx.of(await 1),
       async () => { await client.inspect(name); return rows(); },
@@ -55,9 +67,9 @@ test("results_of_finished_work_get_no_warning", async () => {
       () => ({ rows: rows() }),
       () => new Map().keys(),
       () => null,
-      () => new rx.BehaviorSubject(1),
+      () => subject(),
       () => require("node:stream").Readable.from([1]),
-      () => ({ subscribe() {}, dispatch() {}, "@@observable"() {} }),
+      () => store(),
       () => ({ get subscribe() { assert.fail(); } }),
       () => new Proxy({}, { has: assert.fail }),
     ];
@@ -70,5 +82,13 @@ test("results_of_finished_work_get_no_warning", async () => {
 
 test("an_empty_third_argument_gets_no_warning", async () => {
   const program = "for (const empty of [undefined, null, {}, { wait: undefined }]) await (await client.lock(name, 60000, empty)).release();";
+  assert.deepEqual(await warningsOf(program), []);
+});
+
+test("the_extra_arguments_of_a_bound_method_get_no_warning", async () => {
+  const program = `
+    await Promise.resolve({ id: 1 }).then(client.using.bind(client, name, 60000, () => {}));
+    await (await Promise.resolve({ id: 1 }).then(client.lock.bind(client, name, { ttl: 60000 }))).release();
+    await (await Promise.resolve(new Date()).then(client.lock.bind(client, name, 60000))).release();`;
   assert.deepEqual(await warningsOf(program), []);
 });
