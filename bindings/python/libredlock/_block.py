@@ -33,8 +33,9 @@ class Block:
     expiry: Any = None
     #: For the compatibility layer: a list of the one lock that the caller had before, once the block has asked for its own.
     earlier: Any = None
-    #: For an RLock: who has entered it.
-    entry: Any = None
+    #: For an RLock: the number of this entry, and of the latest earlier one in the caller's context.
+    entry = 0
+    inherited_entry = 0
     #: In an event loop: what cancels the body, and the function to call when the body must stop.
     guard: Any = None
     interrupt: Optional[Callable[[], None]] = None

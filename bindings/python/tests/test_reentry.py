@@ -16,7 +16,7 @@ from libredlock import Client, RLock, _reentry
 
 @pytest.fixture
 def lock(client: Client, name: str) -> RLock:
-    _reentry._warned.clear()
+    _reentry._has_warned = False
     return client.rlock(name, ttl=600)
 
 
@@ -35,11 +35,22 @@ async def pause_in(lock: RLock) -> None:
 def test_overlapping_tasks_get_one_warning(
     lock: RLock, backend: str, parent_holds: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
+    inside: list[int] = []
+    entered: list[int] = []
+
+    async def leave_in_order(number: int) -> None:
+        with lock:
+            entered.append(number)
+            inside.append(number)
+            while len(entered) < 5 or inside[0] != number:
+                await anyio.sleep(0)
+            inside.remove(number)
+
     async def main() -> None:
         with lock if parent_holds else nullcontext():
             async with anyio.create_task_group() as tasks:
-                for _ in range(5):
-                    tasks.start_soon(pause_in, lock)
+                for number in range(5):
+                    tasks.start_soon(leave_in_order, number)
 
     anyio.run(main, backend=backend)
     assert caplog.text.count("has admitted another task") == 1
@@ -114,9 +125,43 @@ def a_task_that_acquires_for_its_parent(lock: RLock) -> None:
     asyncio.run(main())
 
 
+def an_older_worker_that_the_holder_awaits(lock: RLock) -> None:
+    async def main() -> None:
+        worker = asyncio.create_task(pause_in(lock))
+        with lock:
+            await worker
+
+    asyncio.run(main())
+
+
+def a_task_that_takes_over_from_its_parent(lock: RLock) -> None:
+    async def main() -> None:
+        with lock:
+            task = asyncio.create_task(pause_in(lock))
+            await asyncio.sleep(0)
+        await task
+
+    asyncio.run(main())
+
+
+def steps_in_separate_contexts(lock: RLock) -> None:
+    copy_context().run(lock.acquire)
+    copy_context().run(enter, lock)
+    copy_context().run(lock.release)
+
+
 @pytest.mark.parametrize(
     "program",
-    [nested_calls, awaited_tasks, tasks_that_never_pause_inside, a_loop_inside_the_block, a_task_that_acquires_for_its_parent],
+    [
+        nested_calls,
+        awaited_tasks,
+        tasks_that_never_pause_inside,
+        a_loop_inside_the_block,
+        a_task_that_acquires_for_its_parent,
+        an_older_worker_that_the_holder_awaits,
+        a_task_that_takes_over_from_its_parent,
+        steps_in_separate_contexts,
+    ],
 )
 def test_correct_programs_get_no_warning(lock: RLock, program: Callable[[RLock], None], caplog: pytest.LogCaptureFixture) -> None:
     program(lock)
