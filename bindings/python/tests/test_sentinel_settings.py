@@ -19,6 +19,14 @@ class Choosy(redis.Sentinel):
         return bool(state["num-slaves"])
 
 
+class Counting(redis.Sentinel):
+    lookups = 0
+
+    def discover_master(self, service_name: str) -> Any:
+        self.lookups += 1
+        return super().discover_master(service_name)
+
+
 class Unchanged(redis.Sentinel):
     pass
 
@@ -33,6 +41,7 @@ def master_of(kind: type, **settings: Any) -> Any:
         (redis.Sentinel, 0, []),
         (redis.asyncio.Sentinel, 0, []),
         (Unchanged, 0, []),
+        (Counting, 0, []),
         (redis.Sentinel, 1, ["min_other_sentinels"]),
         (redis.asyncio.Sentinel, 2, ["min_other_sentinels"]),
         (Choosy, 0, ["check_master_state"]),
