@@ -34,7 +34,7 @@ def test_an_event_loop_reports_a_loss_in_the_context_of_its_holder(client: Clien
     assert seen == ["holder"]
 
 
-def test_an_event_loop_logs_a_wait_in_no_context(
+def test_an_event_loop_logs_a_wait_with_the_context_variables_of_the_program(
     client: Client, urls: list[str], name: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seen: list[str | None] = []
@@ -44,10 +44,9 @@ def test_an_event_loop_logs_a_wait_in_no_context(
             seen.append(request.get())
 
     async def main() -> None:
-        request.set("first")
+        request.set("program")
         async with AsyncClient(urls, node_timeout=2, connect_timeout=5) as locks:
             await locks.inspect(name)
-            request.set("waiter")
             waiting = asyncio.create_task(locks.lock(name).acquire(timeout=60))
             while not seen and not waiting.done():
                 await asyncio.sleep(0.05)
@@ -57,4 +56,4 @@ def test_an_event_loop_logs_a_wait_in_no_context(
     monkeypatch.setattr(caplog.handler, "emit", record_request)
     with client.lock(name, ttl=600):
         asyncio.run(main())
-    assert set(seen) == {None}
+    assert seen[0] == "program"

@@ -13,10 +13,11 @@ module Redlock
         attr_reader :queue, :scheduler, :limit_ms, :removed_count
         attr_accessor :status, :error, :inspection, :abandoned, :end_ms
 
-        def initialize(scheduler, cell, limit_ms)
+        def initialize(scheduler, cell, limit_ms, counts_removed)
           @scheduler = scheduler
           @cell = cell
           @limit_ms = limit_ms
+          @counts_removed = counts_removed
           @queue = Thread::Queue.new
         end
 
@@ -25,7 +26,7 @@ module Redlock
           if status == C::OK
             @cell&.write_pointer(C.event_take_lease(event))
             @inspection = C.event_take_inspection(event)
-            @removed_count = C.event_removed_count(event)
+            @removed_count = C.event_removed_count(event) if @counts_removed
           else
             error = C.event_take_error(event)
             @error = Error.for(status, error)
@@ -51,9 +52,9 @@ module Redlock
 
       # Calls the block with a tag and room for an error, so that it submits an operation. Returns the operation when it
       # has ended. An operation that locks needs a cell, which receives the lease. After +limit_ms+, the operation is cancelled.
-      def run(cell = nil, limit_ms = C::NO_LIMIT)
+      def run(cell = nil, limit_ms = C::NO_LIMIT, counts_removed: false)
         tag = Handle.next_tag
-        operation = Operation.new(Fiber.scheduler, cell, limit_ms)
+        operation = Operation.new(Fiber.scheduler, cell, limit_ms, counts_removed)
         Thread.handle_interrupt(Object => :on_blocking) do
           @mutex.synchronize { @operations[tag] = operation }
           submit(tag) { |error| yield tag, error }
