@@ -153,37 +153,32 @@ fn ctrl_z_stops_the_script_with_its_job() {
 }
 
 #[test]
-fn a_script_in_the_background_stops_when_its_job_reads_the_terminal() {
+fn timeout_ends_a_job_that_waits_for_the_terminal() {
     if support::lacks("script") {
         return;
     }
-    let mut terminal = Terminal::open("$RUN a sh job; echo next=$?");
-    terminal.press("sh deploy &\n");
-    terminal.await_text("Stopped");
-
-    terminal.press("fg\n");
-    terminal.answer_job();
-    terminal.finish_job();
+    let mut terminal = Terminal::open("timeout 2 $RUN a sh job; echo next=$?");
+    terminal.press("sh deploy\n");
+    terminal.await_text("next=124");
 }
 
 #[test]
-fn a_script_that_stops_for_the_terminal_leaves_no_other_job_running() {
+fn a_job_that_waits_for_the_terminal_stops_no_other_supervisor() {
     if support::lacks("script") {
         return;
     }
-    let mut terminal = Terminal::open(
-        "$RUN b sh -c 'echo $$ $PPID >pids; exec sleep 60' &
-        until [ -s pids ]; do sleep 0.02; done
-        $RUN a sh job; kill $!; wait; echo next=$?",
-    );
-    terminal.press("sh deploy &\n");
-    terminal.await_text("Stopped");
+    for line in ["sh deploy &\n", "$RUN outer bash --norc -ic 'sh deploy & read line'\n"] {
+        let mut terminal = Terminal::open(
+            "$RUN b sh -c 'echo $PPID >supervisor; read answer </dev/tty' &
+            $RUN a sh job 1 without-question; status=$?
+            kill -KILL $!; echo next=$status",
+        );
+        terminal.press(line);
+        terminal.await_text("job-works");
 
-    let pids = fs::read_to_string(terminal.directory.path().join("pids")).unwrap();
-    let are_both_stopped = || pids.split_whitespace().all(|pid| is_stopped(pid.parse().unwrap()));
-    assert!(wait_for(SOON, are_both_stopped), "the other job runs while nothing extends its lock");
-
-    terminal.press("fg\n");
-    terminal.answer_job();
-    terminal.finish_job();
+        let file = terminal.directory.path().join("supervisor");
+        let supervisor = || fs::read_to_string(&file).ok()?.trim().parse().ok();
+        assert!(wait_for(SOON, || supervisor().is_some_and(is_stopped)), "{}", terminal.screen());
+        terminal.finish_job();
+    }
 }
