@@ -11,12 +11,16 @@ use std::process::{ChildStdin, Command, ExitCode, Stdio};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::{Pid, getpgrp, getppid};
+use nix::unistd::Pid;
 use redlock::net::sys::{Interest, PollFd, poll};
 
 use crate::exit::{self, Failure, Outcome};
 use crate::sender::Sender;
 use crate::system::{self, Signals};
+
+/// The signal by which a nested `redlock run` reports Ctrl-C to the enclosing command's listener. The other processes in
+/// that group ignore it by default.
+pub const NESTED_CTRL_C: Signal = Signal::SIGURG;
 
 /// A running `redlock __listen`.
 pub struct CtrlCListener {
@@ -65,14 +69,11 @@ pub fn listen() -> Outcome {
     Ok(if was_interrupted { ExitCode::from(exit::INTERRUPTED) } else { ExitCode::SUCCESS })
 }
 
-/// Returns whether a SIGINT has arrived that is also meant for the calling script.
+/// Returns whether the user has pressed Ctrl-C. A SIGINT from a process does not count, because it is meant for the job
+/// alone.
 fn await_end_of_input() -> io::Result<bool> {
-    let signals = Signals::new(Signal::SIGINT.into())?;
+    let signals = Signals::new(Signal::SIGINT | NESTED_CTRL_C)?;
     let input = io::stdin().as_raw_fd();
-    // Ignore SIGINT from the parent `redlock`, which forwards signals that were sent to it alone, and from the group's
-    // leader, which may be `timeout -s INT`. SIGINT from any other process counts as Ctrl-C, because a nested
-    // `redlock run` passes Ctrl-C on in this way.
-    let ignored_senders = [getppid(), getpgrp()].map(Sender::Process);
 
     let mut was_interrupted = false;
     loop {
@@ -80,8 +81,8 @@ fn await_end_of_input() -> io::Result<bool> {
         let mut fds = [PollFd::new(input, Interest::READ)];
         poll(&mut fds, Some(0))?;
 
-        while let Some((_, sender)) = signals.take()? {
-            was_interrupted |= sender.is_some_and(|sender| !ignored_senders.contains(&sender));
+        while let Some((signal, sender)) = signals.take()? {
+            was_interrupted |= signal == NESTED_CTRL_C || sender == Some(Sender::Kernel);
         }
         if fds[0].is_readable() {
             return Ok(was_interrupted);

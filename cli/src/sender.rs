@@ -1,11 +1,9 @@
 //! The origin of a signal.
 
-use nix::unistd::Pid;
-
 /// The sender of a signal, on systems that report it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sender {
     /// The kernel has sent the signal. A SIGINT from the kernel comes from the terminal.
     Kernel,
-    Process(Pid),
+    Process,
 }

@@ -6,7 +6,6 @@ use std::os::fd::{AsRawFd as _, RawFd};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::unistd::Pid;
 use redlock::net::sys::{Interest, PollFd, poll, stop_ignoring_children};
 
 use crate::sender::Sender;
@@ -33,7 +32,7 @@ impl Signals {
         let Some(info) = self.0.read_signal()? else { return Ok(None) };
         let sender = match info.ssi_code {
             nix::libc::SI_KERNEL => Sender::Kernel,
-            _ => Sender::Process(Pid::from_raw(info.ssi_pid.cast_signed())),
+            _ => Sender::Process,
         };
         Ok(Some((Signal::try_from(info.ssi_signo.cast_signed())?, Some(sender))))
     }

@@ -82,13 +82,12 @@ fn ctrl_c_ends_the_script_although_the_job_handles_it() {
         return;
     }
     for (shell, step) in [
-        ("bash", "$RUN a sh job 1"),
         ("sh", "$RUN a sh job 1"),
         ("bash", "trap 'exit 130' INT; $RUN a sh job 0"),
-        ("bash", "$RUN a sh job 1 | cat"),
-        ("bash", "$RUN a sh job 1 without-question >/dev/null"),
-        ("bash", "$RUN a $RUN b sh job 1"),
-        ("bash", "$RUN a sh -c 'trap \"exit 1\" INT; $RUN b sh job 1; echo next=$?'"),
+        ("sh", "$RUN a sh job 1 | cat"),
+        ("sh", "$RUN a sh job 1 without-question >/dev/null"),
+        ("sh", "$RUN a $RUN b sh job 1"),
+        ("sh", "$RUN a sh -c 'trap \"exit 1\" INT; $RUN b sh job 1; echo next=$?'"),
     ] {
         let mut terminal = Terminal::open(&format!("{step}; echo next=$?"));
         terminal.press(&format!("{shell} deploy\n"));
@@ -107,12 +106,17 @@ fn ctrl_c_ends_the_script_although_the_job_handles_it() {
 
 #[cfg(not(any(posix_only, target_os = "macos")))]
 #[test]
-fn a_job_keeps_its_status_after_ctrl_c_if_it_succeeds_or_no_script_has_called_it() {
+fn a_job_keeps_its_status_after_it_has_handled_ctrl_c() {
     if support::lacks("script") {
         return;
     }
-    for (line, status) in [("bash deploy\n", "next=0"), ("$RUN a sh job 4\n", "status=4.")] {
-        let mut terminal = Terminal::open("$RUN a sh job 0; echo next=$?");
+    for (line, status) in [
+        ("bash deploy 0\n", "next=0"),
+        ("bash deploy 4\n", "next=4"),
+        ("sh -c 'trap : INT; . ./deploy' sh 4\n", "next=4"),
+        ("$RUN a sh job 4\n", "status=4."),
+    ] {
+        let mut terminal = Terminal::open("$RUN a sh job $1; echo next=$?");
         terminal.press(line);
         terminal.answer_job();
         let screen = terminal.interrupt();
@@ -121,13 +125,14 @@ fn a_job_keeps_its_status_after_ctrl_c_if_it_succeeds_or_no_script_has_called_it
 }
 
 #[test]
-fn a_sigint_from_timeout_or_for_redlock_alone_does_not_reach_the_script() {
+fn a_sigint_from_a_process_does_not_reach_the_script() {
     if support::lacks("script") {
         return;
     }
     for (job, status) in [
         ("timeout -s INT 1 sleep 30", "next=124"),
         ("sh -c 'trap \"exit 4\" INT; kill -INT $PPID; while :; do sleep 0.02; done'", "next=4"),
+        ("sh -c 'trap : INT; sleep 0.2; (kill -INT 0); exit 5'", "next=5"),
     ] {
         let mut terminal = Terminal::open(&format!("trap 'exit 130' INT; $RUN a {job}; echo next=$?"));
         terminal.press("sh deploy\n");
