@@ -22,7 +22,7 @@ use crate::system::{self, Signals};
 /// that group ignore it by default.
 pub const NESTED_CTRL_C: Signal = Signal::SIGURG;
 
-/// A running `redlock __listen`.
+/// A running `redlock __ctrl-c`.
 pub struct CtrlCListener {
     pid: Pid,
     /// Closing this pipe ends the listener.
@@ -32,7 +32,7 @@ pub struct CtrlCListener {
 impl CtrlCListener {
     /// Starts a listener in the job's process group. `program` is the command that runs `redlock` itself.
     pub fn start(mut program: Command, group: Pid) -> io::Result<CtrlCListener> {
-        program.arg("__listen").process_group(group.as_raw());
+        program.arg("__ctrl-c").process_group(group.as_raw());
         program.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
 
         // The listener inherits the mask, so the job's signals cannot stop or end it.
@@ -62,7 +62,7 @@ impl CtrlCListener {
     }
 }
 
-/// `redlock __listen`: waits for the end of its standard input. Its exit status says whether it has seen Ctrl-C.
+/// `redlock __ctrl-c`: waits for the end of its standard input. Its exit status says whether it has seen Ctrl-C.
 pub fn listen() -> Outcome {
     system::name_process();
     let was_interrupted = await_end_of_input().map_err(|error| Failure::system("cannot read signals", error))?;
