@@ -37,7 +37,8 @@ fn plain_locks_that_only_seem_to_work_are_an_error() {
     for (old, new, reason) in [
         ("\r\nPX\r\n", "\r\nEX\r\n", "can stay taken for too long"),
         ("\r\n120000\r\n", "\r\n110000\r\n", "instead of 120 s"),
-        ("'DEL'", "'TTL'", "release"),
+        // The script returns 1 without deleting the key.
+        ("redis.call('DEL',", "math.min(1,     #", "release"),
     ] {
         assert_finding(&doctor_with_rewrite(old, new, &[]), 78, &["error: node 1: plain locks", reason]);
     }
