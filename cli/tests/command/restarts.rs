@@ -258,3 +258,17 @@ fn unlock_tells_a_held_lock_from_a_lost_one_after_a_failed_attempt() {
         assert_eq!((code(&output), stderr(&output).contains("unconfirmed")), (status, false), "{output:?}");
     }
 }
+
+#[test]
+fn unlock_succeeds_if_one_node_has_lost_the_key_and_another_is_down() {
+    let servers = [(); 3].map(|()| Node::start(&[]));
+    let urls = servers.each_ref().map(Node::url).join(",");
+    servers[0].cli(&["SET", "job", "right"]);
+    servers[2].kill();
+
+    for (token, status) in [("wrong", 76), ("right", 0)] {
+        let output = isolated().args(["-S", &urls, "unlock", "job", token]).output().unwrap();
+        assert_eq!(code(&output), status, "{output:?}");
+    }
+    assert_eq!(servers[0].get("job"), None);
+}
