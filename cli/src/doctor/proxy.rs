@@ -20,7 +20,8 @@ pub fn check_proxy(node: usize, exam: &Exam, options: &Options) -> Option<Findin
 
     let has_odd_clock = exam.clock.is_none() && exam.refused.iter().all(|(command, _)| *command != "time");
     let message = if is_cluster {
-        "is a proxy in front of a cluster: if one master hangs, a client can also lose its locks on the others"
+        "is a proxy in front of a cluster: if one master hangs, a client can also lose its locks on the others; if one \
+         restarts without its data, a waiter can become a second holder, unless clients use the cluster's own URL"
     } else if exam.is_cluster_proxy() {
         "is a proxy that calls itself a cluster, as Envoy does since 1.37: a semaphore gets too many holders if other \
          clients reach the server directly or through an older Envoy, and so does a multi-lock if the proxy spreads keys \
