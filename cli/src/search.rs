@@ -20,7 +20,7 @@ use crate::masters::{self, Master};
 use crate::nodes;
 use crate::probe::{Answer, Probe};
 use keys::{Key, UNREAD, token_in};
-pub use keys::{Mode, TRIAL_PREFIX, without_braces};
+pub use keys::{Mode, TRIAL_DIGITS, TRIAL_PREFIX, without_braces};
 pub use scanner::Budget;
 use scanner::{SEVERAL_SERVERS, Scanner, Values};
 

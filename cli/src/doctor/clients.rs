@@ -1,8 +1,11 @@
-//! The two clients with which `redlock doctor` connects to a node and takes test locks there.
+//! The clients with which `redlock doctor` finds a node's servers and takes test locks there.
+
+use std::sync::OnceLock;
 
 use redlock::core::report::Outcome;
 use redlock::core::request::Fault;
-use redlock::engine::{Options, RestartGuard};
+use redlock::core::timeouts::Timeouts;
+use redlock::engine::{Contacts, Options, RestartGuard};
 
 use crate::client::Client;
 use crate::nodes;
@@ -14,18 +17,45 @@ const RETRY_DELAY_MS: u64 = 30;
 /// How long each client waits for its last releases.
 const CLOSE_MS: u64 = 100;
 
+/// The node under examination, as the library has found it.
+pub struct Target<'a> {
+    pub url: &'a str,
+    pub settings: &'a Settings,
+    pub contacts: Contacts,
+    pub timeouts: Timeouts,
+    /// Why the node cannot be used.
+    pub fault: Option<Fault>,
+    clients: OnceLock<Answer<Clients>>,
+}
+
+impl<'a> Target<'a> {
+    /// Finds the node's servers, and also returns the client that has connected to them.
+    pub fn locate(url: &'a str, settings: &'a Settings) -> Answer<(Target<'a>, Client)> {
+        let client = create_client(url, &settings.options, settings)?;
+        let fault = await_connection(&client);
+        let contacts = client.contacts().map_err(|error| error.to_string())?.pop().unwrap_or_default();
+
+        let target = Target { url, settings, contacts, timeouts: client.timeouts(), fault, clients: OnceLock::new() };
+        Ok((target, client))
+    }
+
+    /// Returns the clients for test locks. They connect at the first call, so that they do not take a server's last
+    /// free connection from the probe.
+    pub fn connect_clients(&self) -> &Answer<Clients> {
+        self.clients.get_or_init(|| Clients::connect(self.url, self.settings))
+    }
+}
+
 /// Two clients that use only the examined node, so they get the timeouts for a node that the quorum needs.
 pub struct Clients {
     pub holder: Client,
     /// A second client that competes with the holder. Two calls of one client would queue locally, without asking the
     /// server.
     pub rival: Client,
-    /// Why the node cannot be used.
-    pub fault: Option<Fault>,
 }
 
 impl Clients {
-    pub fn connect(url: &str, settings: &Settings) -> Answer<Clients> {
+    fn connect(url: &str, settings: &Settings) -> Answer<Clients> {
         // The trial's locks protect nothing, so a server that has just started may grant them.
         let options = Options {
             restart_guard: RestartGuard::Off,
@@ -34,14 +64,14 @@ impl Clients {
             retry_jitter_ms: 0,
             ..settings.options.clone()
         };
-        let create =
-            || Client::new(&[url.to_owned()], &options, &settings.extra, true).map_err(|error| error.to_string());
-        let holder = create()?;
-        let rival = create()?;
+        let holder = create_client(url, &options, settings)?;
+        let rival = create_client(url, &options, settings)?;
 
         let faults = nodes::in_parallel([&holder, &rival], await_connection);
-        let holders_fault = faults.into_iter().next().flatten();
-        Ok(Clients { holder, rival, fault: holders_fault })
+        match faults.into_iter().flatten().next() {
+            Some(fault) => Err(fault.text.into()),
+            None => Ok(Clients { holder, rival }),
+        }
     }
 }
 
@@ -53,6 +83,10 @@ impl Drop for Clients {
             let _ = client.close_briefly(CLOSE_MS);
         }
     }
+}
+
+fn create_client(url: &str, options: &Options, settings: &Settings) -> Answer<Client> {
+    Client::new(&[url.to_owned()], options, &settings.extra, true).map_err(|error| error.to_string())
 }
 
 /// Waits until the client is connected, or returns why it is not.

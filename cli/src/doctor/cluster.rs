@@ -7,24 +7,22 @@ use std::io::{self, Write as _};
 use redis::Value;
 use redlock::core::slot::HASH_SLOTS;
 use redlock::core::timeouts::Timeouts;
-use redlock::engine::{MasterContact, Options};
+use redlock::engine::Options;
 use serde_json::json;
 
-use super::clients::Clients;
+use super::clients::Target;
 use super::exam::{Exam, examine, has_hash_tag, summary};
 use super::finding::{Finding, Severity, print_all};
 use super::findings::{check_clocks, check_master, check_replica, check_round_trip};
 use super::proxy::check_proxy;
 use super::refusals::{check_tracking, describe_unreachable};
 use super::replicas::extend_acl_cures;
-use super::trial::Trial;
 use crate::args::Connection;
 use crate::duration::Milliseconds;
 use crate::exit;
-use crate::masters;
+use crate::masters::{self, Master};
 use crate::nodes;
 use crate::probe::{Answer, Probe, is_refusal};
-use crate::settings::Settings;
 
 /// The replies of all members. The `nodes` of its findings are indexes of `members`.
 pub struct Cluster {
@@ -49,9 +47,8 @@ struct Member {
 }
 
 impl Cluster {
-    /// Examines all members at the same time. Their discovery begins with the `known` masters.
-    pub fn examine(url: &str, clients: &Clients, known: Vec<MasterContact>, settings: &Settings) -> Cluster {
-        let discovered = masters::discover_once(&clients.holder, known);
+    /// Examines the discovered masters and their replicas at the same time.
+    pub fn examine(target: &Target, discovered: Vec<(Master, Answer<Probe>)>) -> Cluster {
         let (masters, probes): (Vec<_>, Vec<_>) = discovered.into_iter().unzip();
 
         let mut members = Vec::new();
@@ -73,10 +70,7 @@ impl Cluster {
             }
         }
 
-        let key_prefix = &String::from_utf8_lossy(&settings.options.key_prefix);
-        let exams = nodes::in_parallel(visits, |(server, share)| {
-            examine(url, &Trial { clients, key_prefix, share: Some(share) }, &server?, None, settings)
-        });
+        let exams = nodes::in_parallel(visits, |(server, share)| examine(target, &server?, Some(share)));
 
         let served: BTreeSet<_> = masters.iter().flat_map(|master| &master.share.slots).collect();
         // If no master has answered, nothing is known about the slots.
@@ -86,16 +80,17 @@ impl Cluster {
 
     /// Examines the members behind a proxy, which hides their settings. The trial's locks still go through the proxy.
     /// Returns `None` if the node is no such proxy, or if the members can be reached only through it.
-    pub fn examine_behind_proxy(url: &str, clients: &Clients, node: &Exam, settings: &Settings) -> Option<Cluster> {
+    pub fn examine_behind_proxy(target: &Target, node: &Exam) -> Option<Cluster> {
+        let settings = target.settings;
         if !node.is_cluster_proxy() || node.cluster_size < 2 || has_hash_tag(&settings.options) {
             return None;
         }
 
-        let proxy = clients.holder.contacts().ok()?.pop()?.server?;
-        let mut probe = Probe::open(&proxy, clients.holder.timeouts()).ok()?;
-        let known = masters::behind_proxy(&clients.holder, &mut probe);
+        let client = &target.connect_clients().as_ref().ok()?.holder;
+        let mut probe = Probe::open(target.contacts.server.as_ref()?, target.timeouts).ok()?;
+        let known = masters::behind_proxy(client, &mut probe);
 
-        let mut cluster = Cluster::examine(url, clients, known, settings);
+        let mut cluster = Cluster::examine(target, masters::discover_once(client, known));
         for finding in [check_tracking(0, node), check_proxy(0, node, &settings.options)].into_iter().flatten() {
             // The proxy is no member, so the message itself must name it.
             let message = format!("node 1 {}", finding.message);

@@ -44,8 +44,9 @@ pub fn try_commands(probe: &mut Probe, key: &str) -> Vec<(&'static str, String)>
         ("client|kill", &["CLIENT", "KILL", "ID", "0"]),
         ("client|caching", &["CLIENT", "CACHING", "YES"]),
     ];
-    for (rule, words) in optional {
-        if let Err(message) = probe.ask::<Value>(words)
+    let answers = probe.ask_each::<Value>(&optional.map(|(_, words)| words)).unwrap_or_default();
+    for ((rule, _), answer) in optional.into_iter().zip(answers) {
+        if let Err(message) = answer
             && is_permission_error(&message)
         {
             refused.push((rule, message));

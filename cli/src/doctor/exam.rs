@@ -10,10 +10,11 @@ use redlock::engine::{Contact, Options};
 use redlock::redis::url;
 use serde_json::json;
 
+use super::clients::Target;
 use super::clock::{Clock, read_clock};
 use super::commands::{TIME_SCRIPT, is_permission_error, try_commands};
-use super::trial::{Failure, Feature, Trial};
-use crate::masters;
+use super::trial::{self, Failure, Feature};
+use crate::masters::{self, Share};
 use crate::probe::{Answer, Probe};
 use crate::settings::Settings;
 
@@ -171,15 +172,9 @@ pub fn summary(exam: &Answer<Exam>) -> String {
     }
 }
 
-/// Runs all queries, and leaves no keys behind.
-pub fn examine(
-    url: &str,
-    trial: &Trial,
-    server: &Contact,
-    sentinel: Option<&Contact>,
-    settings: &Settings,
-) -> Answer<Exam> {
-    let timeouts = trial.clients.holder.timeouts();
+/// Runs all queries, and leaves no keys behind. `share` has the slots of a cluster's member.
+pub fn examine(target: &Target, server: &Contact, share: Option<&Share>) -> Answer<Exam> {
+    let Target { url, settings, timeouts, .. } = *target;
     let mut probe = Probe::open(server, timeouts)?;
     let pings = probe.measure_round_trips(PINGS)?;
     let round_trip = pings[pings.len() / 2];
@@ -187,7 +182,7 @@ pub fn examine(
     let mut unsupported = Vec::new();
     let info = read_info(&mut probe, &mut unsupported);
 
-    let key = trial.unused_key();
+    let key = trial::unused_key(target, share);
     let mut refused = try_commands(&mut probe, &key);
     let node = url::parse(url)?;
     let min_replicas = node.min_replicas.unwrap_or(settings.extra.min_replicas);
@@ -196,8 +191,8 @@ pub fn examine(
     // Test locks are skipped if the node refuses SET, which another check reports.
     let accepts_writes = refused.iter().all(|(command, _)| *command != "set");
     let is_confirmed = confirmations.as_ref().is_none_or(|count| matches!(count, Ok(count) if *count >= min_replicas));
-    let can_lock = trial.clients.fault.is_none() && accepts_writes && is_confirmed;
-    let failed_trials = if can_lock { trial.run(&mut probe, round_trip) } else { Vec::new() };
+    let can_lock = target.fault.is_none() && accepts_writes && is_confirmed;
+    let failed_trials = if can_lock { trial::run(target, share, &mut probe, round_trip) } else { Vec::new() };
 
     // While the clock is measured, the server removes the expired keys of the trial's queue.
     let mut clock = read_clock(&mut probe, &["TIME"]);
@@ -222,7 +217,7 @@ pub fn examine(
     let cluster_size = read_cluster_size(&mut probe);
     let is_cluster_enabled = info.get("cluster_enabled").is_some_and(|enabled| enabled == "1");
     let is_cluster = is_cluster_enabled || hello.is_ok_and(|hello| says_cluster_mode(&hello));
-    let failure_detection = match read_down_after_ms(sentinel, timeouts) {
+    let failure_detection = match read_down_after_ms(target.contacts.sentinel.as_ref(), timeouts) {
         Some(time_ms) => Some((DOWN_AFTER, time_ms)),
         None if is_cluster_enabled => number(NODE_TIMEOUT).map(|time_ms| (NODE_TIMEOUT, time_ms)),
         None => None,

@@ -11,12 +11,11 @@ use redlock::engine::Contact;
 use redlock::redis::sentinel::{self, CHANNELS, Description};
 use redlock::redis::url;
 
-use super::clients::Clients;
+use super::clients::Target;
 use super::finding::{Finding, Severity};
 use crate::exit::printable;
 use crate::nodes;
 use crate::probe::{Answer, Probe, is_refusal};
-use crate::settings::Settings;
 
 /// The limits on the number and total time of the connections that look for further Sentinels behind one host.
 const VISITS_MAX: usize = 8;
@@ -46,11 +45,11 @@ struct View {
     listening_error: Option<String>,
 }
 
-/// Returns the findings about a node's Sentinels. All findings are notes, except a disagreement about the master,
-/// because the other problems only reduce availability or slow down a failover.
-pub fn check_sentinels(node: usize, url: &str, clients: &Clients, settings: &Settings) -> Vec<Finding> {
+/// Returns the findings about a node's Sentinels. They are notes, which leave the exit status alone, because clients
+/// tolerate one faulty Sentinel of three, and even healthy Sentinels disagree during a failover.
+pub fn check_sentinels(node: usize, target: &Target) -> Vec<Finding> {
+    let Target { url, settings, contacts, .. } = target;
     let Ok(url::NodeUrl { sentinels: Some(listed), min_replicas, .. }) = url::parse(url) else { return Vec::new() };
-    let contacts = clients.holder.contacts().unwrap_or_default().pop().unwrap_or_default();
     if contacts.sentinel.is_none() {
         // No Sentinel has answered. The node's connection error already reports this.
         return Vec::new();
@@ -60,7 +59,7 @@ pub fn check_sentinels(node: usize, url: &str, clients: &Clients, settings: &Set
         master: &listed.master,
         host_count: listed.addresses.len() as u64,
         clients_listen: min_replicas.unwrap_or(settings.extra.min_replicas) == 0,
-        timeouts: clients.holder.timeouts(),
+        timeouts: target.timeouts,
     };
     let visits = listed.addresses.iter().zip(&contacts.listed_sentinels);
     let hosts = nodes::in_parallel(visits, |(address, contact)| survey.visit_host(address, contact));
@@ -188,7 +187,7 @@ fn check_agreement(node: usize, hosts: &[Host]) -> Option<Finding> {
     );
     let cure = "wait if a failover is in progress; otherwise give the wrong Sentinel the right master with SENTINEL REMOVE \
                 and SENTINEL MONITOR, or remove it from the URL";
-    Some(Finding::new(Severity::Warning, "sentinel-disagreement", vec![node], message).with_cure(cure))
+    Some(Finding::new(Severity::Note, "sentinel-disagreement", vec![node], message).with_cure(cure))
 }
 
 /// Checks that the URL lists all Sentinels, because clients ask only the listed Sentinels and never discover others.
@@ -229,7 +228,11 @@ fn check_host(node: usize, host: &Host) -> Vec<Finding> {
         let predicate =
             format!("does not let clients listen for failovers, so they stay longer on a replaced master: {error}");
         let cure = if is_refusal(error) {
-            format!("ACL SETUSER {} +sentinel|master +subscribe &{}; on that Sentinel", host.user, CHANNELS.join(" &"))
+            format!(
+                "ACL SETUSER {} +sentinel|master +subscribe &{}; on that Sentinel, without the channels if the user has allchannels",
+                host.user,
+                CHANNELS.join(" &")
+            )
         } else {
             "permit SENTINEL MASTER and SUBSCRIBE there, or use min_replicas".to_owned()
         };

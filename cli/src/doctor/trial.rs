@@ -14,11 +14,11 @@ use redlock::core::slot;
 use redlock::engine::{Canceller, Error, Inspection, Lease, LockRequest};
 use redlock::redis::counter;
 
-use super::clients::Clients;
+use super::clients::{Clients, Target};
 use crate::masters::Share;
 use crate::nodes;
 use crate::probe::Probe;
-use crate::search::TRIAL_PREFIX;
+use crate::search::{TRIAL_DIGITS, TRIAL_PREFIX};
 
 /// The TTL of the test locks. As a string, it sorts before the minimum hold time, which exposes a server whose scripts
 /// compare the two as strings and so shorten the lock.
@@ -69,17 +69,50 @@ pub struct Failure {
     pub is_proven: bool,
 }
 
+/// Tries all features on one server, and returns those that have failed.
+pub fn run(target: &Target, share: Option<&Share>, probe: &mut Probe, round_trip: Duration) -> Vec<(Feature, Failure)> {
+    let key_prefix = &String::from_utf8_lossy(&target.settings.options.key_prefix);
+    match target.connect_clients() {
+        Ok(clients) => Trial { clients, key_prefix, share }.run(probe, round_trip),
+        Err(error) => {
+            let reason = format!("the two clients for test locks could not connect: {error}");
+            FEATURES.map(|feature| (feature, Failure { reason: reason.clone(), is_proven: false })).into()
+        }
+    }
+}
+
+/// Returns a key on the server that nobody else uses.
+pub fn unused_key(target: &Target, share: Option<&Share>) -> String {
+    let key_prefix = String::from_utf8_lossy(&target.settings.options.key_prefix);
+    format!("{key_prefix}{}", unused_name(&key_prefix, share, false))
+}
+
+/// Returns a lock name that nobody else uses. In a cluster, it is in one of the master's hash slots, because a
+/// redirection would hide errors such as that of a full server.
+fn unused_name(key_prefix: &str, share: Option<&Share>, has_tag: bool) -> String {
+    // Process ids are not unique among containers.
+    let random = format!("{:0TRIAL_DIGITS$x}", RandomState::new().hash_one(std::process::id()));
+    let numbered = |number: u32| match has_tag {
+        true => format!("{TRIAL_PREFIX}{{{random}:{number}}}"),
+        false => format!("{TRIAL_PREFIX}{random}:{number}"),
+    };
+
+    let Some(share) = share.filter(|share| !share.slots.is_empty()) else { return numbered(0) };
+    let is_on_master = |name: &String| share.keeps(slot::for_key(format!("{key_prefix}{name}").as_bytes()));
+    (0..NAME_TRIES_MAX).map(numbered).find(is_on_master).unwrap_or_else(|| numbered(0))
+}
+
 /// The trial of one server.
-pub struct Trial<'a> {
-    pub clients: &'a Clients,
-    pub key_prefix: &'a str,
+struct Trial<'a> {
+    clients: &'a Clients,
+    key_prefix: &'a str,
     /// The slots of the server, if it is one of a cluster's masters.
-    pub share: Option<&'a Share>,
+    share: Option<&'a Share>,
 }
 
 impl Trial<'_> {
     /// Tries all features at the same time, and returns those that have failed.
-    pub fn run(&self, probe: &mut Probe, round_trip: Duration) -> Vec<(Feature, Failure)> {
+    fn run(&self, probe: &mut Probe, round_trip: Duration) -> Vec<(Feature, Failure)> {
         let results = nodes::in_parallel(FEATURES, |feature| {
             let request = self.request(feature);
             let result = match feature {
@@ -99,28 +132,8 @@ impl Trial<'_> {
         failures
     }
 
-    /// Returns a key on this server that nobody else uses.
-    pub fn unused_key(&self) -> String {
-        format!("{}{}", self.key_prefix, self.unused_name(false))
-    }
-
-    /// Returns a lock name that nobody else uses. In a cluster, it is in one of this master's hash slots, because a
-    /// redirection would hide errors such as that of a full server.
-    fn unused_name(&self, has_tag: bool) -> String {
-        // Process ids are not unique among containers.
-        let random = RandomState::new().hash_one(std::process::id());
-        let numbered = |number: u32| match has_tag {
-            true => format!("{TRIAL_PREFIX}{{{random:x}:{number}}}"),
-            false => format!("{TRIAL_PREFIX}{random:x}:{number}"),
-        };
-
-        let Some(share) = self.share.filter(|share| !share.slots.is_empty()) else { return numbered(0) };
-        let is_on_master = |name: &String| share.keeps(slot::for_key(format!("{}{name}", self.key_prefix).as_bytes()));
-        (0..NAME_TRIES_MAX).map(numbered).find(is_on_master).unwrap_or_else(|| numbered(0))
-    }
-
     fn request(&self, feature: Feature) -> LockRequest {
-        let name = self.unused_name(feature == Feature::Multi);
+        let name = unused_name(self.key_prefix, self.share, feature == Feature::Multi);
         let mut request = LockRequest { resource: name.clone().into_bytes(), ttl_ms: TTL_MS, ..LockRequest::default() };
         match feature {
             Feature::Plain | Feature::Waiting => {}
@@ -327,7 +340,8 @@ impl Failure {
             Some(Outcome::Failed(fault)) => {
                 let is_unanswered = matches!(fault.kind, FaultKind::Timeout | FaultKind::Unreachable);
                 let is_passing = fault.kind == FaultKind::Refused && fault.cause != Cause::Other;
-                (without_master(&fault.text), !is_unanswered && !is_passing)
+                let is_at_connection_limit = fault.text.contains("max number of clients");
+                (without_master(&fault.text), !is_unanswered && !is_passing && !is_at_connection_limit)
             }
             Some(Outcome::Held(_)) => ("a free lock looks held", true),
             Some(Outcome::NotMine) => ("the server does not have the lock's key", true),

@@ -11,6 +11,8 @@ pub const VALUE_BYTES: usize = HOLDER_BYTES + MARK.len();
 pub const UNREAD: &[u8] = b"";
 /// How the names of the doctor's trial locks begin. Searches leave them out, because they are not the application's.
 pub const TRIAL_PREFIX: &str = "redlock-doctor:";
+/// How many random hexadecimal digits follow that prefix. They may begin a hash tag, and end with a colon.
+pub const TRIAL_DIGITS: usize = 16;
 
 /// The parsed name of a key that may belong to a lock.
 pub struct Key<'a> {
@@ -26,7 +28,7 @@ impl Key<'_> {
     /// holder nor a waiter.
     pub fn parse<'a>(key: &'a [u8], prefix: &[u8]) -> Option<Key<'a>> {
         // The doctor may have been given a longer key prefix than this search.
-        if key.windows(TRIAL_PREFIX.len()).any(|window| window == TRIAL_PREFIX.as_bytes()) {
+        if (0..key.len()).any(|at| is_trial_name(&key[at..])) {
             return None;
         }
 
@@ -106,17 +108,30 @@ fn is_of_redsync(token: &[u8]) -> bool {
     digits.len() == 21 && digits.iter().all(|digit| digit.is_ascii_alphanumeric() || b"+/".contains(digit))
 }
 
+fn is_trial_name(name: &[u8]) -> bool {
+    let Some(rest) = name.strip_prefix(TRIAL_PREFIX.as_bytes()) else { return false };
+    let rest = rest.strip_prefix(b"{").unwrap_or(rest);
+    rest.get(TRIAL_DIGITS) == Some(&b':') && rest[..TRIAL_DIGITS].iter().all(u8::is_ascii_hexdigit)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_trial_locks_of_the_doctor_are_left_out() {
-        for (key, prefix) in [("redlock-doctor:1", ""), ("app:redlock-doctor:1", "app:"), ("app:redlock-doctor:1", "")]
-        {
+        for (key, prefix) in [
+            ("redlock-doctor:0123456789abcdef:0", ""),
+            ("app:redlock-doctor:{0123456789abcdef:7}", "app:"),
+            ("app:redlock-doctor:0123456789abcdef:0", ""),
+        ] {
             assert!(Key::parse(key.as_bytes(), prefix.as_bytes()).is_none(), "{key}");
         }
-        assert!(Key::parse(b"app:doctor:1", b"app:").is_some());
+        for key in
+            ["app:doctor:1", "app:redlock-doctor:", "app:redlock-doctor:1", "app:redlock-doctor:nightly-on-web-3:1"]
+        {
+            assert!(Key::parse(key.as_bytes(), b"app:").is_some(), "{key}");
+        }
     }
 
     #[test]

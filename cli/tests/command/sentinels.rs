@@ -91,7 +91,7 @@ fn the_doctor_asks_every_listed_sentinel() {
     let foreign = Sentinel::start(&other_master, "");
     let ports = [first, second, foreign.port()];
     let answer = format!(":{} names 127.0.0.1:{}", foreign.port(), other_master.port());
-    assert_report(&doctor(&ports, ""), 1, &["disagreement", "alone"], &answer);
+    assert_report(&doctor(&ports, ""), 0, &["disagreement", "alone"], &answer);
 
     assert_eq!(foreign.cli(None, &["SENTINEL", "REMOVE", "main"]), "OK");
     assert_report(&doctor(&ports, ""), 0, &["unusable"], "no master with this name");

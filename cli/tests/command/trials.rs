@@ -53,6 +53,12 @@ fn a_lock_type_that_fails_is_named_with_the_servers_words_and_keeps_the_exit_sta
 }
 
 #[test]
+fn a_server_without_connections_for_the_test_locks_keeps_the_exit_status() {
+    let server = Node::start(&[&DURABLE[..], &["--maxclients", "2"]].concat());
+    assert_finding(&doctor(&server.url(), &[]), 0, &["note: node 1: plain locks", "could not connect"]);
+}
+
+#[test]
 fn time_is_needed_only_in_scripts_and_by_the_strict_guard() {
     let without_command = |more| doctor_with_rewrite("\r\nTIME\r\n", "\r\nTIMX\r\n", more);
     let output = without_command(&[]);
