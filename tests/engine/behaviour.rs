@@ -8,6 +8,7 @@ extern crate self as support;
 #[path = "../locks/behaviour/mod.rs"]
 mod behaviour;
 mod digests;
+mod fairness;
 #[path = "../locks/locking.rs"]
 mod locking;
 mod signals;
