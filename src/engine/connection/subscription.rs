@@ -83,7 +83,7 @@ impl Subscription {
             return channel.abandon();
         }
         self.next_dial_mono_ns = now.mono_after_ms(PAUSE_MIN_MS);
-        self.stage = Stage::Open(Listener::subscribe(channel, &sentinels.login));
+        self.stage = Stage::Open(Listener { has_named_master: true, ..Listener::subscribe(channel, &sentinels.login) });
     }
 
     /// Stops listening until [`Subscription::begin`] is called again.
@@ -203,6 +203,8 @@ impl Subscription {
 /// An open connection to a Sentinel, and what the Sentinel has reported on it so far.
 struct Listener {
     channel: Channel,
+    /// The Sentinel has named the client's master on this connection, before the subscription.
+    has_named_master: bool,
     is_subscribed: bool,
     is_forbidden: bool,
     failover: Option<Failover>,
@@ -213,7 +215,7 @@ impl Listener {
         sentinel::subscribe(master_name(login), &mut channel.outgoing);
         // A write error can be ignored, because the next read detects the broken connection.
         let _ = channel.flush();
-        Listener { channel, is_subscribed: false, is_forbidden: false, failover: None }
+        Listener { channel, has_named_master: false, is_subscribed: false, is_forbidden: false, failover: None }
     }
 
     /// Processes the pending messages. `chosen` names the client's current master. Fails if the subscription is broken
@@ -243,14 +245,18 @@ impl Listener {
         // Several failovers may have queued up while the client was idle, so compare with the last promoted master.
         let master = match &self.failover {
             Some(Failover::To(promoted)) => promoted,
-            Some(Failover::Missed | Failover::Suspected) | None => &chosen.master,
+            Some(Failover::Missed) | None => &chosen.master,
         };
 
         match message {
             Message::Subscribed => self.is_subscribed = true,
             Message::Promotion { old, new } if old == *master => self.failover = Some(Failover::To(new)),
-            Message::Description(told) if chosen.is_outdated_by(&told) => {
-                self.failover = Some(if told.is_of(&chosen.master) { Failover::Missed } else { Failover::Suspected });
+            Message::Description(told) if chosen.is_outdated_by(&told) && told.is_of(&chosen.master) => {
+                self.failover = Some(Failover::Missed);
+            }
+            // A Sentinel that has never named the client's master may belong to another set, whose epochs prove nothing.
+            Message::Description(told) if chosen.is_outdated_by(&told) && self.has_named_master => {
+                self.failover = told.address.map(Failover::To);
             }
             Message::Description(told) if !told.is_of(master) && !told.is_failing_over => {
                 return Err(Fault::new(FaultKind::Refused, "the Sentinel watches another server"));

@@ -145,24 +145,55 @@ fn a_new_subscription_at_a_foreign_sentinel_with_a_higher_epoch_moves_no_holder(
 }
 
 #[test]
-fn a_new_subscription_logs_in_and_reveals_the_failover_that_it_has_missed() {
-    for is_leader in [false, true] {
-        explore_long(3, move || {
+fn a_holder_keeps_its_connection_if_only_foreign_sentinels_answer() {
+    for (url, foreign_count) in [(LIST, 1), (LIST, 2), (NAME, 1), (NAME, 3)] {
+        explore_long(2, move || {
             let cluster = start();
-            SENTINELS.into_iter().for_each(|server| servers::accept_passwords(server, &["secret"]));
-            let handle = connected(&format!("{LIST}?sentinel_password=secret"));
-            let _lease = hold(&handle, "job");
-            sleep(ms(3_000));
+            let handle = connected(url);
+            let lease = hold(&handle, "job");
+            let connections = cluster[OLD].client_list();
 
-            sentinel::announce(NEXT, NEW, is_leader);
-            if !is_leader {
-                sentinel::announce(SENTINELS[0], NEW, true);
-            }
-            cut(&cluster, USED);
-            assert!(wait_for(ms(800), || servers::logins(NEXT) == ["secret"]));
-            assert!(wait_for(ms(600), || servers::has_key(NEW, b"job")));
+            SENTINELS.into_iter().for_each(servers::stop);
+            set_views(View { epoch: 9, ..View::of(FOREIGN) });
+            SENTINELS.into_iter().take(foreign_count).for_each(servers::start);
+            sleep(ms(60_000));
+
+            assert!(!servers::has_key(FOREIGN, b"job"));
+            assert_eq!(cluster[OLD].client_list(), connections);
+            lease.unlock().expect("it was held throughout");
         });
     }
+}
+
+#[test]
+fn a_new_subscription_logs_in_and_reveals_a_failover_in_progress() {
+    explore_long(3, || {
+        let cluster = start();
+        SENTINELS.into_iter().for_each(|server| servers::accept_passwords(server, &["secret"]));
+        let handle = connected(&format!("{LIST}?sentinel_password=secret"));
+        let _lease = hold(&handle, "job");
+        sleep(ms(3_000));
+
+        sentinel::announce(NEXT, NEW, true);
+        cut(&cluster, USED);
+        assert!(wait_for(ms(800), || servers::logins(NEXT) == ["secret"]));
+        assert!(wait_for(ms(600), || servers::has_key(NEW, b"job")));
+    });
+}
+
+#[test]
+fn a_failover_between_the_answer_and_the_subscription_is_followed() {
+    explore_long(3, || {
+        start();
+        servers::pause(OLD, true);
+        let handle = client(LIST);
+        handle.wait_ready(100, None).expect_err("the master has not answered yet");
+
+        announce(NEW);
+        servers::pause(OLD, false);
+        let _lease = hold(&handle, "job");
+        assert!(wait_for(ms(600), || servers::has_key(NEW, b"job")));
+    });
 }
 
 #[test]

@@ -49,9 +49,6 @@ pub(in crate::engine) enum Failover {
     /// The Sentinel is leading a failover of the client's master, but the client has missed the announcement of the new
     /// master, which was promoted before the subscription began.
     Missed,
-    /// The Sentinel names a different master with a higher configuration epoch. Either the Sentinel has seen a
-    /// failover, or it belongs to another deployment.
-    Suspected,
 }
 
 /// What the client knows before it asks the Sentinels.
@@ -103,23 +100,9 @@ impl Prior {
             // Answers of Sentinels without peers form no majority, because they may all come from one Sentinel behind a
             // load balancer.
             let votes_of_peers = if answer.is_alone { 0 } else { votes };
-            (
-                !answer.is_alone,
-                self.is_suspicion_refuted_by(answer),
-                answer.epoch,
-                votes_of_peers,
-                !answer.is_down,
-                is_expected,
-                votes,
-            )
+            (!answer.is_alone, answer.epoch, votes_of_peers, !answer.is_down, is_expected, votes)
         };
         answers.iter().rev().max_by_key(rank)
-    }
-
-    /// Whether `answer` says that the previous master is still the master and is reachable, although the client
-    /// suspected a failover. If the answering Sentinel is only lagging, it will announce the failover later.
-    fn is_suspicion_refuted_by(&self, answer: &Answer) -> bool {
-        self.failover == Some(Failover::Suspected) && self.names_previous_master(answer) && !answer.is_down
     }
 
     fn names_previous_master(&self, answer: &Answer) -> bool {
