@@ -54,6 +54,22 @@ fn a_sentinel_of_another_set_is_outvoted_in_spite_of_its_epoch() {
 }
 
 #[test]
+fn without_agreement_a_new_client_follows_the_first_answer_unless_its_master_fails() {
+    for [first, second, absent] in [[3, 4, 5], [3, 5, 4], [4, 5, 3]] {
+        explore_long(1, move || {
+            let cluster = start();
+            servers::stop(absent);
+            sentinel::set_view(first, View::of(OLD));
+            sentinel::set_view(second, View { epoch: 9, ..View::of(NEW) });
+            assert_locks_on(&client(LIST), OLD);
+
+            cluster[OLD].kill();
+            within(SOON_MS, || assert_locks_on(&client(LIST), NEW));
+        });
+    }
+}
+
+#[test]
 fn a_sentinel_that_has_missed_the_failover_fails_no_call() {
     for is_demoted in [false, true] {
         in_every_position(move |url, odd| {

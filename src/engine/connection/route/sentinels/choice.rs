@@ -100,7 +100,9 @@ impl Prior {
             // Answers of Sentinels without peers form no majority, because they may all come from one Sentinel behind a
             // load balancer.
             let votes_of_peers = if answer.is_alone { 0 } else { votes };
-            (!answer.is_alone, answer.epoch, votes_of_peers, !answer.is_down, is_expected, votes)
+            // A new client cannot tell a failover from another set's higher epoch, so the order of the URL decides.
+            let is_first_choice = self.chosen.is_none() && !answer.is_down && answers.first() == Some(*answer);
+            (!answer.is_alone, is_first_choice, answer.epoch, votes_of_peers, !answer.is_down, is_expected, votes)
         };
         answers.iter().rev().max_by_key(rank)
     }
