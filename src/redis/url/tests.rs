@@ -260,6 +260,19 @@ fn a_fragment_after_a_password_names_the_master_but_is_not_shown() {
 }
 
 #[test]
+fn an_odd_url_is_accepted_if_it_reveals_no_password() {
+    for (rest, master, shown) in [
+        (":k@a/other#main", "main", "main"),
+        ("a?service=main&sentinelPassword=k#hunter2", "main", "***"),
+        ("a/bypass=1", "bypass=1", "bypass%3D1"),
+    ] {
+        let node = parse(&format!("redis+sentinel://{rest}")).unwrap();
+        assert_eq!(node.label, format!("redis+sentinel://a:26379/{shown}"));
+        assert_eq!(node.sentinels.unwrap().master, master);
+    }
+}
+
+#[test]
 fn bad_urls_are_refused_without_repeating_them() {
     for (url, part_of_reason) in [
         ("", "empty"),
@@ -308,8 +321,6 @@ fn bad_urls_are_refused_without_repeating_them() {
         ("redis-sentinel://a/0#m#hunter2", "%23"),
         ("redis+sentinel://a/m?sentinel_password=k#hunter2", "%23"),
         ("redis+sentinel://a/m/2?password=#hunter2&db=1", "%23"),
-        ("redis+sentinel://a?service=m&sentinelPassword=k#hunter2", "%23"),
-        ("redis+sentinel://:k@a/m#hunter2", "%23"),
         ("redis+sentinel://a/m&sentinel_password=hunter2", "outside its parameters"),
         ("redis+sentinel://a?service=m?password=hunter2", "outside its parameters"),
         ("redis-sentinel://a/0#m?sentinelPassword=hunter2", "outside its parameters"),
