@@ -319,7 +319,7 @@ impl Route {
         }
 
         if self.sentinels.is_some() {
-            return self.select_another_sentinel(has_start_answered);
+            return self.select_another_sentinel(has_start_answered, has_timed_out);
         }
         if self.select_another_member(fault) {
             return true;
@@ -328,14 +328,13 @@ impl Route {
         has_start_answered && !has_timed_out && self.passes.try_begin_another(self.path.start.endpoint.address_count())
     }
 
-    fn select_another_sentinel(&mut self, has_answered: bool) -> bool {
+    fn select_another_sentinel(&mut self, has_answered: bool, has_timed_out: bool) -> bool {
         let Some(sentinels) = &mut self.sentinels else { return false };
         if self.path.is_redirected() {
             sentinels.record_failed_master();
-            // Ask the Sentinels once more if they might name another master. A third pass through the Sentinels would
-            // not help, because the second pass already consults several Sentinels before it returns to the failed
-            // master.
-            return sentinels.is_choice_uncertain() && self.passes.try_begin_another(2);
+            // Ask the Sentinels once more if they might name another master, unless the calls have already waited for a
+            // timeout. A third pass would not help, because the second one consults several Sentinels.
+            return !has_timed_out && sentinels.is_choice_uncertain() && self.passes.try_begin_another(2);
         }
 
         match sentinels.record_failure(has_answered) {

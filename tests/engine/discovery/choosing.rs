@@ -169,6 +169,24 @@ fn one_sentinel_that_hangs_fails_no_call() {
 }
 
 #[test]
+fn a_master_that_hangs_fails_a_call_after_one_connect_timeout() {
+    for url in [LIST, NAME] {
+        explore_long(2, move || {
+            let cluster = start();
+            let url = format!("{url}?connect_timeout=1s");
+            let used = connected(&url);
+            cut(&cluster, OLD);
+            cluster[OLD].stop();
+
+            for handle in [used, client(&url)] {
+                let error = within(1_000 + SOON_MS, || try_lock(&handle, "job")).expect_err("no master");
+                assert_eq!(error.status, Status::NoQuorum);
+            }
+        });
+    }
+}
+
+#[test]
 fn an_unknown_master_is_a_configuration_error_after_three_answers() {
     for url in [LIST, NAME, "redis+sentinel://10.0.0.4/main"] {
         explore_long(2, move || {
