@@ -57,7 +57,10 @@ var imports = map[string]func(in *Instance, a []uint64) int64{
 	"progress": func(in *Instance, a []uint64) int64 { return in.result(0, in.port(a).progress(in.alarm)) },
 	"ready":    func(in *Instance, a []uint64) int64 { return in.port(a).ready() },
 	"receive":  func(in *Instance, a []uint64) int64 { return in.result(in.port(a).receive(in.view(a[1], a[2]))) },
-	"send":     func(in *Instance, a []uint64) int64 { return in.result(in.port(a).send(in.view(a[1], a[2]))) },
+	"send": func(in *Instance, a []uint64) int64 {
+		in.lastSender = int32(a[0])
+		return in.result(in.port(a).send(in.view(a[1], a[2])))
+	},
 	"close": func(in *Instance, a []uint64) int64 {
 		in.GiveBack()
 		in.port(a).close(int32(a[1]) == 1)

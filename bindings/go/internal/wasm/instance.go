@@ -56,6 +56,8 @@ type Instance struct {
 	ports    map[int32]*port
 	lastPort int32
 	trusts   []*trust
+	// lastSender is the descriptor of the port that has sent last.
+	lastSender int32
 	// reason is about the last import that failed.
 	reason string
 }

@@ -9,7 +9,7 @@ import (
 // This file lets a caller that drives the library wait for its own replies.
 //
 // Usually a goroutine watches each socket and passes replies on. Making another goroutine runnable wakes a second thread, which costs
-// more than reading the reply. So while a caller drives a library with one connection, the watcher lends it the socket.
+// more than reading the reply. So while a caller drives a library with one server, the watcher lends it the socket.
 
 // loan is a socket that its watcher leaves to [Instance.Sleep].
 type loan struct {
@@ -20,10 +20,12 @@ type loan struct {
 // longAgo is a deadline that ends a wait in Go's poller.
 var longAgo = time.Unix(1, 0)
 
-// Borrow takes over the socket if there is only one. Until [Instance.GiveBack], only Sleep and CatchUp notice what arrives.
+// Borrow takes over the only socket. Of two, it takes the one that has sent last, because the other usually just listens to a
+// Sentinel. Until [Instance.GiveBack], only Sleep and CatchUp notice what arrives on it.
 func (in *Instance) Borrow() {
-	for _, p := range in.ports {
-		if len(in.ports) == 1 && p.wire != nil && in.loan.Load() == nil {
+	for descriptor, p := range in.ports {
+		expectsReplies := len(in.ports) == 1 || len(in.ports) == 2 && descriptor == in.lastSender
+		if expectsReplies && p.wire != nil && in.loan.Load() == nil {
 			l := &loan{p.wire, make(chan struct{})}
 			p.wire.loan.Store(l)
 			in.loan.Store(l)

@@ -1,0 +1,16 @@
+package wasm
+
+import "testing"
+
+func TestAnIdleSecondConnectionDoesNotPreventALoan(t *testing.T) {
+	idle, _ := connected(t)
+	busy, _ := connected(t)
+	in := &Instance{ports: map[int32]*port{1: idle, 2: busy}, lastSender: 2}
+
+	in.Borrow()
+	defer in.GiveBack()
+
+	if busy.wire.loan.Load() == nil || idle.wire.loan.Load() != nil {
+		t.Error("only the connection that has sent last should be borrowed")
+	}
+}
