@@ -162,10 +162,9 @@ fn a_job_that_waits_for_the_terminal_does_not_stop_timeout() {
     if support::lacks("script") {
         return;
     }
-    // SIGTERM is not reliable here, because the continued job can stop again before the signal is forwarded.
-    let mut terminal = Terminal::open("timeout -s KILL 2 $RUN a sh job; echo next=$?");
+    let mut terminal = Terminal::open("timeout 2 $RUN a sh job; echo next=$?");
     terminal.press("sh deploy\n");
-    terminal.await_text("next=137");
+    terminal.await_text("next=124");
 }
 
 #[test]
