@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextvars import copy_context
 from typing import Callable, Optional
 
 from ._arguments import Names, as_keys, now
@@ -55,8 +54,6 @@ class Report:
         self._name = _joined(name)
         self._since = now()
         _tell(lambda: observer.acquired(self._name, waited))
-        #: The holder's context, for a loss that somebody else notices.
-        self.context = copy_context()
 
     def released(self) -> None:
         """The lease was released."""

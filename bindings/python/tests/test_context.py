@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
+import sys
+from collections.abc import Iterator
 from contextvars import ContextVar
 
 import pytest
@@ -13,6 +16,25 @@ from libredlock import AsyncClient, Client, LockLostError, Observer
 request: ContextVar[str | None] = ContextVar("request", default=None)
 
 
+def test_an_observer_does_not_keep_the_lock_of_an_abandoned_generator(client: Client, urls: list[str], name: str) -> None:
+    response: ContextVar[Iterator[None]] = ContextVar("response")
+
+    def stream(locks: Client) -> Iterator[None]:
+        with locks.lock(name):
+            yield
+
+    with Client(urls, observer=Observer(), node_timeout=2, connect_timeout=5) as observed:
+        previous = response.set(stream(observed))
+        next(response.get())
+        assert client.inspect(name).held
+
+        response.reset(previous)
+        gc.collect()
+        with client.lock(name, wait=5) as successor:
+            assert successor.locked()
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="asyncio does not expose a task's context")
 def test_an_event_loop_reports_a_loss_in_the_context_of_its_holder(client: Client, urls: list[str], name: str) -> None:
     seen: list[str | None] = []
 
