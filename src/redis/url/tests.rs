@@ -322,6 +322,8 @@ fn bad_urls_are_refused_without_repeating_them() {
         ("redis+sentinel://a/m?sentinel_password=k#hunter2", "%23"),
         ("redis+sentinel://a/m/2?password=#hunter2&db=1", "%23"),
         ("redis+sentinel://a/m&sentinel_password=hunter2", "outside its parameters"),
+        ("redis+sentinel://a/m&password=k#hunter2", "outside its parameters"),
+        ("redis+sentinel://a/m;pass=hunter2", "outside its parameters"),
         ("redis+sentinel://a?service=m?password=hunter2", "outside its parameters"),
         ("redis-sentinel://a/0#m?sentinelPassword=hunter2", "outside its parameters"),
         ("unix:///s&pass=hunter2", "outside its parameters"),
