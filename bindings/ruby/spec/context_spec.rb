@@ -3,6 +3,8 @@
 require_relative "spec_helper"
 
 RSpec.describe "The fiber storage of the first request", if: Fiber.respond_to?(:[]) do
+  let(:name) { fresh }
+
   it "does not reach the observer of a later loss" do
     program = <<~RUBY
       require "redlock/ffi"
