@@ -231,7 +231,8 @@ fn a_call_that_outlasts_an_outage_spares_the_next_minimum_hold_time() {
 #[test]
 fn a_minimum_hold_time_that_begins_while_a_node_delays_the_inspection_is_spared() {
     let cluster = Cluster::start(3);
-    let holder = connect(&cluster);
+    // The holder's node timeout is added to its minimum hold time, which must end before the operator's timeout.
+    let holder = connect_with(&cluster.urls(), &short_options(1_000, 20_000));
     let operator = connect_with(&cluster.urls(), &short_options(6_000, 20_000));
     holder.lock(&LockRequest { min_hold_ms: 2_000, ..job() }).expect("a free lock").unlock().expect("a release");
     cluster[2].stop();
