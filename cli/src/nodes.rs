@@ -3,7 +3,7 @@
 
 use std::panic::resume_unwind;
 use std::sync::Mutex;
-use std::thread::{self, Builder};
+use std::thread::{self, Builder, Scope};
 
 use redlock::core::report::Outcome;
 use redlock::engine::{Contact, Error};
@@ -67,19 +67,20 @@ pub fn in_parallel<T: Send, R: Send>(nodes: impl IntoIterator<Item = T>, work: i
     };
 
     thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for input in &inputs {
-            threads.push(Builder::new().spawn_scoped(scope, || run(input)));
-        }
-
-        let mut results = Vec::new();
-        for (thread, input) in threads.into_iter().zip(&inputs) {
-            let result = match thread {
-                Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-                Err(_) => run(input),
-            };
-            results.extend(result);
-        }
-        results
+        let joins: Vec<_> = inputs.iter().map(|input| spawn_or_defer(scope, move || run(input))).collect();
+        joins.into_iter().filter_map(|join| join()).collect()
     })
+}
+
+/// Starts the work in a thread, and returns a function that waits for its result. If the system allows no more threads,
+/// that function does the work itself.
+pub fn spawn_or_defer<'scope, R: Send + 'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    work: impl FnOnce() -> R + Copy + Send + 'scope,
+) -> impl FnOnce() -> R {
+    let spawned = Builder::new().spawn_scoped(scope, work);
+    move || match spawned {
+        Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+        Err(_) => work(),
+    }
 }
