@@ -29,9 +29,9 @@ fn an_event_loop_reads_the_reply_for_a_future_without_polling() {
             let mut call = handle.start_lock(&request(&number.to_string())).expect("a call");
             while Pin::new(&mut call).poll(&mut Context::from_waker(Waker::noop())).is_pending() {
                 sys::poll(&mut [sys::PollFd::new(fd, sys::Interest::READ)], Some(2_000_000)).expect("a poll");
-                let before = sys::counts().instant_polls;
+                let before = sys::instant_polls();
                 handle.process().expect("an open handle");
-                polls += sys::counts().instant_polls - before;
+                polls += sys::instant_polls() - before;
                 while handle.next_event().expect("an open handle").is_some() {}
             }
         }

@@ -1,19 +1,13 @@
 //! Counts system calls, for tests that compare the counts before and after a step.
 
-use std::cell::RefCell;
-
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Counts {
-    /// Polls that do not wait.
-    pub instant_polls: u64,
-}
+use std::cell::Cell;
 
 std::thread_local! {
-    pub(super) static COUNTS: RefCell<Counts> = RefCell::default();
+    pub(super) static INSTANT_POLLS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// The system calls of all modelled threads so far.
+/// How often the modelled threads have polled without waiting so far.
 #[must_use]
-pub fn counts() -> Counts {
-    COUNTS.with_borrow(|counts| *counts)
+pub fn instant_polls() -> u64 {
+    INSTANT_POLLS.get()
 }

@@ -211,7 +211,7 @@ pub enum Polled {
 
 /// Like the library's function, it lets no signal in.
 pub fn poll_now(fds: &mut [PollFd]) -> io::Result<Polled> {
-    super::counts::COUNTS.with_borrow_mut(|counts| counts.instant_polls += 1);
+    super::counts::INSTANT_POLLS.set(super::instant_polls() + 1);
     may_switch();
     let files = files_of(fds);
     Ok(Polled::Ready(check(fds, &files)))
