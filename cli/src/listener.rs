@@ -19,7 +19,7 @@ use crate::sender::Sender;
 use crate::system::{self, Signals};
 
 /// The signal by which a nested `redlock run` reports Ctrl-C to the enclosing command's listener. The other processes in
-/// that group ignore it by default.
+/// that group ignore it by default. If a job sends this signal to its own group, the listener mistakes it for Ctrl-C.
 pub const NESTED_CTRL_C: Signal = Signal::SIGURG;
 
 /// A running `redlock __ctrl-c`.
