@@ -218,3 +218,9 @@ fn a_semaphore_in_a_cluster_is_listed_once() {
     take_second_permit(&cluster, "permit");
     assert_eq!(names(&cluster, "--json"), ["permit"]);
 }
+
+#[test]
+fn guessing_the_command_list_does_not_suggest_a_hidden_one() {
+    let said = stderr(&bare(&["list"]).output().unwrap());
+    assert!(said.contains("'list'") && !said.contains("__"), "{said}");
+}

@@ -158,6 +158,26 @@ fn ctrl_z_stops_the_script_with_its_job() {
 }
 
 #[test]
+fn a_stopped_job_has_its_terminal_again_when_it_continues() {
+    if support::lacks("script") {
+        return;
+    }
+    // With SIGTTIN ignored, a read from the background fails instead of stopping the job.
+    let mut terminal = Terminal::open(
+        "echo job-asks; read answer; trap '' TTIN; echo job-works
+        for round in 1 2 3 4 5 6 7 8; do kill -TSTP $$; read answer; echo got-$answer; done",
+    );
+    terminal.press("$RUN a sh deploy\n");
+    terminal.answer_job();
+
+    for round in 1..=8 {
+        assert!(wait_for(SOON, || terminal.screen().matches("Stopped").count() >= round), "{}", terminal.screen());
+        terminal.press(&format!("fg\n{round}\n"));
+        terminal.await_text(&format!("got-{round}"));
+    }
+}
+
+#[test]
 fn a_job_that_waits_for_the_terminal_does_not_stop_timeout() {
     if support::lacks("script") {
         return;
