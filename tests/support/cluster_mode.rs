@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::resp::Reply;
 use super::{Cluster, Node, server_version, spawn, wait_for};
 
 /// So long that the members do not take each other for dead on a busy machine. It is also the time after which a server
@@ -45,6 +46,7 @@ pub fn configured_members(count: u16, replicas: u16, arguments: impl Fn(usize) -
     let guests = if members.len() == 1 { masters } else { &masters[1..] };
     guests.iter().for_each(|master| meet(master, masters[0], &buses[0]));
     await_agreement(&members);
+    members.iter().for_each(|member| await_shards(member, masters.len()));
     // Unlike a write to a key, this one works on a master with any slots. There are no keys yet.
     masters[..replicas.len()].iter().for_each(|master| master.await_replica_of(&[&[b"FLUSHALL"]], PATIENCE));
     Some(cluster)
@@ -145,6 +147,20 @@ fn await_agreement(members: &[&Node]) {
             && members.iter().copied().all(is_ready)
     };
     assert!(wait_for(PATIENCE, agree), "the members do not agree: {:#?}", views());
+}
+
+/// Waits until the member has put each replica into its master's shard, and has saved that.
+///
+/// If Valkey 8.1.1 is killed earlier, it refuses its own `nodes.conf` and cannot restart
+/// (<https://github.com/valkey-io/valkey/issues/2171>).
+fn await_shards(member: &Node, count: usize) {
+    let has_grouped_all = || {
+        let reply = member.query(&[b"CLUSTER", b"SHARDS"]);
+        matches!(reply, Reply::Array(shards) if shards.len() == count)
+    };
+    assert!(wait_for(PATIENCE, has_grouped_all), "a replica stays in a shard of its own");
+
+    order(member, "CLUSTER SAVECONFIG");
 }
 
 /// The id, address, flags, master, state of the link and slots of each member that this one knows.
