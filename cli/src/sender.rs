@@ -5,5 +5,6 @@
 pub enum Sender {
     /// The kernel has sent the signal. A SIGINT from the kernel comes from the terminal.
     Kernel,
+    #[cfg_attr(any(posix_only, target_os = "macos"), expect(dead_code, reason = "only Linux reports the sender"))]
     Process,
 }
