@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 pub use ::std::sync::*;
-pub use shuttle::sync::{Mutex, MutexGuard, atomic};
 
+pub use crate::atomic;
+pub use crate::mutex::{Mutex, MutexGuard};
 use crate::thread::may_switch;
 use crate::virtual_time;
 
@@ -29,7 +30,7 @@ impl Condvar {
         let waiting = Arc::clone(&self.0);
         let timer = virtual_time::at(until_ns, move || waiting.notify_all());
         while condition(&mut guard) && virtual_time::now_ns() < until_ns {
-            guard = self.0.wait(guard).unwrap_or_else(PoisonError::into_inner);
+            guard = guard.wait(&self.0).unwrap_or_else(PoisonError::into_inner);
         }
         virtual_time::cancel(timer);
         Ok((guard, virtual_time::now_ns() >= until_ns))

@@ -88,6 +88,7 @@ pub fn skip(ns: u64) {
 }
 
 /// Nanoseconds since the machine was booted.
+#[inline]
 pub fn now_ns() -> u64 {
     with(|time| time.now_ns)
 }

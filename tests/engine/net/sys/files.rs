@@ -1,7 +1,6 @@
 //! Open files, and waiting for them.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::RawFd;
 use std::rc::{Rc, Weak};
@@ -75,7 +74,8 @@ struct Poller {
 
 #[derive(Default)]
 struct Table {
-    files: BTreeMap<RawFd, Rc<File>>,
+    /// By descriptor.
+    files: Vec<Option<Rc<File>>>,
     pollers: Vec<Poller>,
     polls: u64,
 }
@@ -85,7 +85,7 @@ std::thread_local! {
 }
 
 /// The first descriptor; those before it belong to the program.
-const FIRST_FD: RawFd = 3;
+const FIRST_FD: usize = 3;
 
 /// Forgets the files of the previous schedule.
 pub fn begin() {
@@ -98,25 +98,27 @@ pub fn begin() {
 /// The number of open files.
 #[must_use]
 pub fn open_files() -> usize {
-    TABLE.with_borrow(|table| table.files.len())
+    TABLE.with_borrow(|table| table.files.iter().flatten().count())
 }
 
 /// Returns the lowest free descriptor, as the kernel does: a number that is used too long refers to another file.
 pub(super) fn open(file: File) -> RawFd {
     TABLE.with_borrow_mut(|table| {
-        let fd = (FIRST_FD..).find(|fd| !table.files.contains_key(fd)).expect("there are numbers enough");
-        table.files.insert(fd, Rc::new(file));
-        fd
+        let is_free = |fd: &usize| table.files.get(*fd).is_none_or(Option::is_none);
+        let fd = (FIRST_FD..).find(is_free).expect("there are numbers enough");
+        table.files.resize(table.files.len().max(fd + 1), None);
+        table.files[fd] = Some(Rc::new(file));
+        fd as RawFd
     })
 }
 
 pub(super) fn close(fd: RawFd) {
-    let file = TABLE.with_borrow_mut(|table| table.files.remove(&fd));
+    let file = TABLE.with_borrow_mut(|table| table.files.get_mut(fd as usize)?.take());
     assert!(file.is_some() || std::thread::panicking(), "descriptor {fd} is closed twice");
 }
 
 pub(super) fn file(fd: RawFd) -> Option<Rc<File>> {
-    TABLE.with_borrow(|table| table.files.get(&fd).cloned())
+    TABLE.with_borrow(|table| table.files.get(fd as usize)?.clone())
 }
 
 /// Something happened to a connection.
@@ -127,7 +129,7 @@ pub fn connection_changed(connection: ConnectionId) {
 /// Something happened to these files: wakes the threads that wait for them.
 pub(super) fn happened(is_meant: impl Fn(&File) -> bool) {
     let ready: Vec<Waker> = TABLE.with_borrow(|table| {
-        for file in table.files.values() {
+        for file in table.files.iter().flatten() {
             if let File::Epoll(set) = &**file {
                 let concerns = |member: &Member| member.file.upgrade().is_some_and(|file| is_meant(&file));
                 if set.members.borrow().iter().any(|member| concerns(member) && member.is_ready()) {
@@ -135,9 +137,15 @@ pub(super) fn happened(is_meant: impl Fn(&File) -> bool) {
                 }
             }
         }
-        let is_ready =
-            |poller: &&Poller| poller.files.iter().any(|(file, interest)| file.readiness().and(*interest).is_any());
-        table.pollers.iter().filter(is_ready).map(|poller| poller.waker.clone()).collect()
+        let ends_wait = |(file, interest): &(Rc<File>, Interest)| {
+            (is_meant(file) || matches!(**file, File::Epoll(_))) && file.readiness().and(*interest).is_any()
+        };
+        table
+            .pollers
+            .iter()
+            .filter(|poller| poller.files.iter().any(ends_wait))
+            .map(|poller| poller.waker.clone())
+            .collect()
     });
     ready.into_iter().for_each(Waker::wake);
 }
