@@ -87,6 +87,17 @@ pub fn fail_over(replica: usize, is_current: bool) {
     replicate(master, replica);
 }
 
+/// A replica takes over its master's slots and other replicas, with the keys that `replication.rs` has given it.
+pub fn hand_over(master: usize, replica: usize) {
+    with(|network| {
+        network.nodes[replica].role = Role::Master;
+        network.cluster.member(replica).master = None;
+        network.cluster.owners.iter_mut().filter(|owner| **owner == master).for_each(|owner| *owner = replica);
+    });
+    let others = with(|network| Vec::from_iter(network.cluster.replicas_of(master)));
+    others.into_iter().chain([master]).for_each(|other| replicate(other, replica));
+}
+
 /// The others forget a member without slots, and it forgets them, as after `redis-cli --cluster del-node`.
 pub fn reset(server: usize) {
     with(|network| {

@@ -1,7 +1,10 @@
 //! Sentinels: what each says about the master called `main`, and what it announces.
 
+use std::virtual_time;
+
 use keyspace::Answer;
 
+use super::journal::Fact;
 use super::{Connection, ConnectionId, host, with};
 
 /// What one Sentinel believes.
@@ -16,13 +19,15 @@ pub struct View {
     pub is_down: bool,
     /// The old master, while the Sentinel leads a failover. It still describes that server.
     pub replaced: Option<usize>,
+    /// Since when it has known the described server as the master. `None`: it does not say.
+    pub since_ns: Option<u64>,
 }
 
 impl View {
     /// The view of one of three Sentinels whose master is well.
     #[must_use]
     pub fn of(master: usize) -> View {
-        View { master: Some(master), epoch: 0, peers: 2, is_down: false, replaced: None }
+        View { master: Some(master), epoch: 0, peers: 2, is_down: false, replaced: None, since_ns: None }
     }
 
     /// The reply to `SENTINEL GET-MASTER-ADDR-BY-NAME`.
@@ -40,9 +45,12 @@ impl View {
         let ip = host(described, None);
         let down = if self.is_down { "s_down," } else { "" };
         let leading = if self.replaced.is_some() { ",failover_in_progress" } else { "" };
-        let text = format!(
+        let mut text = format!(
             "name main ip {ip} port 6379 flags {down}master{leading} config-epoch {epoch} num-other-sentinels {peers}"
         );
+        if let Some(since_ns) = self.since_ns {
+            text += &format!(" role-reported-time {}", (virtual_time::now_ns() - since_ns) / 1_000_000);
+        }
         list(&Vec::from_iter(text.split(' ')))
     }
 }
@@ -50,6 +58,11 @@ impl View {
 /// From now on the server is a Sentinel with this view.
 pub fn set_view(sentinel: usize, view: View) {
     with(|network| network.nodes[sentinel].view = Some(view));
+}
+
+/// From now on, the Sentinel's user may not subscribe.
+pub fn forbid_subscriptions(sentinel: usize) {
+    super::administer(sentinel, &[b"ACL", b"SETUSER", b"default", b"-subscribe"]);
 }
 
 /// Gives `new` the keys that `old` has now. Both are masters afterwards, and no Sentinel has noticed yet.
@@ -64,17 +77,31 @@ pub fn demote(server: usize) {
 
 /// The Sentinel learns of a failover to `new`, and announces it as its leader or as one of the others.
 pub fn announce(sentinel: usize, new: usize, is_leader: bool) {
-    let view = with(|network| network.nodes[sentinel].view).expect("a Sentinel");
-    let replaced = if is_leader { view.master } else { None };
-    set_view(sentinel, View { master: Some(new), epoch: view.epoch + 1, replaced, ..view });
+    let view = view_of(sentinel);
+    set_view(sentinel, View { master: Some(new), epoch: view.epoch + 1, replaced: view.master, ..view });
+    with(|network| network.note(sentinel, Fact::Announcement));
 
-    let old = host(view.master.expect("a master"), None);
-    let new = host(new, None);
     if is_leader {
+        let (old, new) = (host(view.master.expect("a master"), None), host(new, None));
         publish(sentinel, "+promoted-slave", &format!("slave {new}:6379 {new} 6379 @ main {old} 6379"));
     } else {
-        publish(sentinel, "+switch-master", &format!("main {old} 6379 {new} 6379"));
+        switch_master(sentinel);
     }
+}
+
+/// The Sentinel stops describing the old master. The leader of a failover does so when all replicas follow the new one.
+pub fn switch_master(sentinel: usize) {
+    let view = view_of(sentinel);
+    let since_ns = view.since_ns.map(|_| virtual_time::now_ns());
+    set_view(sentinel, View { replaced: None, since_ns, ..view });
+
+    let [old, new] = [view.replaced, view.master].map(|server| host(server.expect("a failover"), None));
+    publish(sentinel, "+switch-master", &format!("main {old} 6379 {new} 6379"));
+}
+
+#[must_use]
+pub fn view_of(sentinel: usize) -> View {
+    with(|network| network.nodes[sentinel].view).expect("a Sentinel")
 }
 
 pub fn publish(sentinel: usize, channel: &str, text: &str) {
