@@ -1,0 +1,100 @@
+//! An event, a workload and settings together, and one run of them.
+
+use std::fmt;
+use std::thread;
+
+use modelled::servers::{self, journal};
+
+use crate::causes::Truth;
+use crate::clock::{MS, sleep_until};
+use crate::dice::Dice;
+use crate::events::{DEPLOYMENTS, Deployment, Event, Stage, WARM_UP_MS};
+use crate::scores::{Outcome, judge};
+use crate::settings::{SETTINGS, Settings};
+use crate::worker::Process;
+use crate::workloads::{WORKLOADS, Workload};
+
+#[derive(Debug, Clone, Copy)]
+pub struct Combination {
+    pub deployment: &'static Deployment,
+    pub event: &'static Event,
+    pub settings: &'static Settings,
+    pub workload: &'static Workload,
+}
+
+impl Combination {
+    pub fn all() -> Vec<Combination> {
+        let mut all = Vec::new();
+        for deployment in DEPLOYMENTS {
+            for event in deployment.events {
+                for settings in SETTINGS.iter().filter(|it| deployment.has_replicas || it.min_replicas == 0) {
+                    all.extend(WORKLOADS.iter().map(|workload| Combination { deployment, event, settings, workload }));
+                }
+            }
+        }
+        all
+    }
+
+    /// The combinations that have all of the words in their names. Spaces or slashes separate the words, and commas
+    /// separate alternatives.
+    pub fn select(words: &str) -> Result<Vec<Combination>, String> {
+        let mut chosen = Combination::all();
+        let words = words.split([' ', '/']).filter(|word| !word.is_empty());
+        for word in words {
+            let has = |combination: &Combination, part: &str| combination.parts().contains(&part);
+            if let Some(part) = word.split(',').find(|part| !chosen.iter().any(|it| has(it, part))) {
+                return Err(format!("no combination has `{part}` and the words before it; `make fleets` lists them"));
+            }
+            chosen.retain(|combination| word.split(',').any(|part| has(combination, part)));
+        }
+        Ok(chosen)
+    }
+
+    pub fn parts(&self) -> [&'static str; 4] {
+        [self.deployment.name, self.event.name, self.settings.name, self.workload.name]
+    }
+
+    /// Starts the servers and the clients, lets the event happen, and scores the calls.
+    pub fn run(&self, mut dice: Dice) -> Outcome {
+        let Combination { deployment, event, settings, workload } = *self;
+        let clients = (workload.clients)();
+        let begin_ms = -dice.within(WARM_UP_MS);
+        let way_ms = settings.round_trip_ms / 2;
+        let mut stage = Stage { dice: dice.split(), clients: clients.len(), way_ms, begin_ms, end_ms: event.length_ms };
+
+        for server in 0..(deployment.start)(&mut stage) {
+            servers::set_distance(server, (way_ms * MS).unsigned_abs());
+        }
+        journal::begin();
+        (event.plan)(&mut stage);
+        sleep_until(begin_ms * MS);
+
+        let start = |(number, plan)| {
+            let urls = (deployment.urls)(number).into_iter().map(|url| settings.add_parameters(url)).collect();
+            let process = Process { number, plan, urls, settings, begin: begin_ms * MS, end: event.length_ms * MS };
+            let dice = dice.split();
+            thread::spawn(move || process.run(dice))
+        };
+        let threads = Vec::from_iter(clients.into_iter().enumerate().map(start));
+        let calls = Vec::from_iter(threads.into_iter().flat_map(|it| it.join().expect("a client does not panic")));
+
+        judge(calls, &Truth { journal: journal::end(), nodes: deployment.nodes, settings })
+    }
+}
+
+impl fmt::Display for Combination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.parts().join("/"))
+    }
+}
+
+#[test]
+fn words_select_combinations() {
+    let names = |words| Combination::select(words).map(|chosen| Vec::from_iter(chosen.iter().map(|it| it.to_string())));
+    assert_eq!(names("single/stall/tight/calm"), Ok(vec!["single/stall/tight/calm".to_owned()]));
+    assert_eq!(names("cron,busy swap tight").map(|names| names.len()), Ok(2));
+    assert_eq!(names("").map(|names| names.len()), Ok(Combination::all().len()));
+    for words in ["nonsense", "single replicas", "calm,clam"] {
+        assert!(names(words).is_err(), "{words}");
+    }
+}

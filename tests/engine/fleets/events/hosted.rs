@@ -1,0 +1,56 @@
+//! A master and two replicas behind the one address of a hosted service.
+
+use modelled::servers::{self, forwarding, replication};
+
+use super::{Deployment, Event, Shard, Stage, add_servers};
+use crate::clock::at;
+
+const SHARD: Shard = Shard { old: 0, new: 1, other: 2 };
+
+/// The proxy that stands for the address.
+const ENDPOINT: usize = 0;
+
+pub const DEPLOYMENT: Deployment = Deployment {
+    name: "hosted",
+    has_replicas: true,
+    nodes: 1,
+    start,
+    urls: |_| vec![forwarding::url(ENDPOINT)],
+    events: &[
+        Event { name: "crash", length_ms: 18_000, plan: crash },
+        Event { name: "readonly", length_ms: 14_000, plan: swap_roles },
+    ],
+};
+
+fn start(stage: &mut Stage) -> usize {
+    let count = add_servers(3);
+    stage.start_replicas(SHARD);
+    servers::add_proxy(SHARD.old);
+    count
+}
+
+/// A failover that ends all connections.
+fn crash(stage: &mut Stage) {
+    stage.crash(SHARD.old);
+    let promoted_ms = stage.dice.within(500..=5_000);
+    stage.promote(promoted_ms, SHARD);
+    let follows_ms = promoted_ms + stage.dice.within(1..=1_000);
+    stage.reconfigure(follows_ms, SHARD.other, SHARD.new, false);
+    move_endpoint(promoted_ms + stage.dice.within(0..=1_000));
+}
+
+/// A failover like that of the command `FAILOVER`. The old master keeps its connections and answers `READONLY`, and the
+/// address still leads to it for a while.
+fn swap_roles(stage: &mut Stage) {
+    at(0, "the master pauses its writes", || replication::pause_writes(SHARD.old, true));
+    let promoted_ms = stage.dice.within(10..=200);
+    stage.promote(promoted_ms, SHARD);
+    stage.reconfigure(promoted_ms, SHARD.old, SHARD.new, false);
+    stage.reconfigure(promoted_ms, SHARD.other, SHARD.new, false);
+    at(promoted_ms, "the pause ends", || replication::pause_writes(SHARD.old, false));
+    move_endpoint(promoted_ms + stage.dice.within(0..=2_000));
+}
+
+fn move_endpoint(ms: i64) {
+    at(ms, "the address leads to the new master", || forwarding::lead(ENDPOINT, SHARD.new));
+}

@@ -1,0 +1,34 @@
+//! One server.
+
+use modelled::servers;
+
+use super::{Deployment, Event, Stage, add_servers};
+use crate::clock::at;
+
+const SERVER: usize = 0;
+
+pub const DEPLOYMENT: Deployment = Deployment {
+    name: "single",
+    has_replicas: false,
+    nodes: 1,
+    start: |_| add_servers(1),
+    urls: |_| vec![format!("redis://{}", servers::host(SERVER, None))],
+    events: &[
+        Event { name: "nothing", length_ms: 6_000, plan: |_| () },
+        Event { name: "restart", length_ms: 16_000, plan: |stage| restart(stage, true) },
+        Event { name: "empty-restart", length_ms: 16_000, plan: |stage| restart(stage, false) },
+        Event { name: "stall", length_ms: 14_000, plan: stall },
+        Event { name: "idle-timeout", length_ms: 8_000, plan: |stage| stage.close_idle_connections(&[SERVER]) },
+        Event { name: "drain", length_ms: 8_000, plan: |stage| stage.drain_connections(&[SERVER]) },
+    ],
+};
+
+fn restart(stage: &mut Stage, keeps_data: bool) {
+    let down_ms = stage.dice.within(50..=4_000);
+    stage.restart(0, SERVER, down_ms, keeps_data);
+}
+
+fn stall(stage: &mut Stage) {
+    at(0, "the server stalls", || servers::pause(SERVER, true));
+    at(stage.dice.within(200..=6_000), "the server goes on", || servers::pause(SERVER, false));
+}
