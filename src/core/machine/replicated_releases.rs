@@ -17,6 +17,7 @@ use crate::core::state::connection::Connection;
 use crate::core::state::node::Node;
 use crate::core::state::node_timers::NodeTimer;
 use crate::core::state::pending::{Pending, ReplyTo};
+use crate::core::state::releases::PendingRelease;
 use crate::core::state::search::SEARCH_INTERVAL_NS;
 use crate::core::state::sending;
 use crate::core::time::Now;
@@ -145,6 +146,24 @@ impl Machine {
             && let Some(release) = self.nodes[to].answered_releases.pop_next_to_repeat(now)
         {
             self.release_on_nodes(now, NodeSet::of(to), &release, None);
+        }
+    }
+
+    /// Sends the outstanding releases of the locks that this handle has acquired again since, however many they are.
+    /// Call it before keys are restored. A new master may still have the key of an earlier lease, which would end the
+    /// later lease. The release would then delete that key, and so let a rival in before the later lease's deadline.
+    pub(super) fn release_earlier_keys_of_held_locks(&mut self, now: Now, to: NodeId) {
+        if !self.nodes[to].is_up() {
+            return;
+        }
+
+        let is_held_again = |release: &PendingRelease| self.resources.holds_any_name_of(&release.claim);
+        let node = &mut self.nodes[to];
+        let mut releases = node.releases.take_matching(is_held_again);
+        releases.extend(node.answered_releases.take_matching_repetitions(now, is_held_again));
+
+        for release in releases.iter().filter(|release| !release.is_obsolete(now)) {
+            self.release_on_nodes(now, NodeSet::of(to), release, None);
         }
     }
 }

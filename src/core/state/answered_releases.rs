@@ -147,6 +147,19 @@ impl AnsweredReleases {
         None
     }
 
+    /// Removes and returns the releases that are yet to be repeated on the new master, and for which `is_meant` is
+    /// true. Releases whose keys have expired by now are left out.
+    pub fn take_matching_repetitions(
+        &mut self,
+        now: Now,
+        is_meant: impl Fn(&PendingRelease) -> bool,
+    ) -> VecDeque<Arc<PendingRelease>> {
+        let (taken, kept) =
+            self.to_repeat.drain(..).partition(|release| may_key_still_exist(release, now) && is_meant(release));
+        self.to_repeat = kept;
+        taken
+    }
+
     /// Forgets the releases whose keys have expired by now. This applies to the releases that the replicas have not
     /// confirmed, and to those that have yet to be repeated on a new master.
     pub fn forget_expired(&mut self, now: Now) {

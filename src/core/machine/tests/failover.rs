@@ -549,3 +549,46 @@ fn after_the_deadline_a_denied_release_is_a_loss_without_any_replica() {
     let failure = script.failure(unlock);
     assert_eq!((failure.status, failure.nodes.len()), (Status::Lost, 1));
 }
+
+impl Scripted {
+    /// The number of releases that node 0 gets before the first request that restores a key.
+    fn releases_before_renewal(&self) -> usize {
+        let is_renewal = |request: &Request| matches!(request, Request::Grant { how: How::Renew, .. });
+        let renewal = self.asked[0].iter().position(is_renewal).expect("the key is restored");
+        self.asked[0].range(..renewal).filter(|request| request.kind() == RequestKind::Release).count()
+    }
+}
+
+/// Otherwise the key of an earlier lease, which the new master still has, would end the later lease.
+#[test]
+fn a_new_master_gets_all_releases_of_a_lock_before_its_key_is_restored() {
+    for count in [1, 256, 1_000] {
+        let mut script = script_with_replica();
+        for _ in 0..count {
+            script.lock_and_release();
+        }
+        script.acquire_with_confirmation(one_attempt(TTL_MS));
+
+        script.down(0);
+        script.up(0, "promoted", 86_400, 0);
+        assert_eq!(script.releases_before_renewal(), count);
+
+        // The releases are unanswered, so they are now pending like any other.
+        script.down(0);
+        script.up(0, "promoted", 86_400, 0);
+        assert_eq!(script.releases_before_renewal(), count);
+    }
+}
+
+#[test]
+fn releases_of_other_locks_delay_the_restoration_by_one_batch_at_most() {
+    let mut script = script_with_replica();
+    for _ in 0..1_000 {
+        script.lock_and_release();
+    }
+    script.acquire_with_confirmation(LockParams { claim: b"other"[..].into(), ..one_attempt(TTL_MS) });
+
+    script.down(0);
+    script.up(0, "promoted", 86_400, 0);
+    assert_eq!(script.releases_before_renewal(), 256);
+}
