@@ -5,6 +5,7 @@ pub mod faults;
 #[path = "../../src/redis/scripts/fold.rs"]
 mod fold;
 pub mod seeding;
+pub mod unit_faults;
 
 use std::path::Path;
 
@@ -16,6 +17,8 @@ pub fn root() -> &'static Path {
 /// Fails immediately if a change to the sources removes what a fault replaces.
 #[test]
 fn every_seeded_fault_still_finds_its_place() {
-    let errors = seeding::seed(root(), faults::FAULTS).err().unwrap_or_default();
-    assert!(errors.is_empty(), "{}", errors.join("\n"));
+    for faults in [faults::FAULTS, unit_faults::UNIT_FAULTS] {
+        let errors = seeding::seed(root(), faults).err().unwrap_or_default();
+        assert!(errors.is_empty(), "{}", errors.join("\n"));
+    }
 }

@@ -14,6 +14,7 @@ use mutants::copy::Copy;
 use mutants::faults::FAULTS;
 use mutants::root;
 use mutants::seeding::{CHOICE, Fault, seed};
+use mutants::unit_faults::UNIT_FAULTS;
 
 /// The number of seeds within which the simulator must find each fault. A fault that is rare selects a small part of them by
 /// their settings, and the others are skipped.
@@ -32,18 +33,15 @@ fn the_simulator_finds_every_seeded_fault() {
         assert_eq!(play(is_in_cluster, "1000", "", ""), None, "the copy is faulty without any fault");
     }
     println!("| seeded fault | found by | after schedules |\n|---|---|---:|");
-    all_are_found(
-        |_| true,
-        |fault| {
-            let (schedule, check) = play(fault.is_in_cluster, &seeds, fault.only, fault.name)?;
-            let seed = schedule.trim_start_matches("schedule ");
-            let mut without = Command::new(&program);
-            without.args(["no_schedule_breaks_a_promise", "--exact"]).env("SIM_SEED", seed).env_remove(CHOICE);
-            let is_sound = without.output().expect("the program starts").status.success();
-            assert!(is_sound, "schedule {seed} also fails without {}: make sim SEED={seed}", fault.name);
-            Some(format!("{check} | {seed}"))
-        },
-    );
+    all_are_found(FAULTS.iter(), |fault| {
+        let (schedule, check) = play(fault.is_in_cluster, &seeds, fault.only, fault.name)?;
+        let seed = schedule.trim_start_matches("schedule ");
+        let mut without = Command::new(&program);
+        without.args(["no_schedule_breaks_a_promise", "--exact"]).env("SIM_SEED", seed).env_remove(CHOICE);
+        let is_sound = without.output().expect("the program starts").status.success();
+        assert!(is_sound, "schedule {seed} also fails without {}: make sim SEED={seed}", fault.name);
+        Some(format!("{check} | {seed}"))
+    });
 }
 
 #[test]
@@ -58,22 +56,33 @@ fn the_model_finds_every_seeded_fault_of_its_size() {
     };
     assert_eq!(explore("small", "all", ""), None, "the copy is faulty without any fault");
     println!("| seeded fault | found by | in |\n|---|---|---|");
-    all_are_found(
-        |fault| fault.is_in_model,
-        |fault| {
-            // Most faults show early in some scenario, while all of another one can take minutes.
-            let limits = ["2000", "20000", "200000", "all"];
-            let (scenario, check) = limits.iter().find_map(|states| explore("full", states, fault.name))?;
-            Some(format!("{check} | {}", scenario.replace('|', "·")))
-        },
-    );
+    all_are_found(FAULTS.iter().filter(|fault| fault.is_in_model), |fault| {
+        // Most faults show early in some scenario, while all of another one can take minutes.
+        let limits = ["2000", "20000", "200000", "all"];
+        let (scenario, check) = limits.iter().find_map(|states| explore("full", states, fault.name))?;
+        Some(format!("{check} | {}", scenario.replace('|', "·")))
+    });
+}
+
+#[test]
+fn each_unit_test_finds_its_seeded_fault() {
+    // `code.rs` builds the unit tests too, and Cargo would confuse two copies of them.
+    let mut programs = seeded_copy("mutants-code", UNIT_FAULTS).cargo(&["test", "--no-run", "--lib"]).programs();
+    let program = programs.remove("redlock").expect("the library has unit tests");
+    let passes = |test: &str, name: &str| {
+        Command::new(&program).arg(test).env(CHOICE, name).output().expect("the program starts").status.success()
+    };
+    println!("| seeded fault | found by |\n|---|---|");
+    all_are_found(UNIT_FAULTS.iter(), |fault| {
+        assert!(passes(fault.only, ""), "{} also fails without {}", fault.only, fault.name);
+        (!passes(fault.only, fault.name)).then(|| fault.only.to_owned())
+    });
 }
 
 /// Prints one line per fault. `find` returns what found it.
-fn all_are_found(is_tried: impl Fn(&Fault) -> bool, find: impl Fn(&Fault) -> Option<String>) {
+fn all_are_found(faults: impl Iterator<Item = &'static Fault>, find: impl Fn(&Fault) -> Option<String>) {
     let only = env::var(CHOICE).unwrap_or_default();
-    let is_chosen = |fault: &&Fault| is_tried(fault) && (only.is_empty() || only == fault.name);
-    let chosen: Vec<&Fault> = FAULTS.iter().filter(is_chosen).collect();
+    let chosen: Vec<&Fault> = faults.filter(|fault| only.is_empty() || only == fault.name).collect();
     assert!(!chosen.is_empty(), "no fault has this name");
     let mut missed = Vec::new();
     for fault in &chosen {
@@ -111,8 +120,14 @@ fn violation(program: &Path, test: &str, variables: &[(&str, &str)]) -> Option<(
 
 /// Builds the test program with all faults, and returns its path.
 fn build() -> PathBuf {
-    let copy = Copy::new("mutants");
-    copy.update(&seed(root(), FAULTS).unwrap_or_else(|errors| panic!("{}", errors.join("\n"))));
+    let copy = seeded_copy("mutants", FAULTS);
     let mut programs = copy.cargo(&["test", "--no-run", "--profile=sim", "-p", "redlock-sim"]).programs();
     programs.remove("sim").expect("the package has this program")
+}
+
+/// Returns a copy of the sources, in the folder with this name, that contains all these faults.
+fn seeded_copy(name: &str, faults: &[Fault]) -> Copy {
+    let copy = Copy::new(name);
+    copy.update(&seed(root(), faults).unwrap_or_else(|errors| panic!("{}", errors.join("\n"))));
+    copy
 }

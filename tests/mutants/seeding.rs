@@ -18,7 +18,8 @@ pub struct Fault {
     pub is_in_model: bool,
     /// Whether it shows only with several masters, for which the simulator has a test of its own.
     pub is_in_cluster: bool,
-    /// What the schedules need that can find it, as in `ONLY` of the simulator, if few have it.
+    /// What the schedules need that can find it, as in `ONLY` of the simulator, if few have it. For a fault
+    /// in `unit_faults.rs`, the name of its test.
     pub only: &'static str,
 }
 

@@ -1,0 +1,58 @@
+//! Seeded faults that the simulator meets too rarely. Each names the unit test of the core that must find it.
+
+use crate::seeding::{Edit, Fault, edit};
+
+const RENEW: &str = "src/core/machine/renew.rs";
+const REPLICATED: &str = "src/core/machine/replicated_releases.rs";
+const SWAPS: &str = "src/core/machine/address_swaps.rs";
+
+/// A fault that the test with this name must find.
+const fn fault(name: &'static str, what: &'static str, edits: &'static [Edit], test: &'static str) -> Fault {
+    Fault { name, what, edits, is_in_model: false, is_in_cluster: false, only: test }
+}
+
+pub const UNIT_FAULTS: &[Fault] = &[
+    fault(
+        "HeldReleasesInBatches",
+        "Only the first batch of a held lock's earlier releases precedes the request that restores its key.",
+        &[edit(REPLICATED, "!self.nodes[to].is_up()", "true")],
+        "a_new_master_gets_all_releases_of_a_lock_before_its_key_is_restored",
+    ),
+    fault(
+        "RepetitionWaitsForNoWait",
+        "Without `min_replicas`, a server that hides its identity gets repeated releases only after a `WAIT`.",
+        &[edit(REPLICATED, "self.replicated.contains(at)", "true")],
+        "a_master_that_hides_its_run_id_gets_the_releases_of_locks_that_are_not_held_again",
+    ),
+    fault(
+        "LastKeyIsReleased",
+        "The earlier key of a held lock is released on a server on which the later one is not restored.",
+        &[edit(REPLICATED, "self.resources.holds_any_name_of(&release.claim)", "false")
+            .after("forget_covered(|release|")],
+        "a_master_that_hides_its_run_id_gets_the_releases_of_locks_that_are_not_held_again",
+    ),
+    fault(
+        "AbsentVoterGrants",
+        "The vote of a disconnected node still counts in an attempt after a new server process has appeared.",
+        &[edit(SWAPS, "self.withdraw_attempt_votes(cx, node, &fault);", "")],
+        "a_vote_outlasts_its_connection_until_a_new_process_appears",
+    ),
+    fault(
+        "AbsentVoterExtends",
+        "The vote of a disconnected node still counts in an extension after a new server process has appeared.",
+        &[edit(SWAPS, "self.withdraw_extension_votes(cx, node, &fault);", "")],
+        "a_vote_outlasts_its_connection_until_a_new_process_appears",
+    ),
+    fault(
+        "RestartSpoilsOtherVotes",
+        "A restart takes back the time that a connected node has just confirmed in an undecided extension.",
+        &[edit(SWAPS, "all.without(voters)", "all")],
+        "a_restart_spares_the_vote_of_a_connected_node",
+    ),
+    fault(
+        "RestoredWithoutExtension",
+        "A restarted voter's key is restored only until the old deadline, and its vote counts all the same.",
+        &[edit(RENEW, "self.confirmed_until_ns(lease_id, node)", "self.leases[lease_id].bounds.of(node)")],
+        "a_restarted_voter_moves_the_deadline_only_after_its_key_is_restored",
+    ),
+];
