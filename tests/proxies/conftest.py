@@ -16,7 +16,7 @@ from libredlock import Client
 
 from programs import PATIENCE_S, Program, Programs
 
-KINDS = ["haproxy", "twemproxy", "twemproxy_shards", "envoy", "envoy_cluster", "kvrocks"]
+KINDS = ["haproxy", "twemproxy", "twemproxy_shards", "envoy", "envoy_cluster", "envoy_routes", "kvrocks"]
 
 
 @dataclass
@@ -50,6 +50,8 @@ def deploy(kind: str, programs: Programs) -> Deployment:
         return Deployment(kind, programs.envoy([programs.redis()]))
     if kind == "envoy_cluster":
         return Deployment(kind, programs.envoy(programs.cluster()))
+    if kind == "envoy_routes":
+        return Deployment(kind, programs.envoy_with_routes({"shop:": [programs.redis()]}), prefix="shop:")
     if not shutil.which("kvrocks"):
         pytest.skip("missing: kvrocks")
     return Deployment(kind, programs.kvrocks())

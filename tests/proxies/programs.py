@@ -114,28 +114,41 @@ class Programs(contextlib.ExitStack):
 
     def envoy(self, servers: list[Program], password: str = "") -> Program:
         """Several servers must form a cluster. `password` is theirs, and clients of the proxy need none."""
-        endpoints = [{"endpoint": envoy_address(server.port)} for server in servers]
         login = {"@type": ENVOY_TYPES + "RedisProtocolOptions", "auth_password": {"inline_string": password}}
-        upstream: dict[str, object] = {
-            "name": "redis",
-            "load_assignment": {"cluster_name": "redis", "endpoints": [{"lb_endpoints": endpoints}]},
-            "typed_extension_protocol_options": {ENVOY_FILTER: login} if password else {},
-        }
+        upstream = envoy_upstream("redis", servers)
+        upstream["typed_extension_protocol_options"] = {ENVOY_FILTER: login} if password else {}
         if len(servers) > 1:
             defaults = {"@type": "type.googleapis.com/google.protobuf.Struct", "value": {}}
             upstream["cluster_type"] = {"name": "envoy.clusters.redis", "typed_config": defaults}
             upstream["lb_policy"] = "CLUSTER_PROVIDED"
 
+        envoy = self._spawn_envoy({"catch_all_route": {"cluster": "redis"}}, [upstream])
+        wait_for(envoy.is_serving)
+        return envoy
+
+    def envoy_with_routes(self, routes: dict[str, list[Program]], catch_all: list[Program] | None = None) -> Program:
+        """Spreads the keys with each prefix over its standalone servers, which may be down or none."""
+        upstreams = [envoy_upstream(f"route{number}", servers) for number, servers in enumerate(routes.values())]
+        table: dict[str, object] = {"routes": [{"prefix": one, "cluster": f"route{number}"} for number, one in enumerate(routes)]}
+        if catch_all is not None:
+            upstreams.append(envoy_upstream("others", catch_all))
+            table["catch_all_route"] = {"cluster": "others"}
+
+        envoy = self._spawn_envoy(table, upstreams)
+        wait_for(lambda: envoy.ask("PING") == "PONG")
+        return envoy
+
+    def _spawn_envoy(self, routes: dict[str, object], upstreams: list[dict[str, object]]) -> Program:
         port = next(PORTS)
         proxy = {
             "@type": ENVOY_TYPES + "RedisProxy",
             "stat_prefix": "redis",
             "settings": {"op_timeout": "5s", "enable_redirection": True, "enable_hashtagging": True},
-            "prefix_routes": {"catch_all_route": {"cluster": "redis"}},
+            "prefix_routes": routes,
         }
         listener = {**envoy_address(port), "filter_chains": [{"filters": [{"name": ENVOY_FILTER, "typed_config": proxy}]}]}
-        settings = json.dumps({"static_resources": {"listeners": [listener], "clusters": [upstream]}})
-        return self._start(port, "envoy", "--config-yaml", settings, "--concurrency", "1", "--disable-hot-restart", "-l", "error")
+        settings = json.dumps({"static_resources": {"listeners": [listener], "clusters": upstreams}})
+        return self._spawn(port, "envoy", "--config-yaml", settings, "--concurrency", "1", "--disable-hot-restart", "-l", "error")
 
     def _write(self, port: int, lines: list[str]) -> str:
         path = self._directory / f"{port}.conf"
@@ -143,10 +156,20 @@ class Programs(contextlib.ExitStack):
         return str(path)
 
     def _start(self, port: int, *command: str) -> Program:
-        program = Program(port, list(command))
-        self.callback(program.kill)
+        program = self._spawn(port, *command)
         wait_for(program.is_serving)
         return program
+
+    def _spawn(self, port: int, *command: str) -> Program:
+        program = Program(port, list(command))
+        self.callback(program.kill)
+        return program
+
+
+def envoy_upstream(name: str, servers: list[Program]) -> dict[str, object]:
+    endpoints = [{"endpoint": envoy_address(server.port)} for server in servers]
+    members = {"cluster_name": name, "endpoints": [{"lb_endpoints": endpoints}]}
+    return {"name": name, "lb_policy": "MAGLEV", "load_assignment": members}
 
 
 def envoy_address(port: int) -> dict[str, object]:

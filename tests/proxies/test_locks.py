@@ -140,6 +140,10 @@ def test_the_cli_lists_the_locks_or_says_why_not(deployment: Deployment, client:
     if deployment.kind.startswith("twemproxy"):
         assert "SCAN" in status.stderr
         assert "SCAN" in top.stdout + top.stderr
+    elif deployment.kind == "envoy_routes":
+        # SCAN has no key, and so no route.
+        assert "cannot list the locks" in status.stderr
+        assert "no upstream host" in top.stdout + top.stderr
     else:
         assert (status.returncode, top.returncode) == (0, 0), status.stderr + top.stderr
         assert all(one in status.stdout for one in names), status.stdout
