@@ -5,6 +5,7 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
 use redis::Value;
+use redlock::core::quorum::quorum;
 use redlock::core::router::ServerAddress;
 use redlock::core::timeouts::Timeouts;
 use redlock::engine::Contact;
@@ -15,7 +16,7 @@ use super::clients::Target;
 use super::finding::{Finding, Severity};
 use crate::exit::printable;
 use crate::nodes;
-use crate::probe::{Answer, Probe, is_refusal};
+use crate::probe::{Answer, Probe, code, is_refusal};
 
 /// The limits on the number and total time of the connections that look for further Sentinels behind one host.
 const VISITS_MAX: usize = 8;
@@ -41,6 +42,10 @@ struct View {
     run_id: Option<String>,
     /// How many Sentinels monitor the master according to this Sentinel, including itself.
     set_size: Option<u64>,
+    /// How many Sentinels must agree that the master is down.
+    quorum: Option<u64>,
+    /// Whether the Sentinel reaches enough others for a failover. It is asked only if the URL does not list them all.
+    can_fail_over: Option<bool>,
     /// The Sentinel's error in answer to the commands with which clients listen for failovers.
     listening_error: Option<String>,
 }
@@ -68,6 +73,7 @@ pub fn check_sentinels(node: usize, target: &Target) -> Vec<Finding> {
     }
 
     let mut found = Vec::from_iter(check_agreement(node, &hosts));
+    found.extend(check_quorum(node, &hosts));
     found.extend(check_completeness(node, &hosts));
     for host in &hosts {
         found.extend(check_host(node, host));
@@ -125,17 +131,31 @@ impl Survey<'_> {
         let id = probe.ask(&["SENTINEL", "MYID"]).ok();
 
         let details = probe.ask::<Value>(&["SENTINEL", "MASTER", self.master]).map_err(without_arguments);
+        let description = details.as_ref().map(Description::parse).unwrap_or_default();
+        let set_size = description.other_sentinels.map(|others| others.saturating_add(1));
+        let can_fail_over = if set_size > Some(self.host_count) { self.ask_for_quorum(&mut probe) } else { None };
+
+        // The subscription comes last, because the connection accepts no queries afterwards.
         let listening_error = match &details {
             _ if !self.clients_listen => None,
             Ok(_) => probe.ask::<Value>(&["SUBSCRIBE", CHANNELS[0], CHANNELS[1]]).err(),
             Err(error) => Some(error.clone()),
         };
 
-        let details = details.unwrap_or(Value::Nil);
-        let description = Description::parse(&details);
-        let run_id = if description.is_of(&master) { parse_run_id(details) } else { None };
-        let set_size = description.other_sentinels.map(|others| others.saturating_add(1));
-        Ok(View { id, master, run_id, set_size, listening_error })
+        let mut fields: HashMap<String, String> =
+            redis::from_redis_value(details.unwrap_or(Value::Nil)).unwrap_or_default();
+        let run_id = fields.remove("runid").filter(|run_id| !run_id.is_empty() && description.is_of(&master));
+        let quorum = fields.get("quorum").and_then(|quorum| quorum.parse().ok());
+        Ok(View { id, master, run_id, set_size, quorum, can_fail_over, listening_error })
+    }
+
+    /// Returns whether a Sentinel reaches enough others for a failover, or `None` if it does not tell.
+    fn ask_for_quorum(&self, probe: &mut Probe) -> Option<bool> {
+        match probe.ask::<Value>(&["SENTINEL", "CKQUORUM", self.master]) {
+            Ok(_) => Some(true),
+            Err(error) if code(&error) == "NOQUORUM" => Some(false),
+            Err(_) => None,
+        }
     }
 }
 
@@ -144,11 +164,6 @@ impl Survey<'_> {
 fn without_arguments(mut error: String) -> String {
     error.truncate(error.find(", with args").unwrap_or(error.len()));
     error
-}
-
-fn parse_run_id(details: Value) -> Option<String> {
-    let mut fields: HashMap<String, String> = redis::from_redis_value(details).ok()?;
-    fields.remove("runid").filter(|run_id| !run_id.is_empty())
 }
 
 /// One IPv4 and one IPv6 address usually belong to the same machine, so they do not count as several.
@@ -163,6 +178,12 @@ impl View {
     /// under different addresses.
     fn agrees_with(&self, other: &View) -> bool {
         self.master == other.master || self.run_id.is_some() && self.run_id == other.run_id
+    }
+
+    /// How many Sentinels a failover needs: the quorum to find the master down, and a majority to elect a leader.
+    fn needed_for_failover(&self) -> Option<u64> {
+        let majority = quorum(usize::try_from(self.set_size?).ok()?) as u64;
+        Some(majority.max(self.quorum.unwrap_or(0)))
     }
 }
 
@@ -188,6 +209,32 @@ fn check_agreement(node: usize, hosts: &[Host]) -> Option<Finding> {
     let cure = "wait if a failover is in progress; otherwise give the wrong Sentinel the right master with SENTINEL REMOVE \
                 and SENTINEL MONITOR, or remove it from the URL";
     Some(Finding::new(Severity::Note, "sentinel-disagreement", vec![node], message).with_cure(cure))
+}
+
+/// Checks that enough Sentinels are left for a failover. Only the Sentinels themselves can tell whether those that the
+/// URL does not list are running.
+fn check_quorum(node: usize, hosts: &[Host]) -> Option<Finding> {
+    let views = || all_views(hosts).map(|(_, view)| view);
+    let known = views().filter_map(|view| view.set_size).max()?;
+    let needed = views().filter_map(View::needed_for_failover).max()?;
+
+    // Several hosts may lead to the same Sentinel.
+    let ids: BTreeSet<_> = views().filter_map(|view| view.id.as_ref()).collect();
+    let answering = (ids.len() + views().filter(|view| view.id.is_none()).count()) as u64;
+    let failed = hosts.iter().filter(|host| host.views.is_err()).count() as u64;
+    let unasked = known.saturating_sub(answering + failed);
+
+    let is_denied_by_all = views().all(|view| view.can_fail_over == Some(false));
+    if answering + unasked >= needed && !is_denied_by_all {
+        return None;
+    }
+
+    let message = format!(
+        "fewer of its Sentinels answer than the {needed} that a failover needs: if the master fails now, nobody can lock"
+    );
+    let cure = "start the missing Sentinels; SENTINEL CKQUORUM NAME checks the result, and SENTINEL RESET NAME forgets \
+                those that are gone for good";
+    Some(Finding::new(Severity::Note, "sentinel-quorum", vec![node], message).with_cure(cure))
 }
 
 /// Checks that the URL lists all Sentinels, because clients ask only the listed Sentinels and never discover others.
