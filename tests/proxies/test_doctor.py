@@ -23,6 +23,24 @@ def test_the_doctor_checks_the_members_behind_envoy_if_it_can(programs: Programs
     assert "--prefix '{locks}:'" in done.stdout
 
 
+def test_the_doctor_reports_that_a_dead_catch_all_server_keeps_clients_out(programs: Programs) -> None:
+    other = programs.redis()
+    envoy = programs.envoy_with_routes({"shop:": [programs.redis()]}, catch_all=[other])
+    other.kill()
+
+    done = Deployment("envoy_routes", envoy, "shop:").redlock("doctor")
+    assert done.returncode == 78, done.stdout + done.stderr
+    assert "clients cannot connect: upstream failure" in done.stdout
+    assert "catch-all route" in done.stdout
+
+
+def test_the_doctor_says_to_move_a_route_into_the_prefix(programs: Programs) -> None:
+    done = Deployment("envoy_routes", programs.envoy_with_routes({"shop:": [programs.redis()]})).redlock("doctor")
+    assert done.returncode == 78, done.stdout + done.stderr
+    assert done.stdout.count("error:") == 1, done.stdout
+    assert "move that into key_prefix" in done.stdout
+
+
 def test_the_doctor_always_notices_a_proxy_that_ignores_hash_tags(programs: Programs) -> None:
     proxy = programs.twemproxy([programs.redis() for _ in range(2)], has_tags=False)
     for _ in range(8):

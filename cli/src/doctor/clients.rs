@@ -90,7 +90,7 @@ fn create_client(url: &str, options: &Options, settings: &Settings) -> Answer<Cl
 }
 
 /// Waits until the client is connected, or returns why it is not.
-fn await_connection(client: &Client) -> Option<Fault> {
+pub fn await_connection(client: &Client) -> Option<Fault> {
     let error = nodes::await_quorum(client).err()?;
     match &error.nodes.first()?.outcome {
         Outcome::Failed(fault) => Some(fault.clone()),

@@ -79,10 +79,14 @@ impl Cluster {
     }
 
     /// Examines the members behind a proxy, which hides their settings. The trial's locks still go through the proxy.
-    /// Returns `None` if the node is no such proxy, or if the members can be reached only through it.
+    /// Returns `None` if the node is no such proxy, if the library cannot connect to it, or if the members can be reached
+    /// only through it.
     pub fn examine_behind_proxy(target: &Target, node: &Exam) -> Option<Cluster> {
         let settings = target.settings;
         if !node.is_cluster_proxy() || node.cluster_size < 2 || has_hash_tag(&settings.options) {
+            return None;
+        }
+        if node.connection_error.is_some() {
             return None;
         }
 

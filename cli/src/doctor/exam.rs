@@ -41,6 +41,8 @@ const CONFIG_NAMES: [&str; 7] = [
 pub struct Exam {
     /// INFO without its headings; empty if it is not permitted.
     pub info: HashMap<String, String>,
+    /// Why the library cannot connect, although the server has answered the doctor's queries.
+    pub connection_error: Option<String>,
     /// The median round trip of PING.
     pub round_trip: Duration,
     /// The offset of the node's clock from this machine's, measured twice.
@@ -224,6 +226,7 @@ pub fn examine(target: &Target, server: &Contact, share: Option<&Share>) -> Answ
     };
 
     Ok(Exam {
+        connection_error: target.fault.as_ref().map(|fault| fault.text.to_string()),
         round_trip,
         clock: clock.ok().flatten(),
         refused,

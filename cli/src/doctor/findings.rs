@@ -11,7 +11,7 @@ use super::finding::{Finding, Severity};
 use super::lock_types::check_lock_types;
 use super::outage::check_failover_ttl;
 use super::proxy::{USE_HASH_TAG, check_proxy};
-use super::refusals::{check_permissions, check_refusals, describe_unreachable};
+use super::refusals::{check_connection, check_permissions, check_refusals, describe_unreachable};
 use super::replicas::{check_replication, extend_acl_cures, replica_count};
 use crate::duration::Milliseconds;
 
@@ -40,8 +40,10 @@ pub fn check_all(
             // A Sentinel has no keys, so no other check applies.
             Ok(exam) if exam.mode() == "sentinel" => found.push(describe_sentinel_as_node(node)),
             Ok(exam) => {
-                found.extend(check_role(node, exam, options));
-                found.extend(check_master(node, exam, ttl, options));
+                let mut about_server = check_role(node, exam, options);
+                about_server.extend(check_master(node, exam, ttl, options));
+                found.extend(check_connection(node, exam, &about_server));
+                found.extend(about_server);
                 found.extend(check_round_trip(node, exam, ttl, node_timeout_ms));
                 found.extend(check_proxy(node, exam, options));
             }

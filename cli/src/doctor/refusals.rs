@@ -1,14 +1,19 @@
 //! What a node refuses: the connection, commands that the user may not call, and commands that fail nevertheless.
 
 use redlock::engine::{Options, RestartGuard};
+use redlock::redis::url::SEVERAL;
 
 use super::commands::{TIME_IN_SCRIPTS, is_permission_error};
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use crate::probe::code;
 
+/// Envoy's errors if a server behind it is down, and if it has no server for a command.
+const UPSTREAM_FAILURE: &str = "upstream failure";
+const NO_UPSTREAM_HOST: &str = "no upstream host";
+
 /// The cure for a connection error that contains one of the words. The first matching entry counts.
-const CURES: [(&[&str], &str); 15] = [
+const CURES: [(&[&str], &str); 22] = [
     (
         &["sentinel_password"],
         "put the Sentinels' login into the URL of every client: ?sentinel_password=… or ?sentinel_username=…&sentinel_password=…",
@@ -24,6 +29,24 @@ const CURES: [(&[&str], &str); 15] = [
     ),
     (&["max number of clients"], "CLIENT LIST shows who is connected; CONFIG SET maxclients NUMBER"),
     (&["to run the 'cluster"], "ACL SETUSER USER +cluster|nodes +asking"),
+    (&["NOPERM"], "give the user that permission on the node; docs/permissions.md lists all that clients need"),
+    (
+        &["no master with this name"],
+        "correct the master's name in the URL of every client: redis-cli -p PORT SENTINEL MASTERS shows the names",
+    ),
+    (&["unknown command 'SENTINEL", "unknown command `SENTINEL"], "list the Sentinels in the URL, not the servers"),
+    (
+        &["DB index is out of range", "SELECT is not allowed"],
+        "correct the database in the URL of every client: CONFIG GET databases shows their number, and a cluster may \
+         have only database 0",
+    ),
+    (&[SEVERAL], "give each independent server a URL of its own; only the members of a cluster share one"),
+    (&[UPSTREAM_FAILURE], "start the servers behind the proxy, including those of Envoy's catch-all route"),
+    (
+        &[NO_UPSTREAM_HOST],
+        "--prefix TEXT, with a prefix for which Envoy has a route with endpoints; a database other than 0 needs a \
+         catch-all route",
+    ),
     (&["LOADING"], "wait until the server has read its data"),
     (&["tls_ca_file"], "--tls-ca FILE"),
     (&["tls_cert_file", "client certificate"], "--tls-cert FILE --tls-key FILE"),
@@ -33,16 +56,35 @@ const CURES: [(&[&str], &str); 15] = [
     ),
     (&["compare the clocks"], "set the clock of this machine and that of the server: chronyc tracking"),
     (&["certificate"], "give the server a certificate for the name in the URL, signed by a CA that --tls-ca contains"),
-    (&["rediss://", "is not a Redis server"], "correct the URL in the list of every client"),
+    (&["rediss://", "rediss+sentinel://", "is not a Redis server"], "correct the URL in the list of every client"),
     (&["no connection within"], "open the port to this machine, or raise --connect-timeout: redis-cli -u URL PING"),
     (&["cannot resolve"], "correct the name in the URL, or the name server: getent hosts NAME"),
 ];
 
+/// The checks whose errors say why a server that answers is unfit for locks.
+const UNFIT: [&str; 4] = ["replica", "cluster", "refusal", "permission"];
+
 pub fn describe_unreachable(node: usize, error: &str) -> Finding {
-    let cure = CURES.iter().find(|(words, _)| words.iter().any(|word| error.contains(word)));
-    let cure =
-        cure.map_or("start the server, or open its port to this machine: redis-cli -u URL PING", |(_, cure)| cure);
+    let cure = cure_for(error).unwrap_or("start the server, or open its port to this machine: redis-cli -u URL PING");
     Finding::new(Severity::Error, "unreachable", vec![node], error).with_cure(cure)
+}
+
+/// Reports that the library cannot connect to a server that has answered the doctor, unless one of the findings
+/// `about_server` already says why.
+pub fn check_connection(node: usize, exam: &Exam, about_server: &[Finding]) -> Option<Finding> {
+    let error = exam.connection_error.as_ref()?;
+    if about_server.iter().any(|finding| finding.severity == Severity::Error && UNFIT.contains(&finding.check)) {
+        return None;
+    }
+
+    let message = format!("answers, but clients cannot connect: {error}");
+    let cure =
+        cure_for(error).unwrap_or("run redlock doctor again; if this stays, see the log of the server or its proxy");
+    Some(Finding::new(Severity::Error, "unreachable", vec![node], message).with_cure(cure))
+}
+
+fn cure_for(error: &str) -> Option<&'static str> {
+    CURES.iter().find(|(words, _)| words.iter().any(|word| error.contains(word))).map(|(_, cure)| *cure)
 }
 
 pub fn check_permissions(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
@@ -155,9 +197,10 @@ pub fn key_permission_cure(user: &str, options: &Options) -> String {
 /// Commands that fail although the user may call them.
 pub fn check_refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Finding> {
     // Skip missing permissions and the errors of a replica, which other checks report. Also skip redirections, which
-    // only mean that the test key belongs to another master.
+    // only mean that the test key belongs to another master, and a proxy's errors if the library's own says more.
     let is_explained = |message: &str| {
         is_permission_error(message)
+            || is_about_upstream(message) && exam.connection_error.is_some()
             || matches!(code(message), "MOVED" | "ASK" | "TRYAGAIN")
             || matches!(exam.info_field("role"), "slave" | "replica")
     };
@@ -183,7 +226,15 @@ pub fn check_refusals(node: usize, exam: &Exam, options: &Options) -> Vec<Findin
     found
 }
 
+fn is_about_upstream(message: &str) -> bool {
+    [UPSTREAM_FAILURE, NO_UPSTREAM_HOST].contains(&message)
+}
+
 fn refusal_cure(exam: &Exam, command: &str, message: &str) -> &'static str {
+    if let Some(cure) = cure_for(message).filter(|_| is_about_upstream(message)) {
+        return cure;
+    }
+
     match code(message) {
         "OOM" => "CONFIG SET maxmemory BYTES with more than it uses, or delete keys: redis-cli --bigkeys",
         "MISCONF" => "free some disk space, or fix the error in its log; then check with BGSAVE that it can save",
@@ -218,6 +269,8 @@ mod tests {
             ("login failed: WRONGPASS", "check the user"),
             ("NOAUTH Authentication required: set a password", "REDLOCK_PASSWORD"),
             ("cannot resolve host: name or service not known (db1)", "getent"),
+            ("ERR SELECT is not allowed in cluster mode", "correct the database"),
+            ("NOPERM needs +select: User app has no permissions to run the 'select' command", "that permission"),
             ("connection refused", "start the server"),
         ] {
             let found = describe_unreachable(0, error).cure.expect("a cure");

@@ -95,6 +95,23 @@ fn a_port_of_another_service_is_named_as_such() {
     assert!(said.contains("this port is not a Redis server") && said.contains("correct the URL"), "{output:?}");
 }
 
+#[test]
+fn a_database_that_does_not_exist_is_named_as_the_cause() {
+    let server = Node::start(&["--databases", "2"]);
+    let output = bare(&["-S", &format!("{}/2", server.url()), "doctor"]).output().unwrap();
+    assert!(code(&output) == 78 && stdout(&output).contains("correct the database"), "{output:?}");
+}
+
+#[test]
+fn servers_that_answer_the_doctor_but_not_the_library_are_an_error() {
+    let servers = Cluster::start_with(2, &DURABLE);
+    let url = format!("{},127.0.0.1:{}", servers[0].url(), servers[1].port());
+    let output = bare(&["-S", &url, "doctor"]).output().unwrap();
+    let said = stdout(&output);
+    assert!(said.contains("clients cannot connect") && said.contains("a URL of its own"), "{output:?}");
+    assert_eq!(code(&output), 78);
+}
+
 /// They still answer that nobody holds the lock.
 #[test]
 fn nodes_that_refuse_to_write_are_named_with_their_own_words() {

@@ -5,6 +5,8 @@ use std::process::Output;
 use crate::{bare, code, json, stderr, stdout};
 use support::proxy::Proxy;
 use support::sentinel::Sentinel;
+use support::spawn::free_port;
+use support::tls::{Certificates, server_has_tls};
 use support::{Node, Peer, SOON, wait_for};
 
 /// Returns all that the command prints for this URL, which it must refuse.
@@ -95,6 +97,86 @@ fn the_doctor_asks_every_listed_sentinel() {
 
     assert_eq!(foreign.cli(None, &["SENTINEL", "REMOVE", "main"]), "OK");
     assert_report(&doctor(&ports, ""), 0, &["unusable"], "no master with this name");
+}
+
+#[test]
+fn too_few_sentinels_for_a_failover_are_reported_and_keep_the_exit_status() {
+    let master = Node::start(&DURABLE);
+    let [first, second] = start_pair(&master);
+    let ports = [first.port(), second.port()];
+    let set = |name, value| assert_eq!(first.cli(None, &["SENTINEL", "SET", "main", name, value]), "OK");
+
+    set("quorum", "3");
+    assert_report(&doctor(&ports, ""), 0, &["quorum"], "the 3 that a failover needs");
+    set("quorum", "1");
+
+    drop(second);
+    assert_report(&doctor(&ports, ""), 0, &["quorum", "unusable"], "the 2 that a failover needs");
+    let alias = Proxy::to(first.port());
+    assert_report(&doctor(&[ports[0], ports[1], alias.port()], ""), 0, &["quorum", "unusable"], "");
+
+    // Only the first Sentinel can tell whether one that the URL does not list is running.
+    assert_report(&doctor(&ports[..1], ""), 0, &["list"], "");
+    set("down-after-milliseconds", "100");
+    assert!(wait_for(SOON, || first.cli(None, &["SENTINEL", "CKQUORUM", "main"]).contains("NOQUORUM")));
+    assert_report(&doctor(&ports[..1], ""), 0, &["quorum", "list"], "");
+}
+
+#[test]
+fn a_wrong_name_of_the_master_is_named_as_the_cause() {
+    let master = Node::start(&[]);
+    let sentinel = Sentinel::start(&master, "");
+    let dead = Peer::refusing();
+    for ports in [&[sentinel.port()][..], &[sentinel.port(), dead.port()], &[dead.port(), sentinel.port()]] {
+        let said = refusal(&url_of(ports, "").replace("/main", "/mian"), "doctor");
+        assert!(said.contains("correct the master's name") && !said.contains("start the server"), "{said}");
+    }
+    assert!(refusal(&url_of(&[master.port()], ""), "doctor").contains("list the Sentinels"));
+
+    let stale = Sentinel::start(&master, "");
+    assert_eq!(stale.cli(None, &["SENTINEL", "REMOVE", "main"]), "OK");
+    master.kill();
+    assert!(refusal(&url_of(&[stale.port(), sentinel.port()], ""), "doctor").contains("start the server"));
+}
+
+#[test]
+fn a_wrong_scheme_for_the_sentinels_is_named_as_the_cause() {
+    if !cfg!(feature = "tls") || !server_has_tls() {
+        return;
+    }
+    let master = Node::start(&[]);
+    let certificates = Certificates::make();
+    let tls_port = free_port();
+    let settings = format!(" {}", certificates.server_arguments(tls_port, false).join(" ")).replace(" --", "\n");
+    let sentinel = Sentinel::start(&master, &settings);
+
+    let said = refusal(&url_of(&[tls_port], ""), "doctor");
+    assert!(said.contains("use rediss+sentinel://") && said.contains("correct the URL"), "{said}");
+
+    let said = refusal(&url_of(&[sentinel.port()], "").replace("redis+", "rediss+"), "doctor");
+    assert!(said.contains("use redis+sentinel://") && said.contains("correct the URL"), "{said}");
+}
+
+#[test]
+fn the_documented_user_lets_the_doctor_recognise_a_load_balancer() {
+    let page = include_str!("../../../docs/permissions.md");
+    let user = page.lines().find_map(|line| line.strip_prefix("user locker ")).expect("the user for the Sentinels");
+    let master = Node::start(&DURABLE);
+    let pair = start_pair(&master);
+    let command = Vec::from_iter(["ACL", "SETUSER", "locker"].into_iter().chain(user.split(' ')));
+    for sentinel in &pair {
+        assert_eq!(sentinel.cli(None, &command), "OK");
+    }
+
+    let login = "?sentinel_username=locker&sentinel_password=s3cret";
+    assert_report(&doctor(&pair.each_ref().map(Sentinel::port), login), 0, &[], "");
+    for sentinel in &pair {
+        assert_eq!(sentinel.cli(None, &["ACL", "LOG"]).trim(), "");
+    }
+
+    let balancer = Proxy::to(pair[0].port());
+    balancer.alternate_with(pair[1].port());
+    assert_report(&doctor(&[balancer.port()], login), 0, &[], "");
 }
 
 #[test]

@@ -14,6 +14,7 @@ fn healthy(number: usize) -> Exam {
     info.insert("run_id".to_owned(), number.to_string());
     Exam {
         info,
+        connection_error: None,
         round_trip: Duration::from_micros(100),
         clock: Some(Clock { offset_us: 0, rate_ppm: 0, uncertainty_us: 50 }),
         refused: Vec::new(),
