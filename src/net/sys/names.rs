@@ -1,15 +1,56 @@
-//! Resolves host names with `getaddrinfo`, in a way that does not crash in a forked child on macOS.
+//! Resolves host names with `getaddrinfo`, with the precautions that forks need.
 
 use std::ffi::{CStr, CString};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs as _};
 use std::ptr;
 
+use super::fork::ForksDelayed;
 use super::os::{EAI_NODATA, is_forked_child_on_macos};
 
 /// Returns the addresses of a host, with port 0. It blocks for as long as the name service takes.
 pub fn addresses_of(host: &str) -> io::Result<Vec<SocketAddr>> {
-    if is_forked_child_on_macos() { resolve_ipv4_then_ipv6(host) } else { Ok((host, 0).to_socket_addrs()?.collect()) }
+    let _forks = ForksDelayed::new();
+    let addresses = if is_forked_child_on_macos() {
+        resolve_ipv4_then_ipv6(host)
+    } else {
+        (host, 0).to_socket_addrs().map(Iterator::collect)
+    };
+
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    close_resolver();
+    addresses
+}
+
+/// Frees this thread's resolver state. glibc would otherwise do that when the thread ends, under the same lock as a
+/// lookup, and just when a fork that has waited for the lookup begins (`__res_thread_freeres`).
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn close_resolver() {
+    /// The first fields of `struct __res_state` in `resolv.h`.
+    #[repr(C)]
+    struct ResolverState {
+        retrans: libc::c_int,
+        retry: libc::c_int,
+        options: libc::c_ulong,
+        nscount: libc::c_int,
+    }
+
+    // `resolv.h` calls them `_res` and `res_nclose`. The `libc` crate declares neither.
+    unsafe extern "C" {
+        fn __res_state() -> *mut ResolverState;
+        fn __res_nclose(state: *mut ResolverState);
+    }
+
+    // SAFETY: the state belongs to this thread. It is closed only if it was initialised, which glibc tells by `nscount`
+    // too. With `options` cleared, another lookup initialises it again.
+    unsafe {
+        let state = __res_state();
+        if (*state).nscount > 0 {
+            __res_nclose(state);
+            (*state).options = 0;
+            (*state).nscount = 0;
+        }
+    }
 }
 
 /// Looks up the host's IPv4 addresses, or its IPv6 addresses if there are none.
