@@ -263,6 +263,12 @@ fn the_library_carries_its_soname_and_cannot_be_unloaded() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn the_library_leaves_no_call_of_its_own_functions_to_the_dynamic_linker() {
+    run(Command::new(root().join("tests/c/check-own-calls")).arg(shared_library()));
+}
+
+#[test]
 #[ignore = "needs several compilers: `make test-header` runs it"]
 fn the_examples_compile_without_a_warning() {
     let folder = fs::read_dir(root().join("examples-c")).expect("examples-c is there");
