@@ -57,24 +57,33 @@ fn close_resolver() {
 ///
 /// If a query for both families finds only IPv4 addresses, macOS tries to synthesize NAT64 addresses with Network.framework,
 /// which crashes in a forked child (<https://github.com/resque/resque/issues/1939>). A query for IPv4 skips that step
-/// (`_gai_nat64_second_pass` in Libinfo), and so does one that finds IPv6 addresses or none.
+/// (`_gai_nat64_second_pass` in Libinfo), and so does one that finds real IPv6 addresses or none. This avoids the known
+/// crash only: for every name but `localhost`, `getaddrinfo` still enters Network.framework to check the network path.
 fn resolve_ipv4_then_ipv6(host: &str) -> io::Result<Vec<SocketAddr>> {
     let host = CString::new(host)?;
-    match resolve_family(&host, libc::AF_INET) {
-        Err(error) if is_unknown_name(&error) => resolve_family(&host, libc::AF_INET6),
+    match resolve(&host, &hints_for(libc::AF_INET)) {
+        Err(error) if is_unknown_name(&error) => resolve(&host, &hints_for(libc::AF_INET6)),
         result => result,
     }
 }
 
-fn resolve_family(host: &CStr, family: libc::c_int) -> io::Result<Vec<SocketAddr>> {
+fn hints_for(family: libc::c_int) -> libc::addrinfo {
     // SAFETY: the structure consists of numbers and pointers, for which zero is valid.
     let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
     hints.ai_family = family;
     hints.ai_socktype = libc::SOCK_STREAM;
+    if family == libc::AF_INET6 {
+        // Without flags, macOS uses `AI_DEFAULT`. That is this flag and `AI_V4MAPPED_CFG`, whose mapped IPv4 addresses
+        // lead to the NAT64 step.
+        hints.ai_flags = libc::AI_ADDRCONFIG;
+    }
+    hints
+}
 
+fn resolve(host: &CStr, hints: &libc::addrinfo) -> io::Result<Vec<SocketAddr>> {
     let mut first = ptr::null_mut();
     // SAFETY: the name and the hints are valid, and `first` is writable.
-    match unsafe { libc::getaddrinfo(host.as_ptr(), ptr::null(), &raw const hints, &raw mut first) } {
+    match unsafe { libc::getaddrinfo(host.as_ptr(), ptr::null(), hints, &raw mut first) } {
         0 => {}
         libc::EAI_SYSTEM => return Err(io::Error::last_os_error()),
         code => return Err(io::Error::other(gai_error_text(code))),
@@ -140,7 +149,18 @@ mod tests {
         let both = addresses_of("localhost").unwrap();
         let found = resolve_ipv4_then_ipv6("localhost").unwrap();
         assert!(!found.is_empty() && found.iter().all(|address| address.is_ipv4() && both.contains(address)));
-        assert_eq!(resolve_family(c"::1", libc::AF_INET6).unwrap(), ["[::1]:0".parse().unwrap()]);
-        assert!(resolve_family(c"::1", libc::AF_INET).is_err());
+        // With the flag, this would fail on a machine without an IPv6 network.
+        let ipv6 = libc::addrinfo { ai_flags: 0, ..hints_for(libc::AF_INET6) };
+        assert_eq!(resolve(c"::1", &ipv6).unwrap(), ["[::1]:0".parse().unwrap()]);
+        assert!(resolve(c"::1", &hints_for(libc::AF_INET)).is_err());
+    }
+
+    #[test]
+    fn the_query_for_ipv6_finds_no_mapped_addresses_with_the_default_flags_of_macos() {
+        let mut hints = hints_for(libc::AF_INET6);
+        if hints.ai_flags == 0 {
+            hints.ai_flags = libc::AI_V4MAPPED;
+        }
+        assert!(resolve(c"127.0.0.1", &hints).is_err());
     }
 }
