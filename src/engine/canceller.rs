@@ -1,7 +1,7 @@
 //! Cancels operations from outside: a canceller is a flag that exists independently of the operations that use it. Any
 //! thread and any signal handler can set the flag.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 
 use crate::net::sys::Notifier;
@@ -50,6 +50,10 @@ impl Canceller {
     /// [`Status::Cancelled`](crate::core::report::Status::Cancelled). Async-signal-safe.
     pub fn cancel(&self) {
         self.0.is_cancelled.store(true, Ordering::SeqCst);
+        // This thread sets the flag and then reads the list, while `subscribe` extends the list and its caller then reads
+        // the flag. One must see the other's change. `OnceLock` only acquires and releases, so both need a fence.
+        fence(Ordering::SeqCst);
+
         let mut next = &self.0.first;
         while let Some(subscriber) = next.get() {
             subscriber.notifiers.leader.notify();
@@ -73,6 +77,8 @@ impl Canceller {
             let subscriber =
                 next.get_or_init(|| Box::new(Subscriber { notifiers: Arc::clone(notifiers), next: OnceLock::new() }));
             if Arc::ptr_eq(&subscriber.notifiers, notifiers) {
+                // Pairs with the fence in `cancel`.
+                fence(Ordering::SeqCst);
                 return;
             }
             next = &subscriber.next;
@@ -108,6 +114,21 @@ mod tests {
         assert!(handles.iter().all(|notifiers| Arc::strong_count(notifiers) == 2));
         drop(canceller);
         assert!(handles.iter().all(|notifiers| Arc::strong_count(notifiers) == 1));
+    }
+
+    /// Only weakly ordered memory can break this, as on ARM processors and in `make miri`.
+    #[test]
+    fn a_subscriber_sees_a_simultaneous_cancellation_or_is_woken() {
+        for _ in 0..200 {
+            let canceller = Canceller::new();
+            let notifiers = Arc::<Notifiers>::default();
+            let has_seen_it = std::thread::scope(|scope| {
+                scope.spawn(|| canceller.cancel());
+                canceller.subscribe(&notifiers);
+                canceller.is_cancelled()
+            });
+            assert!(has_seen_it || notifiers.leader.take());
+        }
     }
 
     #[test]
