@@ -81,7 +81,7 @@ static redlock_t *new_named_handle(void)
 static redlock_status_t connect_by_name(void)
 {
     redlock_t *rl = new_named_handle();
-    redlock_status_t status = redlock_wait_ready(rl, (int64_t)(10000 * cluster_slowness()), NULL);
+    redlock_status_t status = redlock_wait_ready(rl, 10000 * (int64_t)cluster_slowness(), NULL);
 
     redlock_free(rl);
     return status;
