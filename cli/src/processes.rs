@@ -177,7 +177,9 @@ impl Processes {
 
     /// Whether any process of the job exists.
     pub fn exist(&self) -> bool {
-        killpg(self.first, None) != Err(Errno::ESRCH) || self.groups(|_| true).len() > 1
+        let has_first_group =
+            killpg(self.first, None) != Err(Errno::ESRCH) && !table::has_only_foreign_zombies(self.first);
+        has_first_group || self.groups(|_| true).len() > 1
     }
 
     /// Whether all remaining processes of the job run as another user, so that this process may not signal them.

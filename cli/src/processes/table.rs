@@ -7,6 +7,8 @@ use nix::unistd::{Pid, getpid, getsid};
 /// The programs that count as shells, without any version number.
 const SHELLS: [&str; 14] =
     ["ash", "bash", "csh", "dash", "fish", "hush", "ksh", "mksh", "oksh", "rbash", "sh", "tcsh", "yash", "zsh"];
+/// The position of `num_threads` among the fields that follow the name in `/proc/ID/stat`.
+const THREAD_COUNT_FIELD: usize = 17;
 
 /// One entry of the process table.
 #[derive(Debug, PartialEq, Eq)]
@@ -16,6 +18,8 @@ pub struct Process {
     pub group: Pid,
     /// The name of the process's program, as `ps` shows it.
     pub name: Vec<u8>,
+    /// All threads of the process have ended, but its parent has not reaped it.
+    pub is_zombie: bool,
 }
 
 impl Process {
@@ -60,6 +64,14 @@ pub fn descendants(descends: impl Fn(&Process) -> bool) -> Vec<Process> {
     found
 }
 
+/// Whether a process group consists of zombies that other processes have to reap. They may never do so: where this
+/// process cannot adopt orphans, those pass to the first process of the container, and some of these reap none.
+pub fn has_only_foreign_zombies(group: Pid) -> bool {
+    let mut members = session_members();
+    members.retain(|process| process.group == group);
+    !members.is_empty() && members.iter().all(|process| process.is_zombie && process.parent != getpid())
+}
+
 /// Returns the other processes of this session.
 fn session_members() -> Vec<Process> {
     let own = getpid();
@@ -80,9 +92,13 @@ fn session_members() -> Vec<Process> {
 fn parse(id: Pid, stat: &[u8]) -> Option<Process> {
     let open = stat.iter().position(|&byte| byte == b'(')?;
     let close = stat.iter().rposition(|&byte| byte == b')')?;
-    let fields = str::from_utf8(&stat[close + 1..]).ok()?.split_whitespace();
-    let mut ids = fields.skip(1).map(|field| field.parse().ok().map(Pid::from_raw));
-    Some(Process { id, parent: ids.next()??, group: ids.next()??, name: stat.get(open + 1..close)?.to_vec() })
+    let name = stat.get(open + 1..close)?.to_vec();
+
+    let fields: Vec<&str> = str::from_utf8(&stat[close + 1..]).ok()?.split_whitespace().collect();
+    let id_at = |index: usize| fields.get(index)?.parse().ok().map(Pid::from_raw);
+    // The state is that of the first thread, which may end before the others.
+    let is_zombie = fields.first() == Some(&"Z") && matches!(fields.get(THREAD_COUNT_FIELD), Some(&("0" | "1")));
+    Some(Process { id, parent: id_at(1)?, group: id_at(2)?, name, is_zombie })
 }
 
 #[cfg(test)]
@@ -103,7 +119,16 @@ mod tests {
     fn the_name_of_a_process_may_look_like_its_other_fields() {
         let [id, parent, group] = [7, 5, 6].map(Pid::from_raw);
         let name = b"a) S 1 1 (\xff".to_vec();
-        assert_eq!(parse(id, b"7 (a) S 1 1 (\xff) R 5 6 4 0 -1\n"), Some(Process { id, parent, group, name }));
+        let process = Process { id, parent, group, name, is_zombie: false };
+        assert_eq!(parse(id, b"7 (a) S 1 1 (\xff) R 5 6 4 0 -1\n"), Some(process));
         assert_eq!(parse(id, b""), None);
+    }
+
+    #[test]
+    fn a_process_is_no_zombie_while_one_of_its_threads_runs() {
+        for (state, threads, is_zombie) in [("Z", 1, true), ("Z", 2, false), ("S", 1, false)] {
+            let stat = format!("7 (job) {state} 5 6 4 0 -1 4227084 90 0 0 0 0 0 0 0 20 0 {threads} 0 1234 0\n");
+            assert_eq!(parse(Pid::from_raw(7), stat.as_bytes()).unwrap().is_zombie, is_zombie, "{stat}");
+        }
     }
 }

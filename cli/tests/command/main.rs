@@ -13,6 +13,7 @@ mod manual;
 mod restarts;
 mod run;
 mod running;
+mod sandboxes;
 mod scripts;
 mod search;
 mod sentinels;
