@@ -1,6 +1,8 @@
 // Tests redlock/cpp/asio.hpp: tools/servers run 3 -- test_asio.
 #include "support.hpp"
 
+#include <filesystem>
+
 #include <asio.hpp>
 
 #include "redlock/cpp/asio.hpp"
@@ -88,6 +90,15 @@ TEST_CASE_FIXTURE(program, "failures are thrown")
     CHECK(done == 2);
 }
 
+TEST_CASE_FIXTURE(program, "the context sleeps while a coroutine waits for a lock")
+{
+    const redlock::lease other = patient().lock(name, seconds(600));
+    spawn(fail(redlock::request(name, seconds(5)).wait(seconds(1)), redlock::errc::not_acquired));
+    const std::size_t handlers = context.run_for(seconds(60));
+    CHECK(done == 1);
+    CHECK(handlers < 300);
+}
+
 TEST_CASE_FIXTURE(program, "a loss ends the wait for it")
 {
     spawn(lose());
@@ -106,6 +117,23 @@ TEST_CASE_FIXTURE(program, "a cancellation ends a wait")
     CHECK(done == 1);
     other.unlock();
     CHECK(client.try_lock(name, seconds(5), seconds(10)));
+}
+
+TEST_CASE("a loop closes its descriptor when it ends")
+{
+    asio::io_context context;
+    const redlock::client client = patient();
+    const auto count_open = [] {
+        return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), std::filesystem::directory_iterator());
+    };
+    const auto begin_and_end = [&] { const redlock::asio_loop locks(context.get_executor(), client); };
+
+    // The first loop also makes the context and the client open descriptors of their own.
+    begin_and_end();
+    const auto before = count_open();
+    for (int i = 0; i < 20; i++)
+        begin_and_end();
+    await([&] { return count_open() < before + 10; });
 }
 
 TEST_CASE("a lock that its coroutine never gets is released")

@@ -654,6 +654,11 @@ task want(redlock::event_loop &loop, std::string name, std::string &got)
     got = code ? code.message() : lease.resource().str();
 }
 
+task wait_in_vain(redlock::event_loop &loop, std::string name, std::error_code &code)
+{
+    (void)co_await loop.lock(redlock::request(std::move(name), seconds(30)).wait(seconds(1)), code);
+}
+
 task refuse(redlock::event_loop &loop, std::error_code &code, int &thrown)
 {
     redlock::request what("", seconds(30));
@@ -738,6 +743,25 @@ TEST_CASE("coroutines use the default TTL, and the observer hears of their refus
     for (const task &t : { cycle(loop, name, done), skipped, holder })
         t.frame.destroy();
     CHECK(seen.take() == "acquired " + name + "; not_acquired " + name + "; not_acquired " + name + "; ");
+}
+
+TEST_CASE("a loop sleeps while its coroutine waits for a lock")
+{
+    const redlock::client c = patient();
+    const std::string name = fresh("asleep");
+    const redlock::lease busy = patient().lock(name, seconds(600));
+    redlock::event_loop loop(c);
+    std::error_code code;
+    const task waiting = wait_in_vain(loop, name, code);
+
+    int turns = 0;
+    run(loop, [&] {
+        turns++;
+        return loop.is_idle();
+    });
+    CHECK(code == redlock::errc::not_acquired);
+    CHECK(turns < 300);
+    waiting.frame.destroy();
 }
 
 TEST_CASE("each loop of a client gets the results of its own operations")

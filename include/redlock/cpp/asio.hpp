@@ -46,7 +46,7 @@ public:
         const int fd = loop_.fd();
         if (fd < 0)
             throw error(detail::why_no_descriptor(nodes.get(), fd));
-        readable_.assign(fd);
+        attach(fd, nodes);
     }
     asio_loop(const detail::io::any_io_executor &, client &&) = delete;
     ~asio_loop()
@@ -54,7 +54,7 @@ public:
         while (!calls_.empty())
             (*calls_.begin())->withdraw();
         (void)loop_.dispatch();
-        (void)readable_.release(); // the descriptor belongs to loop_
+        detach();
     }
 
     awaitable<lease> lock(request what)
@@ -162,6 +162,32 @@ private:
         detail::io::steady_timer wakeup_; // never expires, and is cancelled to resume end()
         std::optional<std::exception_ptr> result_;
     };
+
+#if defined(__linux__)
+    void attach(int fd, const client &) { readable_.assign(fd); }
+    void detach() { (void)readable_.release(); } // the descriptor belongs to loop_
+#else
+    /// Gives Asio a copy of the loop's kqueue. Older versions of Asio wait only for a descriptor that they have made
+    /// non-blocking, which a kqueue refuses. So Asio does that to a copy of the client's descriptor, and the kqueue then
+    /// takes the place of that copy.
+    void attach(int kqueue_fd, const client &nodes)
+    {
+        const int copy = ::fcntl(redlock_fd(nodes.get()), F_DUPFD_CLOEXEC, 0);
+        if (copy < 0)
+            throw error(detail::why_no_descriptor(nodes.get(), REDLOCK_E_INTERNAL));
+        readable_.assign(copy);
+        readable_.native_non_blocking(true);
+
+        if (::dup2(kqueue_fd, copy) < 0 || ::fcntl(copy, F_SETFD, FD_CLOEXEC) < 0)
+            throw error(detail::why_no_descriptor(nodes.get(), REDLOCK_E_INTERNAL));
+    }
+    /// Asio closes its copy, except in a forked child. A child inherits no kqueue, so the number may belong to another file.
+    void detach()
+    {
+        if (loop_.fd() == REDLOCK_E_FORKED)
+            (void)readable_.release();
+    }
+#endif
 
     /// Watches the descriptor as long as somebody waits.
     void watch()
