@@ -34,6 +34,7 @@ pub fn manual() -> Outcome {
     page.render_title(&mut text)?;
     page.render_name_section(&mut text)?;
     write!(text, "{}", include_str!("manual/description.roff"))?;
+    write!(text, "{}", include_str!("manual/output.roff"))?;
 
     writeln!(text, ".SH COMMANDS")?;
     for mut subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).cloned() {
