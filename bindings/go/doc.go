@@ -6,7 +6,7 @@
 //
 // [Client.Do] waits for the lock, and extends it for as long as the function runs. [Client.TryDo] skips the function if the lock
 // is busy. If you already use go-redis, create the client with [NewLike]. Use one [Client] for the whole process, and end it with
-// [Client.Shutdown].
+// [Client.Shutdown]. Goroutines that wait for a lock use no threads.
 //
 // # Leases
 //

@@ -4,6 +4,25 @@
 //! exactly those owner tokens, and ends their minimum hold times. It never removes a lock that is
 //! granted afterwards, unless that has the same owner token. It does not stop the holders: see
 //! "Releasing a lock by hand" in docs/operating.md.
+//!
+//! A released lock that only waits out its minimum hold time counts as one holder. For such a
+//! multi-lock, repeat the call for each name. Its key has no owner token, so if the next holder takes
+//! and releases the lock between the call's look and its deletion, that holder's minimum hold time
+//! ends instead. This window is usually one round trip, and longer if a node is slow.
+//!
+//! Except behind a proxy, the call fails if the lock may still be taken, and the message says what
+//! remains:
+//!   - REDLOCK_E_NO_QUORUM: too few nodes have answered, or a cluster is moving the lock's slot. Check
+//!     who holds the lock before you try again.
+//!   - REDLOCK_E_CONFIG: the key is no string, its value has more than 256 bytes, or a permission is
+//!     missing. Check the name. To delete such a key, run DEL on every node.
+//!   - REDLOCK_E_UNKNOWN, if the lock has more than 500 readers: 500 were removed. Repeat the call,
+//!     which also removes the readers that have joined since.
+//!   - REDLOCK_E_UNKNOWN, if a read lock "lists no readers": they connect directly and you through
+//!     Envoy, or the reverse, or their list was deleted. Connect as the readers do, or wait until the
+//!     key expires.
+//!   - REDLOCK_E_UNKNOWN, if a key blocks the lock but was not found on a quorum of nodes: its client
+//!     may still be acquiring it. Release it by its owner token.
 
 use std::ffi::{c_char, c_void};
 

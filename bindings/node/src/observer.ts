@@ -5,7 +5,7 @@ import { steadyNow } from "./timers";
 
 /** Is told what happens to the locks of a client, for metrics and traces. Times are in milliseconds. The name of a lock on several
  * names is all of them, separated by ", ". The functions may be async, but nothing waits for them. Their errors
- * become warnings. */
+ * become warnings. Like the listeners of a lease's signal, they run in the `AsyncLocalStorage` context of the lock's holder. */
 export interface Observer {
   /** A lock was acquired, after this wait. */
   acquired?: ((name: string, waited: number) => void) | undefined;

@@ -20,6 +20,12 @@ use crate::time::{ms, wait_ms};
 /// clone blocks until the nodes have confirmed all pending releases, for at most the
 /// [close timeout](ClientBuilder::close_timeout). The process waits in the same way when it exits, so the releases are
 /// not cut off if a task or a `static` has outlived `main`.
+///
+/// All types of the crate are `Send` and `Sync`, and one client can serve several runtimes and threads at once. A
+/// background thread extends the locks, so a task that hangs keeps its lock, unless you set [`Lock::max_hold`].
+///
+/// After a `fork`, create a new client in the child. The inherited one fails with
+/// [`ErrorKind::Forked`](crate::ErrorKind::Forked), and dropping its guards leaves the parent's locks alone.
 #[derive(Clone)]
 pub struct Client(Arc<Clones>);
 

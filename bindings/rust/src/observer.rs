@@ -14,6 +14,28 @@ use crate::log::log;
 /// Every `acquired` is followed by exactly one `released` or `lost`. The methods run in the task that uses the lock, so they
 /// must not block. A panic in one of them does not affect the lock. `name` is the first name of the lock, with U+FFFD in
 /// place of bytes that are not UTF-8.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use libredlock::{Client, Observer};
+///
+/// struct Metrics;
+///
+/// impl Observer for Metrics {
+///     fn acquired(&self, name: &str, waited: Duration) {
+///         println!("waited {waited:?} for {name}");
+///     }
+/// }
+///
+/// # fn main() -> Result<(), libredlock::Error> {
+/// let locks = Client::builder().servers_from_env().observer(Metrics).build()?;
+/// for node in locks.stats()?.nodes() {
+///     println!("{}: {} timeouts, {}", node.url(), node.timeouts(), node.note().unwrap_or("healthy"));
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[allow(unused_variables, reason = "the names document the parameters")]
 pub trait Observer: Send + Sync + 'static {
     /// Called when a lock was acquired. `waited` is how long the call took.
