@@ -247,6 +247,77 @@ func ExampleLease_Detach() {
 	// Output: <nil>
 }
 
+// The lock is extended until the release. A release that the nodes do not confirm is no failure of the work.
+func ExampleLease_Unlock() {
+	client, err := redlock.New(nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	lease, err := client.Lock(context.Background(), "example/shipment", redlock.WithAutoExtend())
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("shipping")
+	if err := lease.Unlock(); errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrUnknown) {
+		log.Print(err) // The work was protected, and the library repeats the release.
+	} else if err != nil {
+		fmt.Println("the work may have overlapped with another run:", err)
+	}
+	// Output: shipping
+}
+
+// An observer feeds your metrics.
+func ExampleWithObserver() {
+	client, err := redlock.New(nil, redlock.WithObserver(redlock.Observer{
+		Acquired: func(name string, _ time.Duration) { fmt.Println("acquired", name) },
+		Lost:     func(name string, why error) { fmt.Println("lost", name, why) },
+	}))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	fmt.Println(client.Do(context.Background(), "example/observed", func(context.Context) error { return nil }))
+	// Output:
+	// acquired example/observed
+	// <nil>
+}
+
+// The client logs in with a token that expires, and asks for the next one in time.
+func ExampleWithCredentials() {
+	fetchToken := func(context.Context) (string, time.Time, error) {
+		return "a token from your identity service", time.Now().Add(15 * time.Minute), nil
+	}
+	client, err := redlock.New(nil, redlock.WithCredentials(func(ctx context.Context) (redlock.Credentials, error) {
+		token, expires, err := fetchToken(ctx)
+		return redlock.Credentials{Username: "default", Password: token, Expires: expires}, err
+	}))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	fmt.Println(client.Do(context.Background(), "example/token", func(context.Context) error { return nil }))
+	// Output: <nil>
+}
+
+// A test without a server checks what the work does when its lock is lost.
+func ExampleClient_LoseLock() {
+	client, err := redlock.New(nil, redlock.WithTestMode(redlock.TestBypass))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	err = client.Do(context.Background(), "orders/42", func(context.Context) error {
+		return client.LoseLock("orders/42")
+	})
+	fmt.Println(errors.Is(err, redlock.ErrLost))
+	// Output: true
+}
+
 func ExampleClient_Inspect() {
 	client, err := redlock.New(nil)
 	if err != nil {

@@ -28,7 +28,7 @@ class Recipe:
     """The leader of one language."""
 
     language: str
-    #: The recipe is the first block of code below this heading, as in `go.md#Leader election`.
+    #: The recipe is the first block of code below this heading, as in `leader-election.md#Go`.
     place: str
     application: str
     #: Takes the application's source with the recipe in it, and returns the command that runs it.
@@ -124,14 +124,14 @@ def interpreted_by(interpreter: str) -> Callable[[Path], list[str]]:
 
 
 ALL = (
-    Recipe("c", "c.md#Leader election", "leader.c", build_c),
-    Recipe("cpp", "cpp.md#Leader election", "leader.cpp", build_c),
-    Recipe("go", "go.md#Leader election", "leader.go", build_go),
-    Recipe("node", "nodejs.md#Leader election", "leader.mjs", build_node, exits_after=("refused login",)),
+    Recipe("c", "leader-election.md#C", "leader.c", build_c),
+    Recipe("cpp", "leader-election.md#C++11 and later", "leader.cpp", build_c),
+    Recipe("go", "leader-election.md#Go", "leader.go", build_go),
+    Recipe("node", "leader-election.md#Node.js", "leader.mjs", build_node, exits_after=("refused login",)),
     Recipe("python", "leader-election.md#Leader election", "with_thread.py", interpreted_by(sys.executable)),
-    Recipe("asyncio", "python.md#Leader election", "with_task.py", interpreted_by(sys.executable)),
-    Recipe("ruby", "ruby.md#Leader election", "leader.rb", interpreted_by("ruby")),
-    Recipe("rust", "rust.md#Leader election", "leader.rs", build_rust, cancels_job=True),
+    Recipe("asyncio", "leader-election.md#Python", "with_task.py", interpreted_by(sys.executable)),
+    Recipe("ruby", "leader-election.md#Ruby", "leader.rb", interpreted_by("ruby")),
+    Recipe("rust", "leader-election.md#Rust", "leader.rs", build_rust, cancels_job=True),
     Recipe(
         "cli",
         "recipes.md#A daemon with a standby",

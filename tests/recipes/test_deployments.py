@@ -53,7 +53,7 @@ NODE_SERVER = """
 import { createServer } from "node:http";
 const server = createServer().listen(`socket-${process.pid}`, () => console.log("listening"));
 """
-[NODE_LEADER] = [code for code in re.findall(r"```js\n(.*?)```", (ROOT / "docs" / "nodejs.md").read_text(), re.DOTALL) if ".lead(" in code]
+[NODE_LEADER] = re.findall(r"```js\n(.*?)```", (ROOT / "docs" / "leader-election.md").read_text(), re.DOTALL)
 
 both_signals = pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["SIGTERM", "SIGINT"])
 

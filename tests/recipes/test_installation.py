@@ -51,7 +51,9 @@ def test_the_vendored_gem_locks_without_rust(site: Site) -> None:
         site.write(f"bin/{program}", "#!/bin/sh\nexit 127\n")
         (site.directory / "bin" / program).chmod(0o755)
     site.variables.update(PATH=f"{site.directory}/bin:{site.variables['PATH']}", BUNDLE_USER_HOME=str(site.directory / "bundler"))
-    steps = first_block("docs/ruby.md", "sh").replace("/path/to/libredlock", "checkout").replace("redlock-ffi-VERSION-PLATFORM", gem.stem)
+    section = (ROOT / "packaging/README.md").read_text().split("## Ruby\n")[1]
+    steps = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0]
+    steps = steps.replace("/path/to/libredlock", "checkout").replace("redlock-ffi-VERSION-PLATFORM", gem.stem)
 
     site.run("sh", "-ec", steps)
     # An upgrade repeats the steps.
@@ -60,7 +62,7 @@ def test_the_vendored_gem_locks_without_rust(site: Site) -> None:
     assert not (site.directory / "vendor/redlock-ffi/outdated").exists()
 
     # Without a source, Bundler cannot look any name up.
-    [line] = re.findall(r'`(gem "redlock-ffi".*?)`', (ROOT / "docs/ruby.md").read_text())
+    [line] = re.findall(r'`(gem "redlock-ffi".*?)`', section)
     site.write("Gemfile", line)
     site.write("Gemfile.lock", "PLATFORMS\n  arm64-darwin\n  ruby\n")
     site.run("bundle", "install")

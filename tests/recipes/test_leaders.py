@@ -56,7 +56,7 @@ def quotation(page: str, pattern: str) -> str:
 
 
 PYTHON_LEADER = quotation("leader-election.md", r"```python\n(.*?)```")
-RUBY_LEADER = "client = LOCKS\n" + quotation("ruby.md", r"## Leader election\n.*?```ruby\n(.*?)```")
+RUBY_LEADER = "client = LOCKS\n" + quotation("leader-election.md", r"## Ruby\n.*?```ruby\n(.*?)```")
 
 
 @pytest.fixture
@@ -148,7 +148,7 @@ def write_shop(site: Site, program: str, workers: int, preloads: bool) -> None:
     rackup = "require_relative 'config/application'\nrun Shop.initialize!\n"
     recipe = RUBY_LEADER.replace("run_due_jobs", "outlast(term)")
     row = f"`{program}` with workers" if workers else "Puma without workers"
-    advice = re.findall(r"`(.*?)`", quotation("ruby.md", rf"{row} [|](.*?)[|]"))
+    advice = re.findall(r"`(.*?)`", quotation("leader-election.md", rf"{row} [|](.*?)[|]"))
     if not workers:
         place, _, variable, call, hook = advice
         recipe = re.sub(r"\bleader\b", variable, recipe)

@@ -1,4 +1,4 @@
-"""Follows docs/failover.md and docs/operating.md through restarts, with their variables and commands as they are printed."""
+"""Follows the manual's steps for failovers and restarts, with their variables and commands as they are printed."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 
 from conftest import ROOT, Server, Site
 
-PAGE = (ROOT / "docs" / "failover.md").read_text()
+PAGE = "".join((ROOT / "docs" / page).read_text() for page in ("production.md", "failover.md", "sentinel.md"))
 SETTINGS = "appendonly yes\nappendfsync always\nmaxmemory-policy noeviction\n"
 NAMES = ("job", "leader")
 #: Takes the lock with this name, and works until the file `finish` exists.
@@ -58,6 +58,10 @@ def start_servers(site: Site, ports: list[int]) -> tuple[Server, list[Server]]:
     hosts = ",".join(f"127.0.0.1:{sentinel.port}" for sentinel in sentinels)
     site.variables.update(REDLOCK_SERVERS="", REDIS_URL=f"redis+sentinel://{hosts}/main", MASTER=master.url, SENTINEL=sentinels[0].url)
     return master, replicas
+
+
+def test_the_checklist_has_the_variables_of_the_recipe() -> None:
+    assert scripts("If the server has replicas") == scripts("The recipe")
 
 
 def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: list[int], site: Site) -> None:

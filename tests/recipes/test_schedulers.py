@@ -44,6 +44,12 @@ def first_block(page: str, heading: str) -> str:
     return str(re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[0])
 
 
+def scheduled_job(language: str) -> str:
+    """Returns the example for one run a minute in a language's guide. Python's guide has it in a sentence."""
+    text = (ROOT / "docs" / f"{language}.md").read_text().split("a scheduled job only once")[1].split("\n## ")[0]
+    return str((re.findall(r"```\w+\n(.*?)```", text, re.DOTALL) or re.findall(r"`(.*?)`", text))[0])
+
+
 def apscheduler(site: Site) -> list[str]:
     site.write("app.py", PYTHON_JOB + faster("APScheduler", 'second="0"', 'second="*"'))
     return [sys.executable, "app.py"]
@@ -89,7 +95,7 @@ def crontab(site: Site) -> list[str]:
 
 
 def cpp(site: Site) -> list[str]:
-    recipe = first_block("cpp.md", "Waiting and skipping")
+    recipe = scheduled_job("cpp")
     site.write("app.cpp", CPP_JOB + f'int main() {{ const redlock::client client(getenv("REDLOCK_SERVERS"));\n{recipe}}}')
     (site.directory / "libredlock.so.0").symlink_to(os.environ["REDLOCK_LIBRARY"])
     site.run("g++", "-std=c++17", f"-I{ROOT}/include", "app.cpp", "libredlock.so.0", "-pthread", "-Wl,-rpath,$ORIGIN", "-o", "app")
@@ -234,7 +240,7 @@ def test_another_copy_takes_over_from_a_job_that_hangs(site: Site, recipe: Recip
 
 @pytest.mark.parametrize("language", ["c", "cpp", "go", "nodejs", "python", "ruby", "rust"])
 def test_the_scheduled_job_of_each_guide_has_a_maximum_hold_time(language: str) -> None:
-    assert re.search(r"(?i)max_?hold", first_block(f"{language}.md", "Waiting and skipping"))
+    assert re.search(r"(?i)max_?hold", scheduled_job(language))
 
 
 def test_the_crontab_stops_a_job_that_hangs(site: Site) -> None:

@@ -15,21 +15,21 @@ const read = (file) => readFileSync(file, "utf8");
 /** @type {{ version: string, constants: { name: string, value: number }[] }} */
 const header = JSON.parse(read(`${ROOT}/include/redlock.json`));
 
-test("the_programs_of_the_page_run_as_printed", async () => {
+test("the_programs_of_the_page_and_the_examples_run_as_printed", async () => {
   const pages = read(`${PACKAGE}/README.md`) + read(`${ROOT}/docs/nodejs.md`);
   const blocks = [...pages.matchAll(/```js\n(.*?)```/gs)].map(([, program]) => String(program));
-  // tests/leaders runs the leader.
-  const programs = blocks.filter((block) => !block.includes(".lead("));
+  const examples = readdirSync(`${PACKAGE}/examples`).sort();
+  const programs = [...blocks, ...examples.map((file) => read(`${PACKAGE}/examples/${file}`))];
   const outputs = [
     "no other process is here\n",
     "no other process is here\n",
-    "held: true\n",
-    "locked on the server of ioredis\n",
+    "cleaned up\n",
     "report sent\n",
     "batch 1 has a fencing token: true\nbatch 2 has a fencing token: true\n",
+    "logged in with a token\n",
+    "held: true\n",
     "orders/42: waited 0 ms\norder 42 shipped\norders/42: held 0 ms\n",
     "LOST\nundefined\n",
-    "logged in with a token\n",
   ];
   assert.equal(programs.length, outputs.length);
   for (const [i, program] of programs.entries()) {

@@ -67,7 +67,7 @@ fn every_configuration_file_in_the_manual_is_accepted() {
 
 #[test]
 fn every_url_in_the_guides_is_well_formed() {
-    let others = [OPERATING, include_str!("../../../docs/failover.md"), include_str!("../../../docs/tls.md")];
+    let others = [OPERATING, include_str!("../../../docs/sentinel.md"), include_str!("../../../docs/tls.md")];
     let mut count = 0;
     for word in PAGES.iter().chain(&others).flat_map(|page| page.split([' ', '\n', '`', '"', '\''])) {
         let Some(url) = word.find("redis").map(|start| &word[start..]) else { continue };
