@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+import time
 from collections.abc import Callable
 
 import pytest
@@ -85,6 +86,8 @@ def write_report(lease)
 end
 """
 
+TTL_S = 4
+
 Build = Callable[[Site], list[str]]
 
 
@@ -154,14 +157,13 @@ def test_a_signal_lets_the_job_finish_while_another_copy_skips_it(site: Site, bu
 
 @every_worker
 def test_a_loss_stops_the_job_and_not_the_worker(site: Site, build: Build) -> None:
-    site.variables["REDLOCK_TTL"] = "3s"
+    site.variables["REDLOCK_TTL"] = f"{TTL_S}s"
     process = site.start(*build(site))
     site.wait_for(lambda: site.lines() == ["begins"])
-    site.server.config_resetstat()
     site.server.set("report", "another holder")
     if build in (c, cpp):
-        # They check the lease only between two pages, so let them go on when an extension has met the other holder.
-        site.wait_for(lambda: site.server.info("commandstats").keys() & {"cmdstat_eval", "cmdstat_evalsha"} != set())
+        # They check the lease only between two pages. After one TTL, it has ended even if no notification has arrived.
+        time.sleep(TTL_S)
         site.write("finish", "")
     site.wait_for(lambda: "lost" in site.errors())
     assert site.lines() == ["begins"]
