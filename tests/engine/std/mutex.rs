@@ -1,5 +1,6 @@
 //! A mutex for which threads wait in `shuttle`, which is slow. Threads that are never preempted need not wait at all.
 
+use ::std::fmt;
 use ::std::ops::{Deref, DerefMut};
 use ::std::sync::{self as real, LockResult, PoisonError, TryLockError, TryLockResult};
 
@@ -64,6 +65,12 @@ impl<'a, T> MutexGuard<'a, T> {
         drop(value);
         let gate = gate.unwrap_or_else(|| mutex.gate.lock().unwrap_or_else(PoisonError::into_inner));
         mutex.enter(Some(condvar.wait(gate).unwrap_or_else(PoisonError::into_inner)))
+    }
+}
+
+impl<T: fmt::Display> fmt::Display for MutexGuard<'_, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value.fmt(f)
     }
 }
 
