@@ -3,7 +3,7 @@
 use ::std::ops::Deref;
 use ::std::sync::atomic as real;
 
-pub use ::std::sync::atomic::Ordering;
+pub use ::std::sync::atomic::{Ordering, fence};
 
 use crate::thread::may_switch;
 
