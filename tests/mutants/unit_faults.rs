@@ -2,6 +2,7 @@
 
 use crate::seeding::{Edit, Fault, edit};
 
+const NEW_CONNECTION: &str = "src/core/machine/new_connection.rs";
 const RENEW: &str = "src/core/machine/renew.rs";
 const REPLICATED: &str = "src/core/machine/replicated_releases.rs";
 const SWAPS: &str = "src/core/machine/address_swaps.rs";
@@ -54,5 +55,41 @@ pub const UNIT_FAULTS: &[Fault] = &[
         "A restarted voter's key is restored only until the old deadline, and its vote counts all the same.",
         &[edit(RENEW, "self.confirmed_until_ns(lease_id, node)", "self.leases[lease_id].bounds.of(node)")],
         "a_restarted_voter_moves_the_deadline_only_after_its_key_is_restored",
+    ),
+    fault(
+        "OpenedBeforeComparison",
+        "A new server is recorded as the node's before it is compared with the previous one.",
+        &[edit(
+            NEW_CONNECTION,
+            "self.compare_with_previous_server(cx, up, &info); self.open_connection(cx.now, up, info);",
+            "self.open_connection(cx.now, up, info.clone()); self.compare_with_previous_server(cx, up, &info);",
+        )],
+        "a_server_is_compared_with_its_predecessor_before_it_takes_its_place",
+    ),
+    fault(
+        "ProcessRecordedBeforeReleases",
+        "A new server process is recorded before it is decided whether releases must be repeated.",
+        &[edit(
+            NEW_CONNECTION,
+            "self.queue_releases_for_new_master(cx.now, up, info);",
+            "self.record_server_process(cx, up, info); self.queue_releases_for_new_master(cx.now, up, info);",
+        )],
+        "a_server_that_was_a_replica_in_between_gets_the_releases_again",
+    ),
+    fault(
+        "ParkedBeforeCatchUp",
+        "The calls that have waited for a connection overtake the repeated releases and restored keys.",
+        &[edit(
+            NEW_CONNECTION,
+            "self.catch_up(cx, up); self.send_parked_requests(cx, up);",
+            "self.send_parked_requests(cx, up); self.catch_up(cx, up);",
+        )],
+        "calls_that_waited_for_the_connection_follow_releases_and_restored_keys",
+    ),
+    fault(
+        "ReusedTokenGoesFirst",
+        "A parked attempt with a caller's token is sent before a parked release with that token.",
+        &[edit(NEW_CONNECTION, "others.into_iter().chain(in_turn)", "in_turn.into_iter().chain(others)")],
+        "a_parked_release_overtakes_a_parked_attempt_with_its_token",
     ),
 ];
