@@ -1,6 +1,8 @@
 //! What a node refuses: the connection, commands that the user may not call, and commands that fail nevertheless.
 
+use redlock::core::refusal::Refusal;
 use redlock::engine::{Options, RestartGuard};
+use redlock::redis::refusal;
 use redlock::redis::url::SEVERAL;
 
 use super::commands::{TIME_IN_SCRIPTS, is_permission_error};
@@ -13,7 +15,7 @@ const UPSTREAM_FAILURE: &str = "upstream failure";
 const NO_UPSTREAM_HOST: &str = "no upstream host";
 
 /// The cure for a connection error that contains one of the words. The first matching entry counts.
-const CURES: [(&[&str], &str); 22] = [
+const CURES: [(&[&str], &str); 21] = [
     (
         &["sentinel_password"],
         "put the Sentinels' login into the URL of every client: ?sentinel_password=… or ?sentinel_username=…&sentinel_password=…",
@@ -27,7 +29,6 @@ const CURES: [(&[&str], &str); 22] = [
         &["DENIED", "protected mode"],
         "set a password on the node, or protected-mode no if only trusted hosts can reach it",
     ),
-    (&["max number of clients"], "CLIENT LIST shows who is connected; CONFIG SET maxclients NUMBER"),
     (&["to run the 'cluster"], "ACL SETUSER USER +cluster|nodes +asking"),
     (&["NOPERM"], "give the user that permission on the node; docs/permissions.md lists all that clients need"),
     (
@@ -84,6 +85,9 @@ pub fn check_connection(node: usize, exam: &Exam, about_server: &[Finding]) -> O
 }
 
 fn cure_for(error: &str) -> Option<&'static str> {
+    if refusal::is_reported(Refusal::ConnectionLimit, error) {
+        return Some("CLIENT LIST shows who is connected; CONFIG SET maxclients NUMBER");
+    }
     CURES.iter().find(|(words, _)| words.iter().any(|word| error.contains(word))).map(|(_, cure)| *cure)
 }
 
@@ -271,6 +275,7 @@ mod tests {
             ("cannot resolve host: name or service not known (db1)", "getent"),
             ("ERR SELECT is not allowed in cluster mode", "correct the database"),
             ("NOPERM needs +select: User app has no permissions to run the 'select' command", "that permission"),
+            ("10.0.0.1:6379: ERR max number of clients reached", "maxclients"),
             ("connection refused", "start the server"),
         ] {
             let found = describe_unreachable(0, error).cure.expect("a cure");

@@ -72,6 +72,13 @@ impl Machine {
         }
     }
 
+    /// Records that the node's reply to the request with this number will be about a missing permission.
+    pub(super) fn on_forced_unlock_forbidden(&mut self, from: NodeId, op: OpId, number: usize) {
+        if let Some(unlock) = self.forced_unlock_mut(op) {
+            unlock.batch.mark_forbidden(number, from);
+        }
+    }
+
     /// Repeats the step that lacked a quorum, on all nodes.
     #[cold]
     pub(super) fn retry_forced_unlock(&mut self, cx: &mut Context<'_>, op: OpId) {

@@ -6,6 +6,7 @@
 //! before that read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
 
 use super::{Context, Machine};
+use crate::core::refusal::Refusal;
 use crate::core::request::{Cause, Fault, NodeId, Reply, RequestKind};
 use crate::core::state::node::{LinkState, Node};
 use crate::core::state::node_timers::NodeTimer;
@@ -20,16 +21,21 @@ const LOADING_PAUSE_NS: u64 = 10 * NS_PER_MS;
 const BUSY_PAUSE_NS: u64 = 1_000 * NS_PER_MS;
 
 impl Machine {
-    /// Records that the node's next reply is a refusal because the server is loading its data. Call this method before
-    /// passing the `Input::Reply`. The reply cannot carry this information, because a new variant of `Cause` would
-    /// break Rust programs.
+    /// Records why the node's next reply is a refusal. Call this method before passing the `Input::Reply`. The reply
+    /// cannot carry this information, because a new variant of `Cause` would break Rust programs.
     #[doc(hidden)]
     #[cold]
-    pub fn on_loading_error(&mut self, now: Now, node: NodeId) {
+    pub fn on_refusal(&mut self, now: Now, node: NodeId, refusal: Refusal) {
         let Node { connection, timers, .. } = &mut self.nodes[node];
         let Some(refused) = connection.in_flight.get(connection.confirmations.held_reply_count()) else { return };
-        if may_be_tracked_read(refused) {
-            timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);
+        match (refusal, &refused.reply_to) {
+            (Refusal::Loading, _) if may_be_tracked_read(refused) => {
+                timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);
+            }
+            (Refusal::NoPermission, &ReplyTo::ForcedUnlock { op, number }) => {
+                self.on_forced_unlock_forbidden(node, op, number);
+            }
+            _ => {}
         }
     }
 

@@ -195,7 +195,7 @@ impl Topology {
         } else if self.members.is_empty() {
             refused("does not list the masters of its cluster; the user needs CLUSTER NODES or CLUSTER SLOTS")
         } else if masters == 0 {
-            // The message must contain the word CLUSTERDOWN, because the compatibility layers retry on that word.
+            // The message must contain the word CLUSTERDOWN, by which `redis/refusal.rs` recognises the cause.
             refused("knows no master with slots (CLUSTERDOWN), so it has left its cluster or that is not set up yet")
         } else if self.masters().filter(|master| !master.is_unreachable).count() <= masters / 2 {
             refused("cannot reach most masters of its cluster, so the cluster is down there")

@@ -1,9 +1,10 @@
 //! The errors about hash slots: MOVED, ASK, TRYAGAIN and CLUSTERDOWN.
 
 use super::{ServerAddress, parse_address, parse_slot};
+use crate::core::refusal::Refusal;
 use crate::core::request::{Cause, FAULT_TEXT_MAX, Fault, FaultKind};
 use crate::core::router::SlotNotServed;
-use crate::redis::error;
+use crate::redis::{error, refusal};
 
 /// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
 pub(crate) fn parse_target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
@@ -30,7 +31,7 @@ pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
 /// the master's other slots. A script fails with different error messages if one of its undeclared keys has moved.
 pub(crate) fn mark_if_migrating(fault: &mut Fault) {
     let is_of_script = ["a non local key", "rehashing of slot"].iter().any(|phrase| fault.text.contains(phrase));
-    if is_of_script || fault.text.starts_with("TRYAGAIN") || fault.text.starts_with("ASK ") {
+    if is_of_script || refusal::of_fault(fault) == Some(Refusal::SlotMigrating) || fault.text.starts_with("ASK ") {
         fault.kind = FaultKind::Refused;
         fault.cause = Cause::Moved;
     }

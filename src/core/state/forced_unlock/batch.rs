@@ -21,6 +21,8 @@ struct Entry {
     in_flight: NodeSet,
     /// The nodes that have answered with a deletion.
     deleted: NodeSet,
+    /// The nodes on which the user lacks a permission for the request.
+    forbidden: NodeSet,
 }
 
 impl Batch {
@@ -32,7 +34,8 @@ impl Batch {
 
     /// Adds a request for these nodes.
     pub fn push(&mut self, request: Request, nodes: NodeSet) {
-        self.entries.push(Entry { request, unsent: nodes, in_flight: NodeSet::EMPTY, deleted: NodeSet::EMPTY });
+        let none = NodeSet::EMPTY;
+        self.entries.push(Entry { request, unsent: nodes, in_flight: none, deleted: none, forbidden: none });
     }
 
     /// Returns the node's next request and its number, and marks it as sent. `None` if there is none, or no room.
@@ -50,12 +53,32 @@ impl Batch {
 
     /// The request with this number, unless it belongs to an earlier step.
     pub fn request(&self, number: usize) -> Option<&Request> {
-        Some(&self.entries.get(number.checked_sub(self.first_number)?)?.request)
+        Some(&self.entry(number)?.request)
+    }
+
+    fn entry(&self, number: usize) -> Option<&Entry> {
+        self.entries.get(number.checked_sub(self.first_number)?)
+    }
+
+    fn entry_mut(&mut self, number: usize) -> Option<&mut Entry> {
+        self.entries.get_mut(number.checked_sub(self.first_number)?)
+    }
+
+    /// Records that the user lacks a permission for a request on this node.
+    pub fn mark_forbidden(&mut self, number: usize, node: NodeId) {
+        if let Some(entry) = self.entry_mut(number) {
+            entry.forbidden.insert(node);
+        }
+    }
+
+    /// Whether the user lacks a permission for a request on this node.
+    pub fn is_forbidden(&self, number: usize, node: NodeId) -> bool {
+        self.entry(number).is_some_and(|entry| entry.forbidden.contains(node))
     }
 
     /// Marks a request as answered by the node, and returns it. `None` if it belongs to an earlier step.
     pub fn mark_answered(&mut self, number: usize, node: NodeId, has_deleted: bool) -> Option<Request> {
-        let entry = self.entries.get_mut(number.checked_sub(self.first_number)?)?;
+        let entry = self.entry_mut(number)?;
         entry.in_flight.remove(node);
         if has_deleted {
             entry.deleted.insert(node);

@@ -194,7 +194,7 @@ impl ForcedUnlock {
             // A node that refuses this query too does not support semaphores. If only a permission is missing, however,
             // other users may hold permits.
             (Request::Slots { .. }, Reply::Refused(fault))
-                if fault.kind == FaultKind::Permanent && !fault.text.starts_with("NOPERM") => {}
+                if fault.kind == FaultKind::Permanent && !self.batch.is_forbidden(number, node) => {}
             (_, Reply::Refused(fault) | Reply::Unclear(fault)) => {
                 self.round.record_answer(node, Answer::Failed(fault.into()), now);
             }

@@ -5,10 +5,12 @@
 //! as an ordinary attempt. A check that fails is not reported, and does not delay the next attempt.
 
 use super::{DialEvent, Dialer, Phase};
+use crate::core::refusal::Refusal;
 use crate::core::request::{Fault, FaultKind};
 use crate::core::time::Now;
 use crate::engine::connection::registration::Registration;
 use crate::net::stream::{Stage, Stream};
+use crate::redis::refusal;
 
 /// The state of the checks, between two connection attempts, of whether the server's port is open again.
 pub(super) struct PortCheck {
@@ -84,7 +86,7 @@ impl Dialer {
     /// Treats a NOPERM reply as temporary if a port check has cut the back-off short, because a server that has just
     /// started may still lack its ACL permissions. This applies until the back-off would have ended.
     pub(in crate::engine) fn make_noperm_temporary_if_early(&self, now: Now, fault: &mut Fault) {
-        if now.mono_ns < self.early_until_mono_ns && fault.text.starts_with("NOPERM") {
+        if now.mono_ns < self.early_until_mono_ns && refusal::of_fault(fault) == Some(Refusal::NoPermission) {
             fault.kind = FaultKind::Refused;
         }
     }
