@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::hosts::HostChoice;
 use super::path::Path;
 use super::seed::Seed;
+use crate::core::request::{Fault, FaultKind};
 use crate::net::stream::Endpoint;
 use crate::redis::cluster::{ServerAddress, nodes, redirect};
 use crate::redis::handshake::Login;
@@ -62,38 +63,48 @@ impl Contact {
         let open_at = |seed: &Seed| open(&Member { seed: seed.clone(), ..member.clone() }.into_contact(&self.login));
 
         match &member.announced {
+            Some(_) if member.seed.fallback.is_none() => open_at(&member.seed),
             Some(announced) => connect_at_either_host(member, announced, open_at),
             None => follow_moved(member, &self.login.key_prefix, open_at),
         }
     }
 }
 
-/// Connects to a cluster member at its preferred host, or else at its alternative host (its name or IP address). Either
-/// host may fail, stay silent, or lead to another member.
+/// Connects to a cluster member at its name or its IP address. Either host may fail, stay silent, or lead to another
+/// member. As for the library's own connections, [`HostChoice`] decides whether to try the other host, and whose error counts.
 fn connect_at_either_host<C: Query>(
     member: &Member,
     announced: &ServerAddress,
     open_at: impl Fn(&Seed) -> Result<C, String>,
 ) -> Result<C, String> {
-    let Some(other_host) = member.hosts.fallback_of(&member.seed) else { return open_at(&member.seed) };
-    let open_and_identify = |seed: &Seed| -> Result<(C, bool), String> {
-        let mut connection = open_at(seed)?;
-        let topology = nodes::parse(&connection.query([b"CLUSTER", b"NODES"])?.unwrap_or_default());
-        let own_address = topology.myself().and_then(|myself| myself.address.as_ref());
-        Ok((connection, own_address.is_none_or(|own| own.is_named_by(announced))))
-    };
+    let mut hosts = member.hosts.for_another_master();
+    let mut seed = member.seed.clone();
+    let mut last_resort = None;
+    loop {
+        let error = match open_at(&seed).and_then(|connection| identify(connection, announced)) {
+            Ok((connection, true)) => return Ok(connection),
+            Ok((connection, false)) => {
+                // A member that has restarted with a new IP address can look like a different member.
+                last_resort = Some(connection);
+                "leads to another member".to_owned()
+            }
+            Err(error) => error,
+        };
 
-    let first = match open_and_identify(&member.seed) {
-        Ok((connection, true)) => return Ok(connection),
-        // Keep the connection as a last resort: a member that has restarted with a new IP address can look like a
-        // different member.
-        doubtful => doubtful,
-    };
+        let fault = Fault::new(FaultKind::Unreachable, error);
+        match hosts.fallback_of(&seed) {
+            // The other host gets no fallback, so that its connection is opened at the same host again.
+            Some(other) if hosts.defer_failure(fault.clone(), &seed) => seed = Seed { fallback: None, ..other },
+            _ => return last_resort.ok_or_else(|| hosts.take_failures(fault).0.text.into()),
+        }
+    }
+}
 
-    // If both hosts fail, report the first host's error, because the second host is only a guess. The library's own
-    // connections follow the same rule.
-    let (connection, _) = open_and_identify(&Seed { fallback: None, ..other_host }).or(first)?;
-    Ok(connection)
+/// Returns the connection, and whether it may lead to the member with the address `announced`.
+fn identify<C: Query>(mut connection: C, announced: &ServerAddress) -> Result<(C, bool), String> {
+    let topology = nodes::parse(&connection.query([b"CLUSTER", b"NODES"])?.unwrap_or_default());
+    let own_address = topology.myself().and_then(|myself| myself.address.as_ref());
+    Ok((connection, own_address.is_none_or(|own| own.is_named_by(announced))))
 }
 
 /// Connects to the master of `key`. The first endpoint may be a load balancer, which can choose another member each time.

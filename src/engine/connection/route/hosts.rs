@@ -99,16 +99,28 @@ impl HostChoice {
         true
     }
 
-    /// Combines `fault` with the postponed fault of the server's other host, if it has two. The preferred host's fault
-    /// decides whether the result is a configuration error, because the alternative host is only a guess.
-    pub(super) fn merge_deferred_failure(&mut self, fault: Fault, has_two_hosts: bool) -> Fault {
-        let Some((earlier, is_first)) = self.unreported.take() else { return fault };
-        if !has_two_hosts {
-            return fault;
+    /// Returns the fault that counts, and that of the server's other host if one was postponed. The preferred host's
+    /// fault counts, because the alternative host is only a guess.
+    pub(super) fn take_failures(&mut self, latest: Fault) -> (Fault, Option<Fault>) {
+        match self.unreported.take() {
+            Some((earlier, true)) => (earlier, Some(latest)),
+            Some((earlier, false)) => (latest, Some(earlier)),
+            None => (latest, None),
         }
+    }
 
-        let [first, second] = if is_first { [earlier, fault] } else { [fault, earlier] };
-        Fault { text: truncate_fault_text(format!("{}; {}", first.text, second.text)), ..first }
+    /// Combines `fault` with the postponed fault of the server's other host, if it has two. The fault that counts
+    /// decides whether the result is a configuration error.
+    pub(super) fn merge_deferred_failure(&mut self, fault: Fault, has_two_hosts: bool) -> Fault {
+        if !has_two_hosts {
+            self.unreported = None;
+        }
+        match self.take_failures(fault) {
+            (first, Some(second)) => {
+                Fault { text: truncate_fault_text(format!("{}; {}", first.text, second.text)), ..first }
+            }
+            (only, None) => only,
+        }
     }
 
     /// Prefers the endpoint type of the current connection, which has led to the master, and forgets the failures.

@@ -2,6 +2,7 @@
 
 use super::path::HOPS_MAX;
 use super::*;
+use crate::redis::cluster::EndpointType;
 use crate::redis::sentinel::Description;
 
 fn place(port: u16) -> ServerAddress {
@@ -150,5 +151,36 @@ fn members_are_called_by_name_if_the_url_has_one() {
         assert_eq!(route.seed_at(&member).host, expected);
         route.follow_member(&member).unwrap();
         assert!(format!("{:?}", route.select_next_endpoint(Now::default())).contains(expected));
+    }
+}
+
+/// A connection to a member, which lists itself with this IP address.
+#[derive(Debug, PartialEq)]
+struct Reached(&'static str);
+
+impl Query for Reached {
+    fn query(&mut self, _: [&[u8]; 2]) -> Result<Result<String, String>, String> {
+        Ok(Ok(format!("{} {}:1@2 myself,master - 0 0 1 connected 0-16383\n", "a".repeat(40), self.0)))
+    }
+}
+
+#[test]
+fn a_contact_tries_both_hosts_of_a_member_and_reports_the_error_of_the_preferred_one() {
+    let mut route = Route::from_seeds(vec![Seed::tcp("cluster.example", 1, None)], None);
+    route.hosts.set_endpoint_types([EndpointType::Hostname, EndpointType::Ip]);
+    let member = ServerAddress { host: "10.0.0.1".into(), name: Some("one.example".into()), port: 1 };
+    let contact = route.member_contact(&member, &Login::default());
+
+    for (at_name, at_address, expected) in [
+        (Ok("10.0.0.1"), Err("refused"), Ok("10.0.0.1")),
+        (Err("unknown"), Ok("10.0.0.1"), Ok("10.0.0.1")),
+        (Ok("10.0.0.2"), Ok("10.0.0.1"), Ok("10.0.0.1")),
+        (Ok("10.0.0.2"), Ok("10.0.0.3"), Ok("10.0.0.3")),
+        (Ok("10.0.0.2"), Err("refused"), Ok("10.0.0.2")),
+        (Err("unknown"), Err("refused"), Err("unknown")),
+    ] {
+        let result = |given: Result<&'static str, &str>| given.map(Reached).map_err(str::to_owned);
+        let open = |at: &Contact| result(if at.endpoint.host() == Some("one.example") { at_name } else { at_address });
+        assert_eq!(contact.connect(open), result(expected), "{at_name:?}, {at_address:?}");
     }
 }
