@@ -272,3 +272,35 @@ fn unlock_succeeds_if_one_node_has_lost_the_key_and_another_is_down() {
     }
     assert_eq!(servers[0].get("job"), None);
 }
+
+#[test]
+fn unlock_succeeds_if_its_attempts_end_before_a_needed_node_has_answered() {
+    let servers = [(); 5].map(|()| Node::start(&[]));
+    let slow = Proxy::to(servers[2].port());
+    slow.delay_to_client(50);
+    let mut urls = servers.each_ref().map(Node::url);
+    urls[2] = slow.url();
+    servers[0].cli(&["SET", "job", "right"]);
+    servers[3].kill();
+    servers[4].kill();
+
+    let output = isolated().args(["-S", &urls.join(","), "unlock", "job", "right"]).output().unwrap();
+    assert_eq!((code(&output), servers[0].get("job")), (0, None), "{output:?}");
+}
+
+#[test]
+fn unlock_does_not_succeed_while_a_silent_node_may_keep_the_lock_taken() {
+    let servers = [(); 5].map(|()| Node::start(&[]));
+    let silent = Proxy::to(servers[2].port());
+    silent.hold_to_server();
+    let mut urls = servers.each_ref().map(Node::url);
+    urls[2] = silent.url();
+    for holder in [0, 2] {
+        servers[holder].cli(&["SET", "job", "right"]);
+    }
+    servers[3].kill();
+    servers[4].kill();
+
+    let output = isolated().args(["-S", &urls.join(","), "unlock", "job", "right"]).output().unwrap();
+    assert!([69, 75].contains(&code(&output)), "{output:?}");
+}
