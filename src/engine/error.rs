@@ -4,8 +4,11 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
+use crate::core::refusal::Refusal;
 use crate::core::report::{Failure, Outcome, Status};
 use crate::core::time::NS_PER_MS;
+use crate::core::timeouts::CONNECT_TIMEOUT_HINT;
+use crate::redis::refusal;
 
 /// The error of a failed call. Its [`ErrorDetails`] are boxed to keep it as small as a pointer, because nearly every
 /// function can return this type.
@@ -32,6 +35,20 @@ pub struct NodeDetail {
     pub outcome: Outcome,
     /// Time from the request to the outcome, in milliseconds.
     pub elapsed_ms: u64,
+}
+
+// `Fault` is released and cannot get a field, so only its text has these facts.
+impl NodeDetail {
+    /// Whether the node has failed with this refusal.
+    pub(crate) fn has_refused(&self, reason: Refusal) -> bool {
+        matches!(&self.outcome, Outcome::Failed(fault) if refusal::is_reported(reason, &fault.text))
+    }
+
+    /// Whether the node's connection, or the attempt to make one, has timed out in the library or in the kernel.
+    pub(crate) fn has_connection_timed_out(&self) -> bool {
+        let Outcome::Failed(fault) = &self.outcome else { return false };
+        fault.text.contains(CONNECT_TIMEOUT_HINT) || fault.text.contains("timed out")
+    }
 }
 
 impl Error {

@@ -10,8 +10,16 @@ use super::failure::catch_panic_or;
 use super::outcome::{self, REDLOCK_NODE_NONE};
 use super::pointer::{NulTerminated, Object, borrow_optional, give_to_c, take_from_c};
 use super::status::{self, REDLOCK_OK, redlock_status_t};
+use crate::core::refusal::Refusal;
 use crate::core::report::{HeldBy, Outcome};
 use crate::engine::{Error, NodeDetail};
+
+/// The server is loading its data.
+pub const REDLOCK_CAUSE_LOADING: i32 = 1;
+/// The server's cluster is down, as during a failover, or the lock's hash slot is migrating.
+pub const REDLOCK_CAUSE_CLUSTER: i32 = 2;
+/// The connection, or the attempt to make one, has timed out in the library or in the kernel.
+pub const REDLOCK_CAUSE_CONNECTION_TIMEOUT: i32 = 4;
 
 /// Details of a failed call.
 ///
@@ -31,6 +39,7 @@ impl Object for redlock_error_t {
 struct Node {
     url: NulTerminated,
     outcome: i32,
+    causes: i32,
     text: NulTerminated,
     elapsed_ms: u64,
     remaining_ms: i64,
@@ -85,6 +94,15 @@ pub unsafe extern "C" fn redlock_error_node_url(error: *const redlock_error_t, n
 pub unsafe extern "C" fn redlock_error_node_outcome(error: *const redlock_error_t, node: usize) -> i32 {
     // SAFETY: `error` is NULL or a live error object.
     catch_panic_or(REDLOCK_NODE_NONE, || unsafe { node_of(error, node) }.map_or(REDLOCK_NODE_NONE, |node| node.outcome))
+}
+
+/// Returns why a node has failed, where its outcome does not tell: a bitwise OR of REDLOCK_CAUSE_
+/// values, because a server with two hosts can fail at each in another way. New values may be added.
+/// Returns 0 if none applies, or if error is NULL or has no such node. Since 0.17.0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn redlock_error_node_causes(error: *const redlock_error_t, node: usize) -> i32 {
+    // SAFETY: `error` is NULL or a live error object.
+    catch_panic_or(0, || unsafe { node_of(error, node) }.map_or(0, |node| node.causes))
 }
 
 /// Returns the message of the server or the operating system about a node, escaped and cut at 256
@@ -153,6 +171,7 @@ impl From<&NodeDetail> for Node {
         Node {
             url: NulTerminated::new(detail.url.as_bytes()),
             outcome: outcome::to_c_code(&detail.outcome),
+            causes: causes_of(detail),
             text: NulTerminated::new(outcome::text(&detail.outcome)),
             elapsed_ms: detail.elapsed_ms,
             holder: match &detail.outcome {
@@ -167,6 +186,15 @@ impl From<&NodeDetail> for Node {
             },
         }
     }
+}
+
+fn causes_of(detail: &NodeDetail) -> i32 {
+    let causes = [
+        (REDLOCK_CAUSE_LOADING, detail.has_refused(Refusal::Loading)),
+        (REDLOCK_CAUSE_CLUSTER, detail.has_refused(Refusal::ClusterDown) || detail.has_refused(Refusal::SlotMigrating)),
+        (REDLOCK_CAUSE_CONNECTION_TIMEOUT, detail.has_connection_timed_out()),
+    ];
+    causes.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).sum()
 }
 
 /// The `error` parameter of functions that can fail.

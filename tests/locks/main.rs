@@ -3,6 +3,7 @@
 mod adversary;
 mod behaviour;
 mod budget;
+mod causes;
 mod clock_jumps;
 mod cluster_mode;
 mod connections;

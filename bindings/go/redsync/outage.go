@@ -2,9 +2,10 @@ package redsync
 
 import (
 	"errors"
-	"strings"
 
 	redlock "github.com/libredlock/libredlock/bindings/go"
+	"github.com/libredlock/libredlock/bindings/go/internal/capi"
+	"github.com/libredlock/libredlock/bindings/go/internal/settings"
 )
 
 // networkError is the [net.Error] of a node that is unreachable or hangs. Circuit breakers recognise an outage by that interface.
@@ -27,15 +28,15 @@ func isDown(node redlock.NodeError) bool {
 }
 
 // causeOf returns the error of a node that has failed. Beside a busy lock, a minority of failed nodes is no outage.
-func causeOf(node redlock.NodeError, isBusy bool) error {
+func causeOf(failed *redlock.Error, index int, isBusy bool) error {
+	node := failed.Nodes[index]
 	if isBusy || !isDown(node) {
 		return errors.New(node.Text)
 	}
-	return &networkError{node.Text, hasTimedOut(node)}
+	return &networkError{node.Text, node.Outcome == redlock.OutcomeTimeout || hasCause(failed, index, capi.CauseConnectionTimeout)}
 }
 
-func hasTimedOut(node redlock.NodeError) bool {
-	// Only its text tells a connection that has timed out, in the library or in the kernel, from one that was refused.
-	isSlow := strings.Contains(node.Text, "(see connect_timeout)") || strings.Contains(node.Text, "timed out")
-	return node.Outcome == redlock.OutcomeTimeout || isSlow
+// hasCause reports whether a node has failed for one of these capi.Cause flags.
+func hasCause(failed *redlock.Error, index int, causes int32) bool {
+	return settings.NodeCauses(failed, index)&causes != 0
 }

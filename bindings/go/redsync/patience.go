@@ -7,6 +7,7 @@ import (
 	"time"
 
 	redlock "github.com/libredlock/libredlock/bindings/go"
+	"github.com/libredlock/libredlock/bindings/go/internal/capi"
 	"github.com/libredlock/libredlock/bindings/go/internal/settings"
 )
 
@@ -17,13 +18,13 @@ const (
 	redialPatience = 1500 * time.Millisecond
 	// oldReadTimeout is the default of older versions of go-redis, which cannot be told from a choice of the program.
 	oldReadTimeout = 3 * time.Second
+	// passingRefusal stands for the errors of a server that loads its data, of a cluster in a failover, and of a slot that moves.
+	passingRefusal = capi.CauseLoading | capi.CauseCluster
 )
 
 var (
 	nodeTimeoutInURL    = regexp.MustCompile(`[?&](timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
 	connectTimeoutInURL = regexp.MustCompile(`[?&](dial_timeout|connect_timeout|socket_connect_timeout|connectTimeout)=`)
-	// passingRefusal matches the errors of a server that loads its data, of a cluster in a failover, and of a slot that moves.
-	passingRefusal = regexp.MustCompile(`LOADING|CLUSTERDOWN|TRYAGAIN`)
 )
 
 // patience says how long a call goes on while a server does not reply, does not complete a connection, or is down.
@@ -71,13 +72,13 @@ func (p patience) after(err error) time.Duration {
 		return 0
 	}
 	var limits []time.Duration
-	for _, node := range detail.Nodes {
+	for i, node := range detail.Nodes {
 		switch {
 		case node.Outcome == redlock.OutcomeTimeout:
 			limits = append(limits, p.reply)
-		case isDown(node) && hasTimedOut(node):
+		case isDown(node) && hasCause(detail, i, capi.CauseConnectionTimeout):
 			limits = append(limits, min(p.reply, p.connect))
-		case isDown(node) || passingRefusal.MatchString(node.Text):
+		case isDown(node) || hasCause(detail, i, passingRefusal):
 			limits = append(limits, p.down)
 		case node.Outcome != redlock.OutcomeDone && node.Outcome != redlock.OutcomeNotAwaited:
 			limits = append(limits, 0)

@@ -3,6 +3,8 @@ package redsync
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"testing"
 	"time"
 )
@@ -55,6 +57,45 @@ func TestRefusedConnectionsEndACallSooner(t *testing.T) {
 	mutex := rs.NewMutex(name(t), WithValue("ours"))
 	expectOutage(t, mutex.TryLock(), false)
 	expectOutage(t, expectFailure(t, mutex.Extend, redialPatience, 4*time.Second), false)
+}
+
+// refusingServer returns a server that answers whatever it receives with this error code.
+func refusingServer(t *testing.T, code string) Pool {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+	refuse := func(connection net.Conn) {
+		defer connection.Close()
+		for buffer := make([]byte, 4096); ; {
+			if _, err := connection.Read(buffer); err != nil {
+				return
+			}
+			fmt.Fprintf(connection, "-%s not now\r\n", code)
+		}
+	}
+	go func() {
+		for {
+			connection, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go refuse(connection)
+		}
+	}()
+	return NewPool("redis://" + listener.Addr().String())
+}
+
+func TestARefusalThatGoRedisRepeatsProlongsACall(t *testing.T) {
+	for _, code := range []string{"LOADING", "CLUSTERDOWN", "TRYAGAIN"} {
+		t.Run(code, func(t *testing.T) {
+			t.Parallel()
+			rs := New(refusingServer(t, code))
+			defer rs.Close()
+			expectFailure(t, rs.NewMutex(name(t), WithValue("ours")).Extend, redialPatience, 8*time.Second)
+		})
+	}
 }
 
 func TestTheEndOfTheLeaseEndsAnExtension(t *testing.T) {

@@ -16,6 +16,7 @@ napi_value failure(napi_env env, redlock_status_t status, const redlock_error_t 
         node = new_object(env);
         set_text(env, node, "url", redlock_error_node_url(error, i));
         set_number(env, node, "outcome", redlock_error_node_outcome(error, i));
+        set_number(env, node, "causes", redlock_error_node_causes(error, i));
         set_text(env, node, "text", redlock_error_node_text(error, i));
         set_number(env, node, "elapsed", (double)redlock_error_node_elapsed_ms(error, i));
         if (remaining >= 0)

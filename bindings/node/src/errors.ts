@@ -91,13 +91,29 @@ export class LockError extends Error {
     return new LockError(
       code,
       code === "INVALID" ? inOwnWords(message) : message,
-      nodes.map((node) => ({ ...node, outcome: outcomeOf(node.outcome) })),
+      nodes.map(toNodeOutcome),
       ["NO_QUORUM", "CONFIG", "UNKNOWN", "LOST"].includes(code) ? loginFailure : undefined,
     );
   }
 }
 // Not a property of each error, so that it is not printed with them.
 Object.defineProperty(LockError.prototype, "name", { value: "LockError", configurable: true, writable: true });
+
+/** The `CAUSE_` flags of the nodes that have any. They are no property, because they are only for the compatibility layers. */
+const CAUSES = new WeakMap<NodeOutcome, number>();
+
+function toNodeOutcome({ causes, ...node }: Failure["nodes"][number]): NodeOutcome {
+  const converted = { ...node, outcome: outcomeOf(node.outcome) };
+  if (causes !== 0) {
+    CAUSES.set(converted, causes);
+  }
+  return converted;
+}
+
+/** Whether a node has failed for one of these `CAUSE_` flags. */
+export function hasCause(node: NodeOutcome, causes: number): boolean {
+  return ((CAUSES.get(node) ?? 0) & causes) !== 0;
+}
 
 /** Replaces the names of the C library by those of this package, such as `max_ttl_ms` by `maxTtl`, but not in quoted texts. */
 function inOwnWords(message: string): string {

@@ -1,5 +1,7 @@
 // The layers for `redlock` at an exit and in outages. tests/compat compares them with their originals in short faults.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -97,6 +99,29 @@ test("a_call_outlasts_a_stall_while_one_of_three_servers_hangs", withServers(3, 
   assert.ok(longer.expiration > Date.now() + 60_000);
   await redlock.quit();
 }));
+
+for (const code of ["LOADING", "CLUSTERDOWN", "TRYAGAIN", "BUSY"]) {
+  test(`only_a_refusal_that_passes_by_itself_is_repeated: ${code}`, async (context) => {
+    const real = new URL(String(urls[0]));
+    let isRefusing = false;
+    const proxy = createServer((client) => {
+      const server = connect(Number(real.port), real.hostname).on("error", () => undefined);
+      server.pipe(client);
+      client.on("data", (data) => (isRefusing ? client.write(`-${code} not now\r\n`) : server.write(data)));
+      client.on("error", () => undefined).on("close", () => server.destroy());
+    }).listen(0, "127.0.0.1");
+    context.after(() => proxy.close());
+    await once(proxy, "listening");
+    const { port } = /** @type {import("node:net").AddressInfo} */ (proxy.address());
+    const redlock = new Redlock([`redis://127.0.0.1:${port}`]);
+    context.after(() => redlock.quit());
+    const lock = await redlock.acquire([newName()], 60_000);
+
+    isRefusing = true;
+    const [extension] = await Promise.allSettled([lock.extend(60_000), sleep(2_000).then(() => (isRefusing = false))]);
+    assert.equal(extension.status, code === "BUSY" ? "rejected" : "fulfilled");
+  });
+}
 
 test("quit_ends_a_repeated_call", withServers(1, async (servers, [pid]) => {
   const redlock = new Redlock(servers);

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socketserver
+import threading
 import time
 from typing import Any, Iterator
 
@@ -87,6 +89,23 @@ def test_the_lease_or_a_timeout_ends_an_extension(query: str, timeout: float, na
 def test_refused_connections_end_a_call_when_the_client_would_give_up(retry: Retry | None, least: float, name: str) -> None:
     with fails_after(least, least + 2):
         Lock(redis.Redis.from_url(NOWHERE, retry=retry), name).locked()
+
+
+@pytest.mark.parametrize(("code", "least"), [("LOADING", 2), ("CLUSTERDOWN", 2), ("TRYAGAIN", 2), ("BUSY", 0)])
+def test_only_a_refusal_that_redis_py_repeats_prolongs_a_call(code: str, least: float, name: str) -> None:
+    class Refuser(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with contextlib.suppress(OSError):
+                while self.request.recv(4096):
+                    self.request.sendall(f"-{code} not now\r\n".encode())
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Refuser) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        client = redis.Redis("127.0.0.1", server.server_address[1], socket_timeout=2.5, retry=Retry(ConstantBackoff(1.25), 2))
+        with contextlib.ExitStack() as stack, fails_after(least, 2 * least + 2, redis.RedisError):
+            stack.callback(server.shutdown)
+            Lock(client, name).locked()
 
 
 def test_a_missing_key_does_not_confirm_the_release_of_a_lock_that_may_have_expired(name: str, proxy: Proxy) -> None:

@@ -3,6 +3,7 @@
 use super::node::{LinkState, Node};
 use crate::core::request::{Fault, FaultKind, Request};
 use crate::core::time::{NS_PER_MS, Now};
+use crate::core::timeouts::CONNECT_TIMEOUT_HINT;
 
 impl Node {
     /// Returns why the node gets no new requests at the moment even if it is connected: a request has timed out, or too
@@ -48,7 +49,7 @@ impl Node {
     #[cold]
     #[must_use]
     pub fn connect_timeout_fault(&self, waited_ns: u64) -> Fault {
-        let text = || format!("not connected within {} ms (see connect_timeout)", waited_ns / NS_PER_MS);
+        let text = || format!("not connected within {} ms {CONNECT_TIMEOUT_HINT}", waited_ns / NS_PER_MS);
         self.last_fault.clone().unwrap_or_else(|| Fault::new(FaultKind::Unreachable, text()))
     }
 

@@ -28,6 +28,9 @@ const (
 	GuardSeen              = 1
 	GuardStrict            = 2
 	AllNodes               = -1
+	CauseLoading           = 1
+	CauseCluster           = 2
+	CauseConnectionTimeout = 4
 	NodeNone               = -1
 	NodeDone               = 0
 	NodeHeld               = 1

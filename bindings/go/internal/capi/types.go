@@ -34,6 +34,7 @@ func checkURLs(urls []string) *Failure {
 type Node struct {
 	URL         string
 	Outcome     int32
+	Causes      int32 // only in a Failure
 	Text, Token string
 	Holder      string
 	ElapsedMs   uint64

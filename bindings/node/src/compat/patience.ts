@@ -1,5 +1,6 @@
 // How long the package `redlock` would keep trying to reach a server. It inherits most of that from its Redis clients.
-import { hasCode, LockError, type NodeOutcome } from "../errors";
+import { CAUSE_CLUSTER, CAUSE_CONNECTION_TIMEOUT, CAUSE_LOADING } from "../constants";
+import { hasCause, hasCode, LockError, type NodeOutcome } from "../errors";
 import type { Server } from "../servers";
 
 /** The longest time for which a call is repeated, in milliseconds. */
@@ -7,7 +8,7 @@ const LONGEST = 5_000;
 /** By default, ioredis waits this much longer before each further attempt to connect. */
 const RECONNECT_STEP = 50;
 /** The errors of a server that loads its data, of a cluster in a failover, and of a slot that moves. */
-const PASSING_REFUSAL = /LOADING|CLUSTERDOWN|TRYAGAIN/;
+const PASSING_REFUSAL = CAUSE_LOADING | CAUSE_CLUSTER;
 
 export interface Retries {
   readonly retryCount: number;
@@ -39,12 +40,12 @@ export function patienceAfter(error: unknown, servers: Server[], retries: Retrie
   return Math.max(0, ...limits.sort((a, b) => a - b).slice(0, spare + 1));
 }
 
-function limitOf(server: Server, { outcome, text }: NodeOutcome, { retryCount, retryDelay }: Retries): number {
-  if (outcome !== "TIMEOUT" && outcome !== "UNREACHABLE" && !PASSING_REFUSAL.test(text)) {
+function limitOf(server: Server, node: NodeOutcome, { retryCount, retryDelay }: Retries): number {
+  const { outcome } = node;
+  if (outcome !== "TIMEOUT" && outcome !== "UNREACHABLE" && !hasCause(node, PASSING_REFUSAL)) {
     return 0;
   }
-  // Only its text tells a connection that has timed out from one that was refused.
-  const hangs = outcome === "TIMEOUT" || /\(see connect_timeout\)|timed out/.test(text);
+  const hangs = outcome === "TIMEOUT" || hasCause(node, CAUSE_CONNECTION_TIMEOUT);
   if (typeof server === "string") {
     // The library applies the timeouts of a URL itself, so they have passed when an attempt fails.
     const timeouts = outcome === "TIMEOUT" ? /[?&](read_|socket_?|command)?timeout=/i : /[?&]\w*timeout=/i;

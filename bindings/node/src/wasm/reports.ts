@@ -27,6 +27,7 @@ export function failure(host: Host, status: number, error: number): Failure {
     nodes: eachNode(host, "error", error, (number, text) => ({
       url: text("url")!,
       outcome: number("outcome"),
+      causes: number("causes"),
       text: text("text")!,
       elapsed: number("elapsed_ms"),
       ...remaining(number("remaining_ms")),

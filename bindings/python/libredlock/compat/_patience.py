@@ -8,7 +8,8 @@ from importlib import import_module
 from typing import Any, Iterable, Mapping, NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
-from .._errors import NodeOutcome, NoQuorumError, Outcome, RedlockError, UnknownOutcomeError
+from .._errors import NodeOutcome, NoQuorumError, Outcome, RedlockError, UnknownOutcomeError, causes_of
+from .._native import CAUSE_CLUSTER, CAUSE_CONNECTION_TIMEOUT, CAUSE_LOADING
 from .._redis_py import is_client
 
 #: The longest time for which a call is repeated, in seconds.
@@ -38,14 +39,13 @@ class Patience(NamedTuple):
     def _limit(self, node: NodeOutcome) -> float:
         if node.outcome == Outcome.TIMEOUT:
             return self.reply
-        if "CLUSTERDOWN" in node.text or "TRYAGAIN" in node.text:
+        causes = causes_of(node)
+        if causes & CAUSE_CLUSTER:
             # A RedisCluster repeats these even if its ``retry`` has no delay, and a URL has no ``retry`` at all.
             return max(self.reply, self.down)
-        if node.outcome != Outcome.UNREACHABLE and "LOADING" not in node.text:
+        if node.outcome != Outcome.UNREACHABLE and not causes & CAUSE_LOADING:
             return 0
-        # Only its text tells a connection that has timed out from one that was refused.
-        has_timed_out = "(see connect_timeout)" in node.text or "timed out" in node.text
-        return min(self.reply, self.connect) if has_timed_out else self.down
+        return min(self.reply, self.connect) if causes & CAUSE_CONNECTION_TIMEOUT else self.down
 
 
 def patience_of(servers: Iterable[Any]) -> Patience:
