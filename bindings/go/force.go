@@ -6,6 +6,9 @@ import (
 	"github.com/libredlock/libredlock/bindings/go/internal/capi"
 )
 
+// opForceUnlock names a forced unlock, in errors and for the engine.
+const opForceUnlock = "force unlock"
+
 // ForceUnlock frees a stuck lock by its name, and returns how many holders it has removed: 0 if the lock was free. It looks once
 // at who holds the lock, releases exactly those owner tokens, and ends their minimum hold times. It does not stop the holders.
 // If the lock may still be taken, the error says what remains. If ctx ends first, only some holders may have been removed.
@@ -15,7 +18,7 @@ func (c *Client) ForceUnlock(ctx context.Context, resource string) (int, error) 
 	if c.engine.testMode != TestOff {
 		return c.engine.pretendForceUnlock(resource)
 	}
-	r, err := c.call(ctx, "force unlock", resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
+	r, err := c.call(ctx, opForceUnlock, resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
 		return c.engine.handle.SubmitForceUnlock(resource, tag)
 	})
 	return r.Removed, err

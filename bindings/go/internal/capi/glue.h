@@ -30,6 +30,8 @@ typedef struct {
 } glue_event_t;
 
 #define GLUE_BATCH 64
+// ForcedUnlockBit of types.go.
+#define GLUE_FORCED_UNLOCK_BIT (UINT64_C(1) << 63)
 
 static size_t glue_events(const redlock_t *rl, glue_event_t *out)
 {
@@ -45,7 +47,7 @@ static size_t glue_events(const redlock_t *rl, glue_event_t *out)
         out[i].fence = redlock_lease_fence(out[i].lease);
         out[i].error = redlock_event_take_error(events[i]);
         out[i].inspection = redlock_event_take_inspection(events[i]);
-        out[i].removed = redlock_event_removed_count(events[i]);
+        out[i].removed = out[i].tag & GLUE_FORCED_UNLOCK_BIT ? redlock_event_removed_count(events[i]) : 0;
         redlock_event_free(events[i]);
     }
     return n;

@@ -75,6 +75,10 @@ type WaitReport struct {
 	OwnTokens         []string
 }
 
+// ForcedUnlockBit must be set in the tag of a forced unlock, and in no other. Only such events are asked for Removed. glue.h has
+// the same number.
+const ForcedUnlockBit uint64 = 1 << 63
+
 // Event is a copy of a redlock_event_t.
 type Event struct {
 	Tag          uint64

@@ -101,9 +101,6 @@ type library struct {
 	// turned is closed when the library has been driven. nil: nobody waits for that.
 	turned    chan struct{}
 	isClosing bool
-
-	// hasForced says that a forced unlock was submitted. Until then, each event needs one call less.
-	hasForced bool
 }
 
 // leave ends calls that may have given the handle something to do.

@@ -100,7 +100,6 @@ func (h Handle) SubmitExtendToken(resource, token string, ttlMs, tag uint64) (in
 func (h Handle) SubmitForceUnlock(resource string, tag uint64) (int32, *Failure) {
 	h.Enter()
 	defer h.leave()
-	h.hasForced = true
 	r, rn := h.Pass(resource)
 	return h.try("redlock_submit_force_unlock_bytes", h.handle, r, rn, tag)
 }

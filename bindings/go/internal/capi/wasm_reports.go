@@ -33,7 +33,7 @@ func (l *library) takeEvent(p uint64) Event {
 	}
 	e.Failure = takeFailure(l.object(l.Size("redlock_event_take_error", p)))
 	e.Inspection = takeInspection(l.object(l.Size("redlock_event_take_inspection", p)))
-	if l.hasForced {
+	if e.Tag&ForcedUnlockBit != 0 {
 		e.Removed = int(l.Size("redlock_event_removed_count", p))
 	}
 	return e

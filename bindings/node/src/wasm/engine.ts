@@ -20,8 +20,8 @@ export class Engine implements Orders, Questions {
   /** Used again for each lock. */
   readonly #request: number;
   readonly #leases = new Map<number, number>();
-  /** Whether a forced unlock was submitted. Until then, each event needs one call less. */
-  #hasForced = false;
+  /** The tags of the pending forced unlocks. The events of other operations need one call less. */
+  readonly #forced = new Set<number>();
   #events: Event[] = [];
   #closed: Promise<void> | undefined;
   #isClosing = false;
@@ -88,7 +88,7 @@ export class Engine implements Orders, Questions {
   }
 
   forceUnlock(tag: number, name: Bytes): void {
-    this.#hasForced = true;
+    this.#forced.add(tag);
     this.#submitted(tag, this.#host.withBytes(name, (...text) => this.#try("submit_force_unlock_bytes", this.#handle, ...text, wide(tag))));
   }
 
@@ -243,6 +243,7 @@ export class Engine implements Orders, Questions {
 
   #submitted(tag: number, failed: Failure | undefined): void {
     if (failed !== undefined) {
+      this.#forced.delete(tag);
       this.#events.push({ kind: EVENT_DONE, tag, failure: failed });
     }
   }
@@ -294,7 +295,7 @@ export class Engine implements Orders, Questions {
       event.found = inspection(host, found);
       host.call("inspection_free", found);
     }
-    if (this.#hasForced) {
+    if (this.#forced.delete(event.tag)) {
       event.removedCount = host.call("event_removed_count", raw);
     }
     host.call("event_free", raw);
