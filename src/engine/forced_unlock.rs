@@ -40,8 +40,8 @@ impl Redlock {
         Call::start(&self.shared, call, 0, Some(key), |success, _| Some(removed_tokens(success).len()))
     }
 
-    /// Starts [`Redlock::force_unlock`] for an event loop. The completion event has [`Work::Unlock`], and an inspection
-    /// whose `holders` are those that were removed. Not a stable interface.
+    /// Starts [`Redlock::force_unlock`] for an event loop. The completion event has [`Work::Unlock`], and only in the C
+    /// API the number of removed holders. Not a stable interface.
     #[doc(hidden)]
     pub fn submit_force_unlock(&self, resource: &[u8], tag: u64) -> Result<(), Error> {
         let key = self.checked_key(resource)?;
@@ -51,6 +51,5 @@ impl Redlock {
 }
 
 fn removed_tokens(success: Success) -> Vec<Bytes> {
-    let Success::Inspected(views) = success else { return Vec::new() };
-    views.into_iter().flat_map(|view| view.holders).map(|holder| holder.token).collect()
+    if let Success::Removed(removal) = success { removal.tokens } else { Vec::new() }
 }

@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use redlock::core::claim::RESTING;
+use redlock::core::effect::Removal;
 use redlock::core::machine::Context;
-use redlock::core::operation::{NodeView, OpId};
+use redlock::core::operation::OpId;
 use redlock::core::quorum::NodeSet;
 use redlock::core::request::{Bytes, Reply, Request};
 
@@ -120,9 +121,8 @@ impl World {
     }
 
     /// Checks the result of a successful forced unlock.
-    pub fn check_removal(&mut self, views: &[NodeView]) {
-        let removed = views.iter().flat_map(|view| &view.holders);
-        for token in removed.filter_map(|holder| TokenId::parse(&holder.token)) {
+    pub fn check_removal(&mut self, removal: &Removal) {
+        for token in removal.tokens.iter().filter_map(|token| TokenId::parse(token)) {
             self.summary.removed += 1;
             let fate = *self.clients[token.client].fate(token);
             let claim = self.clients[token.client].claims.iter().rfind(|claim| claim.token == token);

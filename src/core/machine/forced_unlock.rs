@@ -9,6 +9,7 @@
 //! lost reply.
 
 use super::{Context, Machine};
+use crate::core::effect::{Effect, Removal};
 use crate::core::operation::OpId;
 use crate::core::report::Status;
 use crate::core::request::{Bytes, NodeId, Reply};
@@ -23,8 +24,8 @@ use crate::core::time::Now;
 const RETRY_PAUSE_MS: u64 = 250;
 
 impl Machine {
-    /// Starts a forced unlock, which retries for up to `retry_ms`. Its result has the form of an inspection of one
-    /// node, which lists the removed holders. Not a stable interface.
+    /// Starts a forced unlock, which retries for up to `retry_ms`. It ends with an [`Effect::Removed`] if it succeeds.
+    /// Not a stable interface.
     #[doc(hidden)]
     #[cold]
     pub fn submit_forced_unlock(&mut self, cx: &mut Context<'_>, key: Bytes, retry_ms: u64) -> OpId {
@@ -118,8 +119,10 @@ impl Machine {
 
             let Some(unlock) = self.forced_unlock_mut(op) else { return };
             let Some(step) = unlock.finish_step() else {
-                let result = unlock.verdict();
-                return self.complete_op(op, result);
+                return match unlock.verdict() {
+                    Ok(removal) => self.complete_forced_unlock(op, removal),
+                    Err(failure) => self.complete_op(op, Err(failure)),
+                };
             };
             unlock.begin_step(cx.now, step, unlock.round.done);
             if step == Step::Release {
@@ -181,6 +184,12 @@ impl Machine {
                 self.wake_waiters_after_release(&claim, self.resources.first_waiter(&claim));
             }
         }
+    }
+
+    fn complete_forced_unlock(&mut self, op: OpId, removal: Removal) {
+        self.ops.remove(op);
+        self.timers.set(Sleeper::Op(op), None);
+        self.out.push_back(Effect::Removed { op, removal });
     }
 
     fn pause_or_fail_forced_unlock(&mut self, now: Now, op: OpId, status: Status) {

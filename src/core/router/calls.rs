@@ -3,6 +3,7 @@
 
 use slotmap::{Key, new_key_type};
 
+use crate::core::effect::{Effect, Removal};
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Completion, LeaseId, LeaseView, LockParams, NodeView, OpId, Operation, Output};
 use crate::core::quorum::NodeSet;
@@ -62,22 +63,23 @@ pub enum Action {
     },
 }
 
-/// A [`Completion`] of the router.
+/// A [`Completion`] of the router, or the result of a forced unlock.
 #[derive(Debug, Clone)]
 pub enum Answer {
     Locked { lease: RoutedLeaseId, key: Bytes, token: Bytes, fence: Option<u64>, view: LeaseView },
     Done,
     Inspected(Vec<NodeView>),
+    Removed(Removal),
 }
 
 /// A machine's output on its way to the engine. The engine calls [`Emitted::into_action`] right where it matches on the
 /// result, so that the compiler can convert the output without a copy.
 #[derive(Debug, Clone)]
 pub struct Emitted {
-    /// The offset that turns the node numbers in `output` into link numbers.
+    /// The offset that turns the node numbers in `effect` into link numbers.
     pub(super) first_link: LinkId,
     /// The machine's output, with its operation and lease ids already replaced by the router's.
-    pub(super) output: Output,
+    pub(super) effect: Effect,
 }
 
 impl Emitted {
@@ -85,15 +87,18 @@ impl Emitted {
     #[must_use]
     pub fn into_action(self) -> Action {
         let first = self.first_link;
-        match self.output {
-            Output::Send { nodes, request } => Action::Send { first, nodes, request },
-            Output::Reset { node } => Action::Reset { link: first + node },
-            Output::Dial { node } => Action::Dial { link: first + node },
-            Output::Completed { op, result } => {
+        match self.effect {
+            Effect::Output(Output::Send { nodes, request }) => Action::Send { first, nodes, request },
+            Effect::Output(Output::Reset { node }) => Action::Reset { link: first + node },
+            Effect::Output(Output::Dial { node }) => Action::Dial { link: first + node },
+            Effect::Output(Output::Completed { op, result }) => {
                 Action::Completed { call: cast_id(op), result: result.map(completion_to_answer) }
             }
-            Output::Extended { lease, result } => Action::Extended { lease: cast_id(lease), result },
-            Output::Lease { lease, view } => Action::Lease { lease: cast_id(lease), view },
+            Effect::Output(Output::Extended { lease, result }) => Action::Extended { lease: cast_id(lease), result },
+            Effect::Output(Output::Lease { lease, view }) => Action::Lease { lease: cast_id(lease), view },
+            Effect::Removed { op, removal } => {
+                Action::Completed { call: cast_id(op), result: Ok(Answer::Removed(removal)) }
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use super::calls::{Call, CallId, Emitted, LinkId, RoutedLeaseId, cast_id};
 use super::ids::{Ids, Location};
 use super::links::LinkSet;
 use super::master_address;
+use crate::core::effect::Effect;
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Completion, Input, LeaseId, OpId, Output};
 use crate::core::report::{Failure, NodeReport, Outcome, Status};
@@ -61,8 +62,8 @@ impl Cluster {
     /// operations and leases stay valid.
     pub(super) fn new(cx: &mut Context<'_>, mut first: Machine) -> Cluster {
         let mut out = VecDeque::new();
-        while let Some(output) = first.poll_output() {
-            out.push_back(Emitted { first_link: 0, output });
+        while let Some(effect) = first.poll_effect() {
+            out.push_back(Emitted { first_link: 0, effect });
         }
 
         let slot_of = |op| first.key_of_op(op).map(|key| slot::for_key(key));
@@ -187,7 +188,7 @@ impl Cluster {
         let outcome = Outcome::Failed(Fault::new(FaultKind::Permanent, why));
         let failure = Failure::of(Status::Config, vec![NodeReport { node: 0, outcome, elapsed_ns: 0 }]);
         let output = Output::Completed { op: cast_id(call), result: Err(failure) };
-        self.out.push_back(Emitted { first_link: 0, output });
+        self.out.push_back(Emitted { first_link: 0, effect: Effect::Output(output) });
     }
 
     /// Returns the master that is most likely to be connected soon. Used for calls that wait for a connection to any
@@ -291,7 +292,7 @@ impl Cluster {
     fn next_output(&mut self) -> Option<Emitted> {
         loop {
             let master = self.touched.iter().next().unwrap_or(PAUSED);
-            let Some(output) = self.machine_mut(master).poll_output() else {
+            let Some(effect) = self.machine_mut(master).poll_effect() else {
                 if master == PAUSED {
                     return None;
                 }
@@ -299,10 +300,23 @@ impl Cluster {
                 continue;
             };
 
-            if let Some(output) = self.translate_output(master, output) {
-                return Some(Emitted { first_link: master, output });
+            let translated = match effect {
+                Effect::Output(output) => self.translate_output(master, output).map(Effect::Output),
+                Effect::Removed { op, removal } => {
+                    self.end_call(master, op).map(|(call, _)| Effect::Removed { op: cast_id(call), removal })
+                }
+            };
+            if let Some(effect) = translated {
+                return Some(Emitted { first_link: master, effect });
             }
         }
+    }
+
+    /// Forgets the call whose operation has ended in this master's machine, and returns its id and its hash slot.
+    fn end_call(&mut self, master: LinkId, op: OpId) -> Option<(CallId, Option<HashSlot>)> {
+        let call = self.calls.router_id(master, op)?;
+        self.ready_calls.retain(|&other| other != call);
+        Some((call, self.calls.remove(call)))
     }
 
     /// Puts the router's ids and the master's address into a machine's output. `None`: the engine has no use for the
@@ -310,10 +324,8 @@ impl Cluster {
     fn translate_output(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
         match &mut output {
             Output::Completed { op, result } => {
-                let call = self.calls.router_id(master, *op)?;
-                let slot = self.calls.remove(call);
+                let (call, slot) = self.end_call(master, *op)?;
                 *op = cast_id(call);
-                self.ready_calls.retain(|&other| other != call);
 
                 let address = &self.master(master).address;
                 match result {

@@ -112,7 +112,7 @@ impl Router {
     #[inline(always)]
     pub fn poll_output(&mut self) -> Option<Emitted> {
         match &mut self.0 {
-            Machines::One(machine) => Some(Emitted { first_link: 0, output: machine.poll_output()? }),
+            Machines::One(machine) => Some(Emitted { first_link: 0, effect: machine.poll_effect()? }),
             Machines::Cluster(cluster) => cluster.poll_output(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::core::effect::Removal;
 use crate::core::operation::NodeView;
 use crate::core::report::Failure;
 use crate::core::request::Bytes;
@@ -31,4 +32,6 @@ pub(crate) enum Success {
     Done,
     /// An inspection (a read-only query for the holders of a lock) has ended, with this reply from each node.
     Inspected(Vec<NodeView>),
+    /// A forced unlock has removed these holders.
+    Removed(Removal),
 }

@@ -3,14 +3,14 @@
 use super::listing::count_nodes_with;
 use super::{ForcedUnlock, Step};
 use crate::core::claim::{RESTING, SHARED};
+use crate::core::effect::Removal;
 use crate::core::label::label_of;
-use crate::core::operation::{Completion, NodeView};
-use crate::core::report::{Failure, HeldBy, NodeReport, Outcome, Status};
-use crate::core::request::{Bytes, HOLDER_BYTES, KeyHolder, LISTED_READERS_MAX, NodeId, Remaining};
+use crate::core::report::{Failure, HeldBy, Outcome, Status};
+use crate::core::request::{HOLDER_BYTES, LISTED_READERS_MAX, NodeId};
 
 impl ForcedUnlock {
     /// The result after the last step. It is a success if the original holders are gone from a quorum of nodes.
-    pub fn verdict(&self) -> Result<Completion, Failure> {
+    pub fn verdict(&self) -> Result<Removal, Failure> {
         let mut nodes = self.round.node_reports(self.before.len());
         let mut reason = None;
         for node in self.round.done.iter() {
@@ -27,7 +27,7 @@ impl ForcedUnlock {
             Some((status, what)) if freed_count < self.quorum() => {
                 Err(Failure { status, detail: Some(what.into()), nodes })
             }
-            _ => Ok(self.success()),
+            _ => Ok(Removal { tokens: self.removed.clone() }),
         }
     }
 
@@ -45,17 +45,6 @@ impl ForcedUnlock {
             }
         };
         Failure { status, detail: Some(detail.into()), nodes: self.round.node_reports(self.before.len()) }
-    }
-
-    /// `Completion` is public and cannot get a variant, so the removed holders are returned as an inspection.
-    fn success(&self) -> Completion {
-        let holder = |token: &Bytes| KeyHolder { token: token.clone(), left: Remaining::Absent, is_own: false };
-        Completion::Inspected(vec![NodeView {
-            report: NodeReport { node: 0, outcome: Outcome::Done, elapsed_ns: 0 },
-            token: None,
-            remaining: None,
-            holders: self.removed.iter().map(holder).collect(),
-        }])
     }
 
     /// Whether a token that the node lists at the end may have blocked the lock at the start. If not, it is a

@@ -1,0 +1,37 @@
+//! Everything that the state machine puts out. [`Output`] and [`Completion`] are released and cannot grow, so newer
+//! results have a variant here. Not a stable interface.
+
+use super::operation::{Completion, OpId, Output};
+use super::request::Bytes;
+
+/// An output of the state machine.
+#[derive(Debug, Clone, Hash)]
+pub enum Effect {
+    /// An output that the released API can express.
+    Output(Output),
+    /// A forced unlock has succeeded. This takes the place of its [`Output::Completed`].
+    Removed {
+        /// The forced unlock.
+        op: OpId,
+        /// Its result.
+        removal: Removal,
+    },
+}
+
+/// The result of a forced unlock.
+#[derive(Debug, Clone, Hash)]
+pub struct Removal {
+    /// The token of each holder that was removed, and `RESTING` for each minimum hold time that was ended.
+    pub tokens: Vec<Bytes>,
+}
+
+impl Effect {
+    /// Converts to the released type, which cannot say whom a forced unlock has removed.
+    #[must_use]
+    pub fn into_output(self) -> Output {
+        match self {
+            Effect::Output(output) => output,
+            Effect::Removed { op, .. } => Output::Completed { op, result: Ok(Completion::Done) },
+        }
+    }
+}
