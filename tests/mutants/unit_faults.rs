@@ -61,8 +61,8 @@ pub const UNIT_FAULTS: &[Fault] = &[
         "A new server is recorded as the node's before it is compared with the previous one.",
         &[edit(
             NEW_CONNECTION,
-            "self.compare_with_previous_server(cx, up, &info); self.open_connection(cx.now, up, info);",
-            "self.open_connection(cx.now, up, info.clone()); self.compare_with_previous_server(cx, up, &info);",
+            "self.compare_with_previous_server(cx, up, &info, has_inherited); self.open_connection(cx.now, up, info);",
+            "self.open_connection(cx.now, up, info.clone()); self.compare_with_previous_server(cx, up, &info, has_inherited);",
         )],
         "a_server_is_compared_with_its_predecessor_before_it_takes_its_place",
     ),
@@ -72,7 +72,7 @@ pub const UNIT_FAULTS: &[Fault] = &[
         &[edit(
             NEW_CONNECTION,
             "self.queue_releases_for_new_master(cx.now, up, info);",
-            "self.record_server_process(cx, up, info); self.queue_releases_for_new_master(cx.now, up, info);",
+            "self.record_server_process(cx, up, info, has_inherited); self.queue_releases_for_new_master(cx.now, up, info);",
         )],
         "a_server_that_was_a_replica_in_between_gets_the_releases_again",
     ),

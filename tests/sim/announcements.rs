@@ -1,7 +1,7 @@
 //! A Sentinel announces that a master was replaced, and its clients move although it still answers.
 
 use redlock::core::config::Limits;
-use redlock::core::machine::Context;
+use redlock::core::event::MachineEvent;
 use redlock::core::request::{Reply, RequestKind};
 use redlock::core::time::NS_PER_MS;
 
@@ -73,10 +73,7 @@ impl World {
         on.announced_move.is_announced = true;
         on.is_being_left = true;
 
-        let of = &mut self.clients[client];
-        let mut context = Context { now: of.now(self.now), entropy: &mut of.chance };
-        of.machine.leave_replaced_master(&mut context, node);
-        self.settle(client);
+        self.handle(client, MachineEvent::MasterReplaced { node });
         self.attend(client);
     }
 

@@ -1,8 +1,9 @@
 //! Programs that close their handle at any moment, with and without a release, and then end.
 
 use redlock::core::config::Patience;
+use redlock::core::event::MachineEvent;
 use redlock::core::machine::closing::Closing;
-use redlock::core::operation::{Input, LeaseId, LeaseState, OpId, Operation};
+use redlock::core::operation::{LeaseId, LeaseState, OpId, Operation};
 use redlock::core::report::Status;
 use redlock::core::request::{How, Request};
 use redlock::core::time::NS_PER_MS;
@@ -98,7 +99,7 @@ impl World {
         while let Some(op) = self.clients[client].pending.first().map(|pending| pending.op)
             && self.violation.is_none()
         {
-            self.handle(client, Input::Cancel { op, status: Status::Cancelled });
+            self.handle(client, MachineEvent::Cancel { op, status: Status::Cancelled });
         }
         let of = &mut self.clients[client];
         let now = of.now(self.now);

@@ -116,7 +116,6 @@ impl Client {
         if !info.is_replica {
             self.history.replication_id.clone_from(&lineage.id);
         }
-        self.machine.note_lineage(info, lineage.clone());
     }
 }
 

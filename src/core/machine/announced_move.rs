@@ -20,17 +20,20 @@ use crate::core::validity::ttl_until;
 const ANNOUNCEMENT_DELAY_NS: u64 = 3_000 * NS_PER_MS;
 
 impl Machine {
-    /// Records that Sentinels may announce a failover of this node, upon which the engine calls
-    /// [`Machine::leave_replaced_master`]. Answered releases are kept from now on, to be repeated on the new master.
+    /// Sets the nodes whose failovers Sentinels announce. The machine keeps the releases that these nodes have answered,
+    /// to repeat them on a new master.
     #[doc(hidden)]
-    pub fn expect_announcements(&mut self, at: NodeId) {
-        self.nodes[at].search.expects_announcements = true;
+    #[must_use]
+    pub fn with_announcements(mut self, nodes: NodeSet) -> Machine {
+        for at in nodes.iter() {
+            self.nodes[at].search.expects_announcements = true;
+        }
+        self
     }
 
     /// Begins to close the node's connection gracefully, because a Sentinel has announced another master.
-    #[doc(hidden)]
     #[cold]
-    pub fn leave_replaced_master(&mut self, cx: &mut Context<'_>, at: NodeId) {
+    pub(super) fn leave_replaced_master(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];
         if node.link_state() != LinkState::Up {
             return;
@@ -50,7 +53,6 @@ impl Machine {
         if self.nodes[at].connection.in_flight.is_empty() || self.nodes[at].is_suspect() {
             self.finish_graceful_close(cx, at);
         }
-        self.resume_woken_ops(cx);
     }
 
     /// Repeats the latest releases on the new connection, before any other request. Otherwise a leftover key would make

@@ -24,18 +24,19 @@
 use super::{Context, Machine};
 use crate::core::operation::Output;
 use crate::core::quorum::NodeSet;
-use crate::core::request::{Fault, NodeId, ServerInfo};
+use crate::core::request::{Fault, Lineage, NodeId, ServerInfo};
 use crate::core::state::pending::ReplyTo;
 use crate::core::state::server_time::ServerTime;
 use crate::core::time::Now;
 
 impl Machine {
-    pub(super) fn on_node_up(&mut self, cx: &mut Context<'_>, up: NodeId, info: ServerInfo) {
+    pub(super) fn on_node_up(&mut self, cx: &mut Context<'_>, up: NodeId, info: ServerInfo, lineage: Lineage) {
+        let has_inherited = self.record_lineage(&info, lineage);
         if let Some(fault) = self.unusable_server_fault(up, &info) {
             return self.reject_server(cx, up, &info, fault);
         }
 
-        self.compare_with_previous_server(cx, up, &info);
+        self.compare_with_previous_server(cx, up, &info, has_inherited);
         self.open_connection(cx.now, up, info);
         self.catch_up(cx, up);
         self.send_parked_requests(cx, up);
@@ -55,13 +56,20 @@ impl Machine {
             // address. So the node no longer counts toward the quorum of those leases.
             self.stop_counting_node(cx, up, &fault.text);
         }
-        self.on_node_down(cx, up, fault);
+        self.on_node_down(cx, up, fault, None);
     }
 
-    /// Records which releases and keys the server may lack. Nothing is sent to it yet.
-    fn compare_with_previous_server(&mut self, cx: &mut Context<'_>, up: NodeId, info: &ServerInfo) {
+    /// Records which releases and keys the server may lack. Nothing is sent to it yet. `has_inherited` says that
+    /// the server was a replica of the previous master.
+    fn compare_with_previous_server(
+        &mut self,
+        cx: &mut Context<'_>,
+        up: NodeId,
+        info: &ServerInfo,
+        has_inherited: bool,
+    ) {
         self.queue_releases_for_new_master(cx.now, up, info);
-        self.record_server_process(cx, up, info);
+        self.record_server_process(cx, up, info, has_inherited);
     }
 
     fn open_connection(&mut self, now: Now, up: NodeId, info: ServerInfo) {

@@ -16,19 +16,6 @@ impl Machine {
         op
     }
 
-    /// Forgets the node's last login failure, because fresh credentials have arrived. New operations then wait for the
-    /// next connection attempt, instead of failing with the old error.
-    pub fn forget_login_failure(&mut self, node: usize) {
-        self.nodes[node].clear_connect_failure();
-    }
-
-    /// Makes the node's next connection failure be recorded with the earlier time `mono_ns`, because the error may have
-    /// waited in the socket while no thread was polling. Calls that began much later then get a new connection attempt
-    /// instead of that old error.
-    pub fn backdate_failure(&mut self, node: usize, mono_ns: u64) {
-        self.nodes[node].backdate_connect_failure(mono_ns);
-    }
-
     /// Wakes the operations that wait for a quorum of connections. Called when a node has connected or disconnected.
     pub(super) fn wake_ready_ops(&mut self) {
         self.runnable.extend(self.ops_matching(|op| matches!(op, Op::Ready { .. })));

@@ -21,11 +21,9 @@ const LOADING_PAUSE_NS: u64 = 10 * NS_PER_MS;
 const BUSY_PAUSE_NS: u64 = 1_000 * NS_PER_MS;
 
 impl Machine {
-    /// Records why the node's next reply is a refusal. Call this method before passing the `Input::Reply`. The reply
-    /// cannot carry this information, because a new variant of `Cause` would break Rust programs.
-    #[doc(hidden)]
+    /// Handles the reason for which the node has refused its oldest unanswered request.
     #[cold]
-    pub fn on_refusal(&mut self, now: Now, node: NodeId, refusal: Refusal) {
+    pub(super) fn on_refusal(&mut self, now: Now, node: NodeId, refusal: Refusal) {
         let Node { connection, timers, .. } = &mut self.nodes[node];
         let Some(refused) = connection.in_flight.get(connection.confirmations.held_reply_count()) else { return };
         match (refusal, &refused.reply_to) {

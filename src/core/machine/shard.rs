@@ -5,7 +5,7 @@ use super::{Context, Machine};
 use crate::core::claim::Claim;
 use crate::core::operation::{Completion, LeaseId, OpId};
 use crate::core::quorum::NodeSet;
-use crate::core::request::{Bytes, Fault, ServerInfo};
+use crate::core::request::{Bytes, Fault, NodeId, ServerInfo};
 use crate::core::slot;
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::state::node::Node;
@@ -164,14 +164,14 @@ impl Machine {
     }
 
     /// Records that the master's next reply comes from the importing master, to which ASK has pointed.
-    pub(crate) fn record_ask_redirect(&mut self, now: Now) {
-        self.nodes[0].connection.ask_mono_ns = Some(now.mono_ns);
+    pub(super) fn record_ask_redirect(&mut self, now: Now, node: NodeId) {
+        self.nodes[node].connection.ask_mono_ns = Some(now.mono_ns);
     }
 
     /// Records that the master's next reply is MOVED. The refused request may be the dummy write that `WAIT` relies on,
     /// so the connection is treated as if it had written nothing.
-    pub(crate) fn record_moved_redirect(&mut self) {
-        self.nodes[0].connection.confirmations.has_written = false;
+    pub(super) fn record_moved_redirect(&mut self, node: NodeId) {
+        self.nodes[node].connection.confirmations.has_written = false;
     }
 
     /// Reconnects once the requests in flight are answered, in order to learn the new topology. Called when the master

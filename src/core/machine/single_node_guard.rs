@@ -109,12 +109,10 @@ impl Machine {
         self.sightings.forget_holder(key);
     }
 
-    /// Records where the data of a newly connected server comes from. Call it before each `Input::Up`, with the same
-    /// `info`. Without it, a promoted replica that has restarted recently is assumed to have lost keys.
-    pub fn note_lineage(&mut self, info: &ServerInfo, lineage: Lineage) {
-        if self.uses_single_node_guard() && !info.is_replica {
-            self.sightings.record_replication_ids(lineage);
-        }
+    /// Records where the data of a newly connected server comes from. Returns whether the server was a replica of the
+    /// previous master, and so has inherited its keys.
+    pub(super) fn record_lineage(&mut self, info: &ServerInfo, lineage: Lineage) -> bool {
+        self.uses_single_node_guard() && !info.is_replica && self.sightings.record_replication_ids(lineage)
     }
 
     /// Handles a restart or failover of the only node: starts to avoid the locks that this handle saw held before,
@@ -124,12 +122,13 @@ impl Machine {
         now: Now,
         node: NodeId,
         info: &ServerInfo,
+        has_inherited: bool,
         alive_mono_ns: u64,
     ) {
         // A promoted replica is trusted to have all keys only if it was already running when the old master last
         // answered, or has replicated that master since. Any other replica may have been promoted with old data or
         // none.
-        let ran_beside_master = self.sightings.has_inherited
+        let ran_beside_master = has_inherited
             || info.uptime_s.saturating_mul(1_000 * NS_PER_MS) >= now.mono_ns.saturating_sub(alive_mono_ns);
         let has_all_leases = self.replicated.contains(node) && !info.promotion.is_empty() && ran_beside_master;
 

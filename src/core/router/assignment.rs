@@ -14,8 +14,8 @@ use super::Router;
 use super::calls::LinkId;
 use super::cluster::Cluster;
 use super::topology::{AddressSource, Member, ServerAddress, SoughtMaster, Topology};
+use crate::core::event::MachineEvent;
 use crate::core::machine::Context;
-use crate::core::operation::Input;
 use crate::core::request::{Reply, ServerInfo};
 use crate::core::slot::{HASH_SLOTS, HashSlot};
 
@@ -138,7 +138,7 @@ impl Router {
         }
     }
 
-    /// Handles a `reply` that contains a redirection, in place of [`Input::Reply`].
+    /// Handles a `reply` that contains a redirection, in place of [`MachineEvent::Reply`].
     pub fn on_redirect<L: MasterLink>(
         &mut self,
         cx: &mut Context<'_>,
@@ -151,7 +151,7 @@ impl Router {
         let (Some(slot), Reply::Refused(_) | Reply::Unclear(_)) = (slot, &reply) else {
             // The redirection is ignored: no call waits for this reply, or an earlier command of the request has
             // already determined the result.
-            self.handle(cx, Input::Reply { node: link, reply });
+            self.on_event(cx, MachineEvent::Reply { node: link, reply, refusal: None });
             return LinkStep::Keep;
         };
 

@@ -9,8 +9,9 @@ use super::ids::{Ids, Location};
 use super::links::LinkSet;
 use super::master_address;
 use crate::core::effect::Effect;
+use crate::core::event::MachineEvent;
 use crate::core::machine::{Context, Machine};
-use crate::core::operation::{Completion, Input, LeaseId, OpId, Output};
+use crate::core::operation::{Completion, LeaseId, OpId, Output};
 use crate::core::report::{Failure, NodeReport, Outcome, Status};
 use crate::core::request::{Fault, FaultKind};
 use crate::core::slot::{self, HASH_SLOTS, HashSlot};
@@ -92,7 +93,7 @@ impl Cluster {
 
         for (op, why) in impossible {
             cluster.fail_with_config_error(cast_id(op), why);
-            cluster.machine_mut(0).handle(cx, Input::Cancel { op, status: Status::Config });
+            cluster.machine_mut(0).on_event(cx, MachineEvent::Cancel { op, status: Status::Config });
         }
         cluster
     }
@@ -215,27 +216,18 @@ impl Cluster {
     /// Passes an input to the machine of the master that it concerns. The field `node` of `input` is that master's link
     /// number.
     #[inline(never)]
-    pub(super) fn handle(&mut self, cx: &mut Context<'_>, mut input: Input) {
-        let master = match &mut input {
-            Input::Dialing { node }
-            | Input::Up { node, .. }
-            | Input::Aside { node, .. }
-            | Input::Down { node, .. }
-            | Input::Rephrase { node, .. }
-            | Input::Reply { node, .. }
-            | Input::Push { node, .. } => std::mem::take(node),
-            Input::Tick => return self.tick(cx),
-            Input::Cancel { .. } | Input::Expired { .. } => {
-                return debug_assert!(false, "use Router::cancel or Router::expire");
-            }
+    pub(super) fn on_event(&mut self, cx: &mut Context<'_>, mut event: MachineEvent) {
+        let Some(master) = event.node_mut().map(std::mem::take) else {
+            debug_assert!(matches!(event, MachineEvent::Tick), "use Router::cancel or Router::expire");
+            return self.tick(cx);
         };
 
-        if matches!(input, Input::Reply { .. }) && !self.backoffs.is_empty() {
+        if matches!(event, MachineEvent::Reply { .. }) && !self.backoffs.is_empty() {
             self.backoffs.forget_answered_and_expired(cx.now, self.masters[master].machine.slot_of_next_reply());
         }
 
-        let is_change = matches!(input, Input::Up { .. } | Input::Down { .. });
-        self.pass_input(cx, master, input);
+        let is_change = matches!(event, MachineEvent::Up { .. } | MachineEvent::Down { .. });
+        self.pass_event(cx, master, event);
         if is_change && !self.ready_calls.is_empty() {
             self.complete_ready_calls_or_connect(cx.now);
         }
@@ -255,18 +247,18 @@ impl Cluster {
         }
     }
 
-    /// Passes an input to one master's machine. Never inlined, because each caller would get a copy of
-    /// [`Machine::handle`].
+    /// Passes an event to one master's machine. Never inlined, because each caller would get a copy of
+    /// [`Machine::on_event`].
     #[inline(never)]
-    pub(super) fn pass_input(&mut self, cx: &mut Context<'_>, master: LinkId, input: Input) {
-        self.machine_mut(master).handle(cx, input);
+    pub(super) fn pass_event(&mut self, cx: &mut Context<'_>, master: LinkId, event: MachineEvent) {
+        self.machine_mut(master).on_event(cx, event);
     }
 
     fn tick(&mut self, cx: &mut Context<'_>) {
         self.retry_paused_slots(cx);
         for master in (0..self.masters.len()).chain([PAUSED]) {
             if self.master(master).machine.is_due(cx.now) {
-                self.pass_input(cx, master, Input::Tick);
+                self.pass_event(cx, master, MachineEvent::Tick);
             }
         }
     }

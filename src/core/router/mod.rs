@@ -11,11 +11,11 @@
 use self::calls::cast_id;
 use self::cluster::Cluster;
 use self::ids::Location;
-use crate::core::invalidation::Invalidation;
+use crate::core::event::MachineEvent;
 use crate::core::machine::health::Health;
 use crate::core::machine::obstacle::Obstacle;
 use crate::core::machine::{Context, Machine};
-use crate::core::operation::{Input, LeaseId, OpId};
+use crate::core::operation::{LeaseId, OpId};
 use crate::core::report::{Failure, Status};
 use crate::core::request::{Bytes, NodeId};
 use crate::core::time::Now;
@@ -78,27 +78,22 @@ impl Router {
         cluster.calls.allocate(Location { master, local, slot })
     }
 
-    /// Processes a tick, or an event of the link whose number is in the input's `node`. Instead of passing
-    /// `Input::Cancel` or `Input::Expired`, call [`Router::cancel`] or [`Router::expire`].
+    /// Processes a tick, or an event of the link whose number is in the event's `node`. Instead of passing
+    /// `MachineEvent::Cancel` or `MachineEvent::Expired`, call [`Router::cancel`] or [`Router::expire`].
     #[inline(always)]
-    pub fn handle(&mut self, cx: &mut Context<'_>, input: Input) {
+    pub fn on_event(&mut self, cx: &mut Context<'_>, event: MachineEvent) {
         match &mut self.0 {
-            Machines::One(machine) => machine.handle(cx, input),
-            Machines::Cluster(cluster) => cluster.handle(cx, input),
+            Machines::One(machine) => machine.on_event(cx, event),
+            Machines::Cluster(cluster) => cluster.on_event(cx, event),
         }
-    }
-
-    pub fn invalidate(&mut self, cx: &mut Context<'_>, link: LinkId, invalidation: Invalidation) {
-        let (machine, node) = self.machine_of_link_mut(link);
-        machine.invalidate(cx, node, invalidation);
     }
 
     pub fn cancel(&mut self, cx: &mut Context<'_>, call: CallId, status: Status) {
         match &mut self.0 {
-            Machines::One(machine) => machine.handle(cx, Input::Cancel { op: cast_id(call), status }),
+            Machines::One(machine) => machine.on_event(cx, MachineEvent::Cancel { op: cast_id(call), status }),
             Machines::Cluster(cluster) => {
                 let Location { master, local, .. } = cluster.calls.location(call);
-                cluster.pass_input(cx, master, Input::Cancel { op: local, status });
+                cluster.pass_event(cx, master, MachineEvent::Cancel { op: local, status });
             }
         }
     }
@@ -106,7 +101,7 @@ impl Router {
     /// Ends a lease whose owner has seen it expire.
     pub fn expire(&mut self, cx: &mut Context<'_>, lease: RoutedLeaseId) {
         let (machine, lease) = self.machine_of_lease_mut(lease);
-        machine.handle(cx, Input::Expired { lease });
+        machine.on_event(cx, MachineEvent::Expired { lease });
     }
 
     #[inline(always)]

@@ -9,9 +9,9 @@ use super::backoff::{Decision, Target};
 use super::calls::LinkId;
 use super::cluster::{Cluster, Master, PAUSED};
 use super::links::MASTERS_MAX;
+use crate::core::event::MachineEvent;
 use crate::core::machine::Context;
 use crate::core::machine::slot_state::SlotMove;
-use crate::core::operation::Input;
 use crate::core::request::{Cause, Fault, FaultKind, Reply};
 use crate::core::slot::{HASH_SLOTS, HashSlot};
 
@@ -44,7 +44,7 @@ impl Cluster {
     ) {
         let fault = Fault::new(FaultKind::Refused, text).because(Cause::Moved);
         let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
-        self.machine_mut(from).record_moved_redirect();
+        self.pass_event(cx, from, MachineEvent::Moved { node: 0 });
 
         if self.slot_owner(slot) != from {
             if !is_partial
@@ -66,7 +66,7 @@ impl Cluster {
             self.follow_or_pause(cx, from, target, slot, Some(&reply), &fault.text);
         }
 
-        self.pass_input(cx, from, Input::Reply { node: 0, reply });
+        self.pass_event(cx, from, MachineEvent::Reply { node: 0, reply, refusal: None });
     }
 
     /// Moves slots to the master that a topology names. If a handshake moves only a few slots, the redirection backoff
@@ -117,7 +117,7 @@ impl Cluster {
         if decision == Decision::Fail && self.backoffs.is_only_paused_slot(slot) {
             // Marking the paused slots' machine as down also makes new calls fail at once, and stops a closing handle
             // from waiting for these slots.
-            self.pass_input(cx, PAUSED, Input::Down { node: 0, fault });
+            self.pass_event(cx, PAUSED, MachineEvent::Down { node: 0, fault, failed_mono_ns: None });
         } else if decision != Decision::Pause {
             self.paused.machine.fail_parked_requests(cx, slot, decision == Decision::FailOverdue);
         }
@@ -213,7 +213,7 @@ impl Cluster {
     pub(super) fn retire_master(&mut self, cx: &mut Context<'_>, retired: LinkId) {
         if self.masters[retired].machine.is_connected(0) {
             let fault = Fault::new(FaultKind::Unreachable, "has no slots any more");
-            self.pass_input(cx, retired, Input::Down { node: 0, fault });
+            self.pass_event(cx, retired, MachineEvent::Down { node: 0, fault, failed_mono_ns: None });
         }
 
         if !self.masters[retired].machine.is_idle() {

@@ -6,12 +6,13 @@ use super::{Action, Answer, Call, CallId, Cluster, LinkId, RoutedLeaseId, Router
 use crate::core::claim::Wish;
 use crate::core::config::{Config, Patience};
 use crate::core::entropy::Entropy;
+use crate::core::event::MachineEvent;
 use crate::core::machine::census::Census;
 use crate::core::machine::closing::Closing;
 use crate::core::machine::{Context, Machine};
-use crate::core::operation::{Input, LockParams, Notice};
+use crate::core::operation::{LockParams, Notice};
 use crate::core::report::{Failure, Status};
-use crate::core::request::{Bytes, Fault, FaultKind, How, Reply, Request, ServerInfo};
+use crate::core::request::{Bytes, Fault, FaultKind, How, Lineage, Reply, Request, ServerInfo};
 use crate::core::slot;
 use crate::core::time::{NS_PER_MS, Now};
 
@@ -104,23 +105,27 @@ impl Scripted {
         }
     }
 
-    fn handle(&mut self, input: Input) {
-        self.with_router(|router, cx| router.handle(cx, input));
+    fn handle(&mut self, event: MachineEvent) {
+        self.with_router(|router, cx| router.on_event(cx, event));
     }
 
     fn up(&mut self, node: LinkId, info: ServerInfo) {
-        self.handle(Input::Dialing { node });
-        self.handle(Input::Up { node, info });
+        self.handle(MachineEvent::Dialing { node });
+        self.handle(MachineEvent::Up { node, info, lineage: Lineage::default() });
     }
 
     fn down(&mut self, node: LinkId) {
         self.asked[node].clear();
-        self.handle(Input::Down { node, fault: Fault::new(FaultKind::Unreachable, "gone") });
+        self.handle(MachineEvent::Down {
+            node,
+            fault: Fault::new(FaultKind::Unreachable, "gone"),
+            failed_mono_ns: None,
+        });
     }
 
     fn pass_ms(&mut self, ms: u64) {
         self.now = Now { mono_ns: self.now.mono_after_ms(ms), lease_ns: self.now.lease_after_ms(ms) };
-        self.handle(Input::Tick);
+        self.handle(MachineEvent::Tick);
     }
 
     /// Gives the slot of this name to another master.
@@ -134,7 +139,7 @@ impl Scripted {
     fn grant_oldest(&mut self, node: LinkId) -> Request {
         let request = self.asked[node].pop_front().expect("it was asked");
         let reply = if matches!(request, Request::Confirm { .. }) { Reply::Count(1) } else { Reply::Done };
-        self.handle(Input::Reply { node, reply });
+        self.handle(MachineEvent::Reply { node, reply, refusal: None });
         request
     }
 

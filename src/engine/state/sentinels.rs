@@ -2,6 +2,7 @@
 //! calls this code.
 
 use super::State;
+use crate::core::event::MachineEvent;
 use crate::core::time::Now;
 use crate::engine::connection::Link;
 
@@ -11,9 +12,7 @@ impl State {
     pub(super) fn follow_sentinels(&mut self, now: Now) {
         for link in 0..self.links.len() {
             if self.links[link].poll_subscription(now) {
-                let (machine, node) = self.router.machine_of_link_mut(link);
-                machine.leave_replaced_master(&mut self.entropy.context(now), node);
-                self.perform_actions(now);
+                self.handle_event(now, MachineEvent::MasterReplaced { node: link });
             }
         }
     }

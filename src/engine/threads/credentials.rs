@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::core::event::MachineEvent;
 use crate::core::report::Status;
 use crate::core::router::MasterLink as _;
 use crate::core::time::Now;
@@ -47,8 +48,7 @@ impl Shared {
         for node in links {
             let will_reconnect = answer(&mut state.links[node], now);
             if will_reconnect && !state.links[node].is_dormant() {
-                let (machine, own) = state.router.machine_of_link_mut(node);
-                machine.forget_login_failure(own);
+                state.feed_event(now, MachineEvent::FreshCredentials { node });
             }
             state.advance_link(now, node);
         }

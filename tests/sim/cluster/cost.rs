@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use redlock::core::config::Config;
+use redlock::core::event::MachineEvent;
 use redlock::core::machine::{Context, Machine};
-use redlock::core::operation::{Input, LockParams, Notice};
-use redlock::core::request::{Reply, ServerInfo};
+use redlock::core::operation::{LockParams, Notice};
+use redlock::core::request::{Lineage, Reply, ServerInfo};
 use redlock::core::router::{Action, Call, Router};
 use redlock::core::slot;
 use redlock::core::time::Now;
@@ -19,7 +20,7 @@ fn grant_all(router: &mut Router, cx: &mut Context<'_>) -> usize {
     let mut requests = 0;
     while let Some(emitted) = router.poll_output() {
         if let Action::Send { first, .. } = emitted.into_action() {
-            router.handle(cx, Input::Reply { node: first, reply: Reply::Done });
+            router.on_event(cx, MachineEvent::Reply { node: first, reply: Reply::Done, refusal: None });
             requests += 1;
         }
     }
@@ -33,7 +34,9 @@ fn quickest_move(others: usize) -> Duration {
     let mut router = Router::new(Machine::new(Config::new(1)));
     router.begin_routing(cx);
     router.add_master();
-    (0..2).for_each(|node| router.handle(cx, Input::Up { node, info: ServerInfo::default() }));
+    (0..2).for_each(|node| {
+        router.on_event(cx, MachineEvent::Up { node, info: ServerInfo::default(), lineage: Lineage::default() })
+    });
     for number in 0..LEASES_IN_SLOT + others {
         let name = format!("{{{}}}{number}", if number < LEASES_IN_SLOT { "moves" } else { "stays" });
         let params = LockParams {

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use redlock::core::config::CONNECT_TIMEOUT_MS;
-use redlock::core::operation::Input;
-use redlock::core::request::{Fault, FaultKind, ServerInfo};
+use redlock::core::event::MachineEvent;
+use redlock::core::request::{Fault, FaultKind, Lineage, ServerInfo};
 use redlock::core::router::{AddressSource, LinkId, LinkStep, MasterLink as _, Topology};
 use redlock::core::time::NS_PER_MS;
 
@@ -111,7 +111,7 @@ impl World {
         }
         self.conns.push(Conn::new(client, link, server, source));
         self.transmit(conn, Item::Hello);
-        self.handle(client, Input::Dialing { node: link });
+        self.handle(client, MachineEvent::Dialing { node: link });
         self.prepare_reconnect(client, link);
     }
 
@@ -144,7 +144,7 @@ impl World {
             return self.settle(client);
         }
         self.give_up(client, link);
-        self.handle(client, Input::Down { node: link, fault });
+        self.handle(client, MachineEvent::Down { node: link, fault, failed_mono_ns: None });
         self.prepare_reconnect(client, link);
     }
 
@@ -203,7 +203,7 @@ impl World {
         let (now, its) = (self.clocks(), &mut self.clients[client].links[link]);
         (its.phase, its.met) = (Phase::Ready { conn }, Some(self.conns[conn].master));
         its.redial.is_up(now.mono_ns);
-        self.handle(client, Input::Up { node: link, info });
+        self.handle(client, MachineEvent::Up { node: link, info, lineage: Lineage::default() });
     }
 
     fn on_topology(&mut self, conn: usize, topology: &Arc<Topology>, info: &ServerInfo) {

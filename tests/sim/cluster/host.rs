@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use redlock::core::event::MachineEvent;
 use redlock::core::machine::Context;
-use redlock::core::operation::Input;
 use redlock::core::request::{Cause, Fault, FaultKind, Reply, Request};
 use redlock::core::router::{
     Action, LinkId, LinkStep, MasterLink as _, Router, ServerAddress, SlotNotServed, Topology,
@@ -35,8 +35,8 @@ impl World {
         step
     }
 
-    pub(super) fn handle(&mut self, client: usize, input: Input) {
-        self.with(client, |router, cx| router.handle(cx, input));
+    pub(super) fn handle(&mut self, client: usize, event: MachineEvent) {
+        self.with(client, |router, cx| router.on_event(cx, event));
         self.settle(client);
     }
 
@@ -71,7 +71,7 @@ impl World {
         }
         of.wake_ns = u64::MAX;
         if of.router.is_due(now) {
-            self.handle(client, Input::Tick);
+            self.handle(client, MachineEvent::Tick);
         }
         for link in 0..self.clients[client].links.len() {
             match self.clients[client].links[link].phase {
@@ -134,16 +134,15 @@ impl World {
                 }
                 self.clients[client].links[link].redial.answered(&reply);
                 self.note_reply(client, &request, &reply);
-                self.handle(client, Input::Reply { node: link, reply });
+                self.handle(client, MachineEvent::Reply { node: link, reply, refusal: None });
             }
             Message::Moved { slot, to, link_changes } => self.redirected(conn, slot, to, link_changes),
             Message::Ask { .. } => unreachable!("it stays in line until the importer has answered"),
-            Message::Importer(info) => self.handle(client, Input::Aside { node: link, info: *info }),
+            Message::Importer(info) => self.handle(client, MachineEvent::Importer { node: link, info: *info }),
             Message::Push(push) => {
                 tell!(self, "c{client} <- m{master} {push:?}");
                 self.note_push(client, &push.push);
-                self.with(client, |router, cx| router.invalidate(cx, link, push));
-                self.settle(client);
+                self.handle(client, MachineEvent::Invalidated { node: link, invalidation: push });
             }
             Message::End => self.link_failed(conn, Fault::new(FaultKind::Unreachable, "no connection")),
         }

@@ -4,10 +4,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
+use redlock::core::event::MachineEvent;
 use redlock::core::invalidation::Invalidation;
-use redlock::core::operation::{Completion, Input, LeaseState, OpId, Output};
+use redlock::core::operation::{Completion, LeaseState, OpId, Output};
 use redlock::core::report::Failure;
-use redlock::core::request::{Bytes, Fault, FaultKind, Granter, Reply, Request, RequestKind, ServerInfo};
+use redlock::core::request::{Bytes, Fault, FaultKind, Granter, Lineage, Reply, Request, RequestKind, ServerInfo};
 
 use super::checks::{ASKING, ENDING, EXTENSION, FINALITY, ORDER, RELEASE, Violation};
 use super::client::{Claim, Client, at};
@@ -186,7 +187,7 @@ impl World {
                 }
             }
             Step::Deliver(client, node) => self.deliver(client, node),
-            Step::Tick(client) => self.handle(client, Input::Tick),
+            Step::Tick(client) => self.handle(client, MachineEvent::Tick),
             Step::Pass(moment) => {
                 self.jumps_left -= u8::from(!self.is_quiet());
                 self.now_ns = moment;
@@ -259,10 +260,10 @@ impl World {
         self.settle(client);
     }
 
-    fn handle(&mut self, client: usize, input: Input) {
+    fn handle(&mut self, client: usize, event: MachineEvent) {
         let now_ns = self.now_ns;
         let (machine, mut context) = self.client(client).context(now_ns);
-        machine.handle(&mut context, input);
+        machine.on_event(&mut context, event);
         self.settle(client);
     }
 
@@ -341,7 +342,8 @@ impl World {
 
     fn send(&mut self, client: usize, node: usize, request: Request) {
         let now_ns = self.now_ns;
-        self.client(client).machine.flushed(at(now_ns), node);
+        let (machine, mut context) = self.client(client).context(now_ns);
+        machine.on_event(&mut context, MachineEvent::Flushed { node });
         let wire = self.wire(client, node);
         if !wire.is_ready {
             self.fail(ASKING, format!("c{client} asks n{node}, to which it has no connection"));
@@ -352,7 +354,7 @@ impl World {
 
     fn dial(&mut self, client: usize, node: usize) {
         self.wire(client, node).to_node.push_back(Item::Hello);
-        self.handle(client, Input::Dialing { node });
+        self.handle(client, MachineEvent::Dialing { node });
     }
 
     /// The client closes its end. Requests that it has sent may still be executed.
@@ -368,7 +370,10 @@ impl World {
 
     fn lose(&mut self, client: usize, node: usize, why: &'static str) {
         self.give_up(client, node);
-        self.handle(client, Input::Down { node, fault: Fault::new(FaultKind::Unreachable, why) });
+        self.handle(
+            client,
+            MachineEvent::Down { node, fault: Fault::new(FaultKind::Unreachable, why), failed_mono_ns: None },
+        );
         self.dial(client, node);
     }
 
@@ -377,7 +382,7 @@ impl World {
         match message {
             Message::Welcome(info) => {
                 self.wire(client, node).is_ready = true;
-                self.handle(client, Input::Up { node, info: *info });
+                self.handle(client, MachineEvent::Up { node, info: *info, lineage: Lineage::default() });
             }
             Message::Reply(kind, reply) => {
                 let awaited = self.clients[client].machine.awaited(node);
@@ -385,17 +390,12 @@ impl World {
                     return self.fail(ORDER, format!("n{node} answers c{client}'s {kind:?}, which awaits {awaited:?}"));
                 }
                 self.note_confirmation(client, kind, &reply);
-                self.handle(client, Input::Reply { node, reply });
+                self.handle(client, MachineEvent::Reply { node, reply, refusal: None });
                 if matches!(kind, RequestKind::Track | RequestKind::Enqueue) {
                     self.deliver(client, node);
                 }
             }
-            Message::Push(push) => {
-                let now_ns = self.now_ns;
-                let (machine, mut context) = self.client(client).context(now_ns);
-                machine.invalidate(&mut context, node, push);
-                self.settle(client);
-            }
+            Message::Push(invalidation) => self.handle(client, MachineEvent::Invalidated { node, invalidation }),
             Message::End => self.lose(client, node, "connection closed by the server"),
         }
     }

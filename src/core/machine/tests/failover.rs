@@ -4,6 +4,7 @@ use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
 use crate::core::machine::closing::Closing;
 use crate::core::operation::{Input, LeaseId, LockParams, Notice, Operation};
+use crate::core::quorum::NodeSet;
 use crate::core::report::Status;
 use crate::core::request::{Cause, Fault, FaultKind, How, Lineage, Remaining, Reply, Request, RequestKind, ServerInfo};
 
@@ -445,8 +446,9 @@ fn the_note_of_a_node_says_that_it_lacks_its_replicas() {
 #[test]
 fn a_restarted_replica_is_trusted_after_its_promotion_only_if_it_has_followed_the_old_master() {
     for (old_id, followed, is_trusted) in [("a", "a", true), ("a", "b", false), ("a", "", false), ("", "", false)] {
-        let mut script = script_with_replica();
+        let mut script = Scripted::new(Config::new(1).with_min_replicas(&[1]));
         script.machine.note_lineage(&ServerInfo::default(), Lineage { id: old_id.into(), followed: String::new() });
+        script.up(0, "process 0", 86_400, 0);
         script.lock(TTL_MS);
         script.answer_all(&Reply::Not, &CONFIRMED);
 
@@ -597,7 +599,7 @@ fn releases_of_other_locks_delay_the_restoration_by_one_batch_at_most() {
 fn a_master_that_hides_its_run_id_gets_the_releases_of_locks_that_are_not_held_again() {
     for is_held_again in [false, true] {
         let mut script = Scripted::new(Config::new(1));
-        script.machine.expect_announcements(0);
+        script.machine = script.machine.with_announcements(NodeSet::of(0));
         script.up(0, "", 0, 0);
         let op = script.lock(TTL_MS);
         script.reply(0, Reply::Done);

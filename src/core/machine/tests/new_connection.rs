@@ -4,6 +4,7 @@ use super::guard::server_info;
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
 use crate::core::operation::{Input, LeaseId, LockParams, Operation};
+use crate::core::quorum::NodeSet;
 use crate::core::request::{How, Reply, Request, ServerInfo};
 
 const TTL_MS: u64 = 60_000;
@@ -11,7 +12,7 @@ const TTL_MS: u64 = 60_000;
 /// A client whose failovers Sentinels announce, so that it remembers its releases.
 fn script() -> Scripted {
     let mut script = Scripted::new(Config::new(1));
-    script.machine.expect_announcements(0);
+    script.machine = script.machine.with_announcements(NodeSet::of(0));
     script.up_with(0, server_info("first"));
     script
 }

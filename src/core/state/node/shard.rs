@@ -46,7 +46,6 @@ impl Node {
             alive_mono_ns: _,
             has_answered: _,
             dial_failed_mono_ns: _,
-            backdated_mono_ns: _,
             missed_mono_ns: _,
             search: _,
             timers: _,

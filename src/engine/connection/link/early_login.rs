@@ -144,7 +144,7 @@ impl Link {
 
         let text = "repeated the handshake, because the user had lacked some permissions";
         Ok(vec![
-            LinkEvent::Down(Fault::new(FaultKind::Unreachable, text)),
+            LinkEvent::Down { fault: Fault::new(FaultKind::Unreachable, text), failed_mono_ns: None },
             LinkEvent::Dialing,
             LinkEvent::Up(greeting.info.into(), greeting.lineage),
         ])

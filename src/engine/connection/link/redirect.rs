@@ -253,7 +253,7 @@ impl AskRedirect {
         }
 
         while let Some(dialled) = dialer.advance(now, registration) {
-            if let DialEvent::Failed(fault) = dialled {
+            if let DialEvent::Failed { fault, .. } = dialled {
                 self.stage = Stage::Failed(fault);
                 break;
             }
@@ -281,7 +281,7 @@ impl AskRedirect {
     /// Fails the redirected command if logging in to the importing server takes too long.
     pub(super) fn enforce_handshake_timeout(&mut self, now: Now, registration: &mut Registration) {
         if let Some(Importer { dialer, channel: None, .. }) = &mut self.other
-            && let Some(DialEvent::Failed(fault)) = dialer.enforce_handshake_timeout(now, registration)
+            && let Some(DialEvent::Failed { fault, .. }) = dialer.enforce_handshake_timeout(now, registration)
         {
             self.stage = Stage::Failed(fault);
         }
@@ -369,7 +369,7 @@ impl AskRedirect {
                 self.met = Some(made.info);
             }
             Err(fault) => {
-                if let Some(DialEvent::Failed(fault)) = dialer.fail(now, registration, fault) {
+                if let Some(DialEvent::Failed { fault, .. }) = dialer.fail(now, registration, fault) {
                     self.stage = Stage::Failed(fault);
                 }
             }
