@@ -16,10 +16,39 @@ pub(crate) fn pack(words: &[&[u8]], out: &mut Vec<u8>) {
     }
 
     for word in words {
-        write_bulk_header(word.len(), out);
-        out.extend_from_slice(word);
+        write_word(word, out);
     }
     out.extend_from_slice(b"\r\n");
+}
+
+/// Appends `SET key token NX PX ttl_ms`. Every plain lock sends this command and the next, so their constant words are
+/// encoded in advance.
+pub(super) fn pack_set(key: &[u8], token: &[u8], ttl_ms: u64, out: &mut Vec<u8>) {
+    out.extend_from_slice(b"*6\r\n$3\r\nSET");
+    write_word(key, out);
+    write_word(token, out);
+    out.extend_from_slice(b"\r\n$2\r\nNX\r\n$2\r\nPX");
+    write_word(&Digits::of(ttl_ms), out);
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Appends `EVALSHA digest 1 key token`.
+// Not inlined, because the compiler would take its branch for rare, and make a call of each write.
+#[inline(never)]
+pub(super) fn pack_evalsha(digest: &str, key: &[u8], token: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(b"*5\r\n$7\r\nEVALSHA");
+    write_word(digest.as_bytes(), out);
+    out.extend_from_slice(b"\r\n$1\r\n1");
+    write_word(key, out);
+    write_word(token, out);
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Appends the CRLF of the previous line and a bulk string without its own CRLF.
+#[inline(always)]
+fn write_word(word: &[u8], out: &mut Vec<u8>) {
+    write_bulk_header(word.len(), out);
+    out.extend_from_slice(word);
 }
 
 /// Maximum overhead of a word: a type byte, a length and two line ends.
@@ -110,6 +139,20 @@ mod tests {
             }
             command.write_packed_command(&mut theirs);
             assert_eq!(ours, theirs);
+        }
+    }
+
+    #[test]
+    fn the_commands_of_a_plain_lock_are_those_that_pack_writes() {
+        for key in [&b""[..], b"k", &[b'x'; 99], &[b'x'; 12_345]] {
+            let mut special = Vec::new();
+            pack_set(key, b"token", 10_000, &mut special);
+            pack_evalsha("digest", key, b"token", &mut special);
+
+            let mut general = Vec::new();
+            pack(&[b"SET", key, b"token", b"NX", b"PX", b"10000"], &mut general);
+            pack(&[b"EVALSHA", b"digest", b"1", key, b"token"], &mut general);
+            assert_eq!(special, general);
         }
     }
 
