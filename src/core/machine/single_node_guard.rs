@@ -146,7 +146,7 @@ impl Machine {
         let claim = &params.claim;
         let mut guards = ByNode::default();
         let has_own_ttl = claim.min_hold_ms() > 0 || self.ttls.has_long_ttls() || !self.inherited_guards.is_empty();
-        if !has_own_ttl && self.cleared == self.all_nodes() && !self.uses_single_node_guard() {
+        if !has_own_ttl && self.cleared == self.all_nodes() && self.sightings.is_empty() {
             // In the usual case, the restart guard applies to no node, so the result is empty.
             return guards;
         }
