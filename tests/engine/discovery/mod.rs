@@ -4,6 +4,7 @@ mod choosing;
 mod listening;
 mod moving;
 mod names;
+mod rechecking;
 
 use std::thread::sleep;
 
