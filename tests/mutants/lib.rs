@@ -2,6 +2,7 @@
 
 pub mod copy;
 pub mod faults;
+pub mod fleet_faults;
 #[path = "../../src/redis/scripts/fold.rs"]
 mod fold;
 pub mod seeding;

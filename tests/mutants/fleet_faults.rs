@@ -1,0 +1,109 @@
+//! Rules that look like cures for a failover, but do more harm than good. Each must make a score of the fleet simulator
+//! worse.
+
+use crate::seeding::{Edit, Fault, edit};
+
+const MACHINE: &str = "src/core/machine/mod.rs";
+const RENEW: &str = "src/core/machine/renew.rs";
+const REQUESTS: &str = "src/core/machine/requests.rs";
+const SIGHTINGS: &str = "src/core/state/sightings.rs";
+const SINGLE_NODE_GUARD: &str = "src/core/machine/single_node_guard.rs";
+const UNFINISHED: &str = "src/core/machine/unfinished.rs";
+
+/// `only` selects the combinations that show the harm, as `ONLY` does for `make fleets`.
+const fn rule(name: &'static str, what: &'static str, only: &'static str, edits: &'static [Edit]) -> Fault {
+    Fault { name, what, edits, is_in_model: false, is_in_cluster: false, only }
+}
+
+/// Replaces what a holder does when it wants to restore its key, and finds another one.
+const fn on_foreign_key(to: &'static str) -> Edit {
+    edit(RENEW, "lease.record_key_missing(from)", to).after("Reply::Not =>")
+}
+
+pub const FLEET_FAULTS: &[Fault] = &[
+    rule(
+        "FirstSecondIsAvoided",
+        "Nobody asks for a new lock in a new master's first second.",
+        "sentinels planned defaults",
+        &[
+            // The name `*` stands for all locks.
+            edit(
+                SINGLE_NODE_GUARD,
+                "self.nodes[node].process.age_ns(now, true)",
+                r#"self.sightings.record_holder(now, &b"*"[..].into(), Some(1_000));
+                self.nodes[node].process.age_ns(now, true)"#,
+            ),
+            edit(
+                SIGHTINGS,
+                "self.seen.get(key)?.away_until_mono_ns.filter(|&until| until > now.mono_ns)",
+                r#"let until = |key: &[u8]| self.seen.get(key)?.away_until_mono_ns;
+                until(key).max(until(b"*")).filter(|&until| until > now.mono_ns)"#,
+            ),
+        ],
+    ),
+    rule(
+        "ForeignKeyIsExcused",
+        "A holder takes a foreign key for a leftover during its first second on a new master.",
+        "sentinels planned,balancer,unheard defaults",
+        &[on_foreign_key(
+            "if was_doubted && cx.now.mono_ns < self.nodes[from].process.met_mono_ns + 1_000_000_000 {
+                self.schedule_renewal_retry(cx.now, lease_id, from, true);
+            } else {
+                lease.record_key_missing(from);
+            }",
+        )],
+    ),
+    rule(
+        "HolderKeepsRetrying",
+        "A holder that finds a foreign key tries to restore its own for as long as its lease is valid.",
+        "sentinels planned,balancer,unheard defaults",
+        &[on_foreign_key(
+            "if was_doubted {
+                self.schedule_renewal_retry(cx.now, lease_id, from, true);
+            } else {
+                lease.record_key_missing(from);
+            }",
+        )],
+    ),
+    rule(
+        "IdleClientListens",
+        "An idle client listens to its Sentinel for three more seconds, and so repeats its last release by itself.",
+        "sentinels planned defaults quiet",
+        &[
+            edit(
+                UNFINISHED,
+                "!self.nodes.iter().all(Node::is_idle) && self.has_unfinished_work_slow_path()",
+                "let node = &self.nodes[0];
+                node.search.expects_announcements && crate::net::sys::boottime_ns() < node.alive_mono_ns + 3_000_000_000
+                    || !self.nodes.iter().all(Node::is_idle) && self.has_unfinished_work_slow_path()",
+            ),
+            edit(
+                MACHINE,
+                "self.timers.next_due_mono_ns().unwrap_or(u64::MAX)",
+                "let until = self.nodes[0].alive_mono_ns + 3_000_000_000;
+                let listens = self.nodes[0].search.expects_announcements && crate::net::sys::boottime_ns() < until;
+                self.timers.next_due_mono_ns().unwrap_or(u64::MAX).min(if listens { until } else { u64::MAX })",
+            )
+            .after("let mut due ="),
+        ],
+    ),
+    rule(
+        "VoteEndsWithConnection",
+        "With several masters, a vote no longer counts when its connection has ended.",
+        "masters drain defaults",
+        &[edit(
+            REQUESTS,
+            "self.on_queue_node_down(cx, down);",
+            r#"if self.nodes.len() > 1 {
+                self.mark_keys_possibly_lost(cx, down, "has closed the connection");
+            }
+            self.on_queue_node_down(cx, down);"#,
+        )],
+    ),
+];
+
+#[test]
+fn every_rejected_rule_still_finds_its_place() {
+    let errors = crate::seeding::seed(crate::root(), FLEET_FAULTS).err().unwrap_or_default();
+    assert!(errors.is_empty(), "{}", errors.join("\n").replace("faults.rs", "fleet_faults.rs"));
+}
