@@ -78,10 +78,11 @@ fn one_distant(stage: &mut Stage) {
     at(0, format!("server {master} is {way_ms} ms away"), move || servers::set_distance(master, ns(way_ms)));
 }
 
-/// The masters are in different regions, so that one connection ends before the next vote arrives.
+/// The masters are in different regions, so that one connection ends before the next vote arrives. Distant ones come
+/// nearer instead, because a tight client's connect timeout allows no longer round trips.
 fn drain(stage: &mut Stage) {
     for master in MASTERS {
-        servers::set_distance(master, ns(stage.way_ms + stage.dice.within(0..=30)));
+        servers::set_distance(master, ns((stage.way_ms - stage.dice.within(0..=30)).abs()));
     }
     stage.drain_connections(&MASTERS);
 }
