@@ -21,6 +21,7 @@ const MOVE_TIME: Time = 500 * MS;
 pub enum Cause {
     LostData,
     UnreplicatedGrant,
+    UnreplicatedExtension,
     UnannouncedSecond,
     OtherReplicaConfirms,
     StayedBehind,
@@ -36,6 +37,7 @@ impl fmt::Display for Cause {
         f.pad(match self {
             Cause::LostData => "overlap after a restart without data",
             Cause::UnreplicatedGrant => "overlap after a failover just after a grant",
+            Cause::UnreplicatedExtension => "overlap after an extension on the old master",
             Cause::UnannouncedSecond => "overlap with a grant in the unannounced second",
             Cause::OtherReplicaConfirms => "overlap while the old master keeps a replica",
             Cause::StayedBehind => "overlap with a client that stays on the old master",
@@ -114,8 +116,8 @@ impl Truth {
         } else {
             // The holder has extended its key only on the old master, so that it has expired on the new one.
             let has_moved = self.writes_of(first).any(|(at, server)| server == promotion.new && at > promotion.at);
-            let is_late = moved.is_some_and(|moved| second.0.answered > moved);
-            (is_late && !has_moved && late_writes().next().is_some()).then_some(Cause::StayedBehind)
+            let was_extended = on_old(first).any(|at| at >= promotion.at);
+            (was_extended && !has_moved).then_some(Cause::UnreplicatedExtension)
         }
     }
 
