@@ -1,7 +1,7 @@
 //! Finds the cause of an overlap or a loss in the servers' journal.
 //!
-//! Every cause of an overlap is one that `docs/concepts.md` or `docs/failover.md` names. Add another only together with
-//! its sentence in the manual.
+//! Every cause of an overlap is one that `docs/concepts.md`, `docs/failover.md` or `docs/sentinel.md` names. Add
+//! another only together with its sentence in the manual.
 
 use std::collections::BTreeSet;
 use std::fmt;
