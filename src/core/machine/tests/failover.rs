@@ -1,4 +1,6 @@
-//! One master with replicas: leaving it for a new one, and the releases that the new one may lack.
+//! One master with replicas: waiting for them, and leaving the master for a new one.
+
+mod releases;
 
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
@@ -188,128 +190,6 @@ fn the_timeout_of_a_confirmation_counts_from_its_wait() {
 }
 
 #[test]
-fn a_release_shares_the_wait_of_the_next_grant_or_gets_its_own() {
-    let mut script = script_with_replica();
-    script.lock_and_release();
-    assert!(script.machine.has_unfinished_work());
-    script.lock_and_release();
-    script.pass_ms(19);
-    assert!(script.asked[0].is_empty());
-    script.pass_ms(1);
-    assert_eq!(script.unanswered_kinds(), [RequestKind::Confirm]);
-    script.reply(0, CONFIRMED);
-    assert!(!script.machine.has_unfinished_work());
-    assert_eq!(script.machine.next_deadline(), None);
-}
-
-#[test]
-fn an_uncovered_release_needs_a_write_on_a_new_connection_and_is_repeated_on_a_new_master() {
-    let mut script = script_with_replica();
-    script.lock_and_release();
-    script.pass_ms(20);
-    script.reply(0, UNCONFIRMED);
-    script.up(0, "process 0", 86_400, 0);
-    assert!(script.asked[0].is_empty(), "the same master has it");
-
-    script.pass_ms(1_000);
-    let Request::Grant { claim, ttl_ms: 1, .. } = script.reply(0, Reply::Done) else { panic!("no write") };
-    assert_eq!(&**claim.key(), b"r:redlock-queue:replicas-checked");
-    script.reply(0, UNCONFIRMED);
-    script.up(0, "promoted", 86_400, 0);
-    assert_eq!(script.unanswered_kinds(), [RequestKind::Release]);
-}
-
-#[test]
-fn nobody_works_for_an_uncovered_release_after_its_key_has_expired() {
-    let mut script = script_with_replica();
-    script.lock_and_release();
-    script.down(0);
-    script.run_for_ms(TTL_MS, |script| assert!(script.machine.has_unfinished_work()));
-    script.run_for_ms(2_000, |_| {});
-    assert!(!script.machine.has_unfinished_work());
-    assert_eq!(script.machine.next_deadline(), None);
-}
-
-#[test]
-fn a_new_master_gets_a_limited_number_of_covered_releases_in_batches() {
-    let mut script = script_with_replica();
-    for _ in 0..5_000 {
-        script.lock_and_release();
-    }
-    script.down(0);
-    script.up(0, "promoted", 86_400, 0);
-
-    let mut repeated = 0;
-    while !script.asked[0].is_empty() {
-        assert!(script.asked[0].len() <= 256);
-        script.reply(0, Reply::Not);
-        repeated += 1;
-    }
-    assert_eq!(repeated, 4_096 + 1, "the latest covered ones, and the uncovered one");
-}
-
-#[test]
-fn a_release_with_a_callers_token_is_never_repeated() {
-    let mut script = script_with_replica();
-    let lease = script.acquire_with_confirmation(LockParams { token: Some(b"mine"[..].into()), ..one_attempt(TTL_MS) });
-    script.submit(Operation::Unlock { lease });
-    script.submit(Operation::UnlockToken { key: b"other"[..].into(), token: b"theirs"[..].into() });
-    script.reply(0, Reply::Done);
-    script.reply(0, Reply::Done);
-    assert!(!script.machine.has_unfinished_work());
-    script.down(0);
-    script.up(0, "promoted", 86_400, 0);
-    assert!(script.asked[0].is_empty());
-}
-
-#[test]
-fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
-    for (answer, next_master) in [(CONFIRMED, None), (UNCONFIRMED, Some("process 0")), (UNCONFIRMED, Some("promoted"))]
-    {
-        let mut script = script_with_replica();
-        script.lock_and_release();
-        let mut closing = Closing::new(script.now);
-        assert!(!script.poll_close_done(&mut closing));
-        assert_eq!(script.reply(0, answer).kind(), RequestKind::Confirm);
-
-        if let Some(run_id) = next_master {
-            assert!(!script.poll_close_done(&mut closing));
-            script.up(0, run_id, 86_400, 0);
-        }
-        if next_master == Some("promoted") {
-            assert!(!script.poll_close_done(&mut closing));
-            assert_eq!(script.reply(0, Reply::Done).kind(), RequestKind::Release);
-        }
-
-        assert!(script.poll_close_done(&mut closing) && script.asked[0].is_empty());
-        assert_eq!(script.machine.locks_left(script.now), 0);
-    }
-}
-
-#[test]
-fn a_release_is_not_repeated_once_its_generated_token_is_used_again() {
-    // The release is in flight, answered, or confirmed by the replica.
-    for answers in 0..=2 {
-        let mut script = script_with_replica();
-        let lease = script.acquire_with_confirmation(one_attempt(TTL_MS));
-        script.submit(Operation::Unlock { lease });
-        let Some(Request::Release { token, .. }) = script.asked[0].front().cloned() else { panic!("no release") };
-        for reply in [Reply::Done, CONFIRMED].into_iter().take(answers) {
-            script.pass_ms(20);
-            script.reply(0, reply);
-        }
-
-        let again = script.submit(Operation::Lock(LockParams { token: Some(token), ..one_attempt(TTL_MS) }));
-        script.answer_all(&Reply::Done, &CONFIRMED);
-        script.lease(again);
-
-        script.down(0);
-        script.up(0, "promoted", 86_400, 0);
-        assert!(!script.unanswered_kinds().contains(&RequestKind::Release), "after {answers} answers");
-    }
-}
-
-#[test]
 fn a_failed_extension_is_repeated_within_a_second() {
     let mut script = script_with_replica();
     script.acquire_with_confirmation(LockParams { auto_extend: true, ..one_attempt(TTL_MS) });
@@ -386,27 +266,6 @@ fn a_waiter_leaves_a_master_whose_writes_no_replica_confirms() {
         });
         assert_eq!((writes, script.machine.is_connected(0)), (3, false));
     }
-}
-
-#[test]
-fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas() {
-    let mut script = script_with_replica();
-    script.lock_and_release();
-    script.down(0);
-    script.up(0, "", 0, 0);
-    assert_eq!(script.reply(0, Reply::Not).kind(), RequestKind::Release);
-
-    for _ in 0..3 {
-        script.pass_ms(1_000);
-        script.answer_all(&read_only_reply(), &read_only_reply());
-        script.up(0, "", 0, 0);
-        assert!(script.asked[0].is_empty());
-    }
-
-    script.pass_ms(1_000);
-    script.reply(0, Reply::Done);
-    script.reply(0, CONFIRMED);
-    assert_eq!(script.unanswered_kinds(), [RequestKind::Release]);
 }
 
 #[test]
@@ -550,70 +409,4 @@ fn after_the_deadline_a_denied_release_is_a_loss_without_any_replica() {
     script.answer_all(&Reply::Not, &UNCONFIRMED);
     let failure = script.failure(unlock);
     assert_eq!((failure.status, failure.nodes.len()), (Status::Lost, 1));
-}
-
-impl Scripted {
-    /// The number of releases that node 0 gets before the first request that restores a key.
-    fn releases_before_renewal(&self) -> usize {
-        let is_renewal = |request: &Request| matches!(request, Request::Grant { how: How::Renew, .. });
-        let renewal = self.asked[0].iter().position(is_renewal).expect("the key is restored");
-        self.asked[0].range(..renewal).filter(|request| request.kind() == RequestKind::Release).count()
-    }
-}
-
-/// Otherwise the key of an earlier lease, which the new master still has, would end the later lease.
-#[test]
-fn a_new_master_gets_all_releases_of_a_lock_before_its_key_is_restored() {
-    for count in [1, 256, 1_000] {
-        let mut script = script_with_replica();
-        for _ in 0..count {
-            script.lock_and_release();
-        }
-        script.acquire_with_confirmation(one_attempt(TTL_MS));
-
-        script.down(0);
-        script.up(0, "promoted", 86_400, 0);
-        assert_eq!(script.releases_before_renewal(), count);
-
-        // The releases are unanswered, so they are now pending like any other.
-        script.down(0);
-        script.up(0, "promoted", 86_400, 0);
-        assert_eq!(script.releases_before_renewal(), count);
-    }
-}
-
-#[test]
-fn releases_of_other_locks_delay_the_restoration_by_one_batch_at_most() {
-    let mut script = script_with_replica();
-    for _ in 0..1_000 {
-        script.lock_and_release();
-    }
-    script.acquire_with_confirmation(LockParams { claim: b"other"[..].into(), ..one_attempt(TTL_MS) });
-
-    script.down(0);
-    script.up(0, "promoted", 86_400, 0);
-    assert_eq!(script.releases_before_renewal(), 256);
-}
-
-#[test]
-fn a_master_that_hides_its_run_id_gets_the_releases_of_locks_that_are_not_held_again() {
-    for is_held_again in [false, true] {
-        let mut script = Scripted::new(Config::new(1));
-        script.machine = script.machine.with_announcements(NodeSet::of(0));
-        script.up(0, "", 0, 0);
-        let op = script.lock(TTL_MS);
-        script.reply(0, Reply::Done);
-        let lease = script.lease(op);
-        script.submit(Operation::Unlock { lease });
-        script.reply(0, Reply::Done);
-        if is_held_again {
-            script.lock(TTL_MS);
-            script.reply(0, Reply::Done);
-        }
-
-        script.down(0);
-        script.up(0, "", 0, 0);
-        let expected = if is_held_again { &[][..] } else { &[RequestKind::Release] };
-        assert_eq!(script.unanswered_kinds(), expected);
-    }
 }
