@@ -148,7 +148,7 @@ impl AnsweredReleases {
     }
 
     /// Removes and returns the releases that are yet to be repeated on the new master, and for which `is_meant` is
-    /// true. Releases whose keys have expired by now are left out.
+    /// true. Releases whose keys have expired by now stay queued, until their turn comes and they are dropped.
     pub fn take_matching_repetitions(
         &mut self,
         now: Now,
