@@ -224,6 +224,21 @@ fn closing_releases_locks_whose_connections_have_ended() {
     assert_gone(&cluster, "idle");
 }
 
+/// The server still tracks the key for which the client has waited, so it reports that key's release.
+#[test]
+fn a_release_notices_the_end_of_a_connection_behind_an_unread_message() {
+    let cluster = Cluster::start(1);
+    let (handle, rival) = (connect(&cluster), connect(&cluster));
+    let awaited = lock(&rival, "awaited");
+    handle.lock(&request("awaited", 200)).expect_err("the rival has it");
+    let lease = lock(&handle, "idle");
+
+    awaited.unlock().expect("the node lives");
+    cluster[0].cli(&["CLIENT", "KILL", "TYPE", "normal"]);
+    thread::sleep(Duration::from_millis(20));
+    lease.unlock().expect("a new connection confirms it");
+}
+
 #[test]
 fn a_release_without_waiting_does_not_depend_on_the_next_call_if_the_connections_have_ended() {
     let cluster = Cluster::start(3);
