@@ -28,8 +28,6 @@ pub enum MachineEvent {
     FreshCredentials { node: NodeId },
     /// A Sentinel has announced another master for the node.
     MasterReplaced { node: NodeId },
-    /// An idle client may have missed such an announcement, so its next requests need a new connection.
-    MasterInDoubt { node: NodeId },
 
     /// The requests that were queued for the node have just been written to its socket. Their timeouts count from now.
     Flushed { node: NodeId },
@@ -70,7 +68,6 @@ impl MachineEvent {
             | MachineEvent::Down { node, .. }
             | MachineEvent::FreshCredentials { node }
             | MachineEvent::MasterReplaced { node }
-            | MachineEvent::MasterInDoubt { node }
             | MachineEvent::Flushed { node }
             | MachineEvent::Delayed { node }
             | MachineEvent::Reply { node, .. }

@@ -6,7 +6,6 @@ use crate::seeding::{Edit, Fault, edit};
 const MACHINE: &str = "src/core/machine/mod.rs";
 const RENEW: &str = "src/core/machine/renew.rs";
 const REQUESTS: &str = "src/core/machine/requests.rs";
-const SENTINELS: &str = "src/engine/state/sentinels.rs";
 const SIGHTINGS: &str = "src/core/state/sightings.rs";
 const SINGLE_NODE_GUARD: &str = "src/core/machine/single_node_guard.rs";
 const UNFINISHED: &str = "src/core/machine/unfinished.rs";
@@ -87,12 +86,6 @@ pub const FLEET_FAULTS: &[Fault] = &[
             )
             .after("let mut due ="),
         ],
-    ),
-    rule(
-        "IdleClientTrustsItsMaster",
-        "An idle client whose subscription has ended saves the round trips of asking the Sentinels again.",
-        "sentinels balancer defaults,tight calm,quiet",
-        &[edit(SENTINELS, "self.router.any_machine(is_busy)", "true")],
     ),
     rule(
         "VoteEndsWithConnection",

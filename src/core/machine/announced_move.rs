@@ -55,14 +55,6 @@ impl Machine {
         }
     }
 
-    /// Drops an idle connection, so that the Sentinels are asked for the master again. If they name another, the client
-    /// catches up on it as after a crash.
-    #[cold]
-    pub(super) fn leave_doubted_master(&mut self, cx: &mut Context<'_>, at: NodeId) {
-        let fault = Fault::new(FaultKind::Refused, "the subscription at a Sentinel has ended, so they are asked again");
-        self.drop_connection(cx, at, fault);
-    }
-
     /// Repeats the latest releases on the new connection, before any other request. Otherwise a leftover key would make
     /// the lock seem busy, or make a later lease of that lock seem lost. Older releases follow when fewer requests are
     /// in flight.

@@ -2,8 +2,7 @@
 //!
 //! After a planned failover, the old master grants locks for ten more seconds, and nothing on its connection says that
 //! it was replaced. The subscription is only a hint to ask the Sentinels again. So a failed subscription is never
-//! reported, and is no reason to give up the master, which may be the only server that is still reachable. But the client
-//! may have missed an announcement since, so an idle one *rechecks* its master before it takes another lock.
+//! reported, and is no reason to disconnect from the master, which may be the only server that is still reachable.
 //!
 //! The subscription's socket is not in the poll set, which has one descriptor for each node. The client reads it before
 //! each call, and at intervals while it holds or awaits a lock. For an idle client, the messages wait in the socket.
@@ -44,8 +43,6 @@ pub(super) struct Subscription {
     next_dial_mono_ns: u64,
     forbidden_until_mono_ns: u64,
     pause_ms: u64,
-    /// A working subscription has ended, and no other has taken its place yet.
-    is_interrupted: bool,
 }
 
 #[derive(Default)]
@@ -79,7 +76,6 @@ impl Subscription {
         };
         self.polled_mono_ns = now.mono_ns;
         self.pause_ms = 0;
-        self.is_interrupted = false;
         self.next_dial_mono_ns = self.forbidden_until_mono_ns;
 
         let Some(mut channel) = channel else { return };
@@ -103,11 +99,6 @@ impl Subscription {
             Stage::Connecting(mut stream) => stream.abandon(),
             Stage::Prepared(mut channel) | Stage::Open(Listener { mut channel, .. }) => channel.abandon(),
         }
-    }
-
-    /// Whether the client may have missed an announcement, because its subscription has ended and is not replaced yet.
-    pub(super) fn is_interrupted(&self) -> bool {
-        self.is_interrupted
     }
 
     /// When a client that is not idle must call [`Subscription::poll`].
@@ -151,9 +142,6 @@ impl Subscription {
         let Some(chosen) = sentinels.preferred_answer() else { return false };
         let result = listener.read(&sentinels.login, chosen);
 
-        if listener.is_subscribed {
-            self.is_interrupted = result.is_err();
-        }
         if listener.is_forbidden {
             self.forbidden_until_mono_ns = now.mono_after_ms(FORBIDDEN_PAUSE_MS);
             self.next_dial_mono_ns = self.forbidden_until_mono_ns;
@@ -240,8 +228,7 @@ impl Listener {
         }
 
         for _ in 0..READS_PER_POLL {
-            // Read on after a message, because the end of the connection may follow it.
-            let has_more = self.channel.receive()? || !self.channel.received().is_empty();
+            let has_more = self.channel.receive()?;
             while let Some(length) = self.channel.next_frame()? {
                 let message =
                     self.channel.consume_frame_with(length, |frame, _| Message::parse(frame, master_name(login)));

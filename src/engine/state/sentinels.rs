@@ -3,7 +3,6 @@
 
 use super::State;
 use crate::core::event::MachineEvent;
-use crate::core::machine::Machine;
 use crate::core::time::Now;
 use crate::engine::connection::Link;
 
@@ -14,23 +13,6 @@ impl State {
         for link in 0..self.links.len() {
             if self.links[link].poll_subscription(now) {
                 self.handle_event(now, MachineEvent::MasterReplaced { node: link });
-            }
-        }
-    }
-
-    /// Before an acquisition, connects again through the Sentinels if a subscription has ended while the client was
-    /// idle. A client with a lease or a call keeps its connection, and subscribes again in the background.
-    #[inline(never)]
-    pub(super) fn recheck_masters(&mut self, now: Now) {
-        let is_busy = |machine: &Machine| machine.next_deadline().is_some() || machine.has_held_leases(now);
-        if !self.links.iter().any(Link::may_have_missed_failover) || self.router.any_machine(is_busy) {
-            return;
-        }
-
-        for link in 0..self.links.len() {
-            if self.links[link].may_have_missed_failover() {
-                self.links[link].begin_recheck();
-                self.handle_event(now, MachineEvent::MasterInDoubt { node: link });
             }
         }
     }

@@ -4,7 +4,6 @@ mod choosing;
 mod listening;
 mod moving;
 mod names;
-mod rechecking;
 
 use std::thread::sleep;
 

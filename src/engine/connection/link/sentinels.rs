@@ -22,18 +22,6 @@ impl Link {
         self.dialer.poll_subscription(now)
     }
 
-    /// Whether the link is connected to a master whose failover it may have missed, because its subscription has ended.
-    pub(crate) fn may_have_missed_failover(&self) -> bool {
-        self.is_ready() && self.dialer.subscription.as_ref().is_some_and(|subscription| subscription.is_interrupted())
-    }
-
-    /// Lets the next connection return to the current master, unless the Sentinels promptly agree on another.
-    pub(crate) fn begin_recheck(&mut self) {
-        if let Some(sentinels) = &mut self.dialer.route.sentinels {
-            sentinels.begin_recheck();
-        }
-    }
-
     /// When a client that is not idle must call [`Link::poll_subscription`], on the wait clock.
     pub(crate) fn subscription_poll_due_mono_ns(&self) -> Option<u64> {
         self.dialer.subscription.as_ref()?.wake_mono_ns()

@@ -15,8 +15,8 @@ pub(in crate::engine) use choice::{Answer, Failover};
 
 mod choice;
 
-/// A client that already has a master to fall back on waits for each further Sentinel for this multiple of the last
-/// response time, but at least `SECOND_OPINION_MIN_NS`.
+/// A new client waits for a second Sentinel for this multiple of the first Sentinel's response time, but at least
+/// `SECOND_OPINION_MIN_NS`.
 const SECOND_OPINION_FACTOR: u64 = 3;
 const SECOND_OPINION_MIN_NS: u64 = 100 * NS_PER_MS;
 
@@ -31,8 +31,6 @@ pub(in crate::engine) struct SentinelDiscovery {
     prior: Prior,
     /// The chosen master was named by only one Sentinel, or the Sentinels have disagreed.
     is_choice_uncertain: bool,
-    /// How long the last Sentinel took to answer.
-    took_ns: u64,
 }
 
 /// The results of the current pass through the list of Sentinels.
@@ -43,6 +41,8 @@ struct Pass {
     asked: usize,
     /// How many Sentinels have sent no reply at all, not even an error.
     unreachable: usize,
+    /// How long the last Sentinel took to answer.
+    took_ns: u64,
 }
 
 /// The next step after a Sentinel has answered or failed.
@@ -57,15 +57,7 @@ pub(super) enum Next {
 impl SentinelDiscovery {
     pub(super) fn new(seeds: Vec<Seed>, login: Login) -> SentinelDiscovery {
         let prior = Prior { has_single_host: seeds.len() == 1, ..Prior::default() };
-        SentinelDiscovery {
-            login,
-            seeds,
-            current: 0,
-            pass: Pass::default(),
-            prior,
-            is_choice_uncertain: false,
-            took_ns: 0,
-        }
+        SentinelDiscovery { login, seeds, current: 0, pass: Pass::default(), prior, is_choice_uncertain: false }
     }
 
     /// The maximum number of Sentinels to ask in one pass, for a URL with this many hosts. A single host usually stands
@@ -101,20 +93,20 @@ impl SentinelDiscovery {
         self.seeds[self.current].clone()
     }
 
-    /// The timeout for asking a Sentinel for a second opinion. `None` unless the client rechecks its master, or has
-    /// never chosen one and has exactly one answer, which is trustworthy.
+    /// The timeout for asking a second Sentinel. `None` unless the client has never chosen a master, and has exactly
+    /// one answer, which is trustworthy.
     pub(super) fn second_sentinel_timeout_ns(&self) -> Option<u64> {
-        let has_first_opinion =
-            matches!(&self.pass.answers[..], [only] if only.is_trustworthy() && self.prior.chosen.is_none());
-        (has_first_opinion || self.prior.is_recheck)
-            .then(|| self.took_ns.saturating_mul(SECOND_OPINION_FACTOR).max(SECOND_OPINION_MIN_NS))
+        match &self.pass.answers[..] {
+            [only] if only.is_trustworthy() && self.prior.chosen.is_none() => {
+                Some(self.pass.took_ns.saturating_mul(SECOND_OPINION_FACTOR).max(SECOND_OPINION_MIN_NS))
+            }
+            _ => None,
+        }
     }
 
     /// Whether the pass would go on to another Sentinel or to a master if the current Sentinel timed out.
     pub(super) fn has_alternative(&self) -> bool {
-        self.prior.is_recheck
-            || !self.pass.answers.is_empty()
-            || self.can_ask_another_after(self.pass.asked + 1, self.pass.unreachable + 1)
+        !self.pass.answers.is_empty() || self.can_ask_another_after(self.pass.asked + 1, self.pass.unreachable + 1)
     }
 
     /// Whether another Sentinel can be tried after `asked` tries, of which `unreachable` got no reply. A URL's only
@@ -127,13 +119,13 @@ impl SentinelDiscovery {
     /// Records the current Sentinel's answer, and decides whether to ask another Sentinel or to connect to a master.
     pub(super) fn record_answer(&mut self, answer: Answer, took_ns: u64) -> Next {
         self.advance_to_next_sentinel();
-        self.took_ns = took_ns;
         if self.prior.is_conclusive(&self.pass.answers, &answer) {
             self.is_choice_uncertain = self.pass.answers.iter().all(|other| other.master != answer.master);
             return self.choose_master(answer);
         }
 
         self.pass.answers.push(answer);
+        self.pass.took_ns = took_ns;
         self.ask_next_or_choose_master()
     }
 
@@ -160,10 +152,6 @@ impl SentinelDiscovery {
             return Next::Sentinel;
         }
 
-        if let Some(working) = self.prior.chosen.clone().filter(|_| self.prior.is_recheck) {
-            return self.choose_master(working);
-        }
-
         let answers = std::mem::take(&mut self.pass).answers;
         let Some(best) = self.prior.best_answer(&answers) else { return Next::Failure };
         self.is_choice_uncertain = answers.iter().any(|other| other.master != best.master);
@@ -173,7 +161,7 @@ impl SentinelDiscovery {
     fn choose_master(&mut self, answer: Answer) -> Next {
         let master = answer.master.clone();
         self.pass = Pass::default();
-        self.prior = Prior { chosen: Some(answer), failover: None, has_failed: false, is_recheck: false, ..self.prior };
+        self.prior = Prior { chosen: Some(answer), failover: None, has_failed: false, ..self.prior };
         Next::Master(master)
     }
 
@@ -195,11 +183,6 @@ impl SentinelDiscovery {
     /// Whether asking the Sentinels again might yield a different master than the one that has failed.
     pub(super) fn is_choice_uncertain(&self) -> bool {
         self.is_choice_uncertain
-    }
-
-    /// Makes the next pass a short one, after which the client keeps its master unless two Sentinels name a later one.
-    pub(in crate::engine) fn begin_recheck(&mut self) {
-        self.prior.is_recheck = true;
     }
 
     /// Records a failover that the Sentinel with the index `announcer` has announced. That Sentinel is asked first,

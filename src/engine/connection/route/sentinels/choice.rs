@@ -62,8 +62,6 @@ pub(super) struct Prior {
     pub(super) has_failed: bool,
     /// The current connection attempt follows a failed attempt, as happens during an outage.
     pub(super) is_retry: bool,
-    /// The chosen master works, but the client may have missed the announcement of a failover.
-    pub(super) is_recheck: bool,
     /// The URL has only one host.
     pub(super) has_single_host: bool,
 }
@@ -75,12 +73,6 @@ impl Prior {
         // Distrust a Sentinel without peers: a restarted pod can form a deployment of its own, even at the expected
         // master's address.
         if new.is_alone && self.chosen.as_ref().is_some_and(|chosen| !chosen.is_alone) {
-            return false;
-        }
-
-        // Only a later failover is a reason to leave a master that works. Restarted Sentinels may agree on an earlier one.
-        let is_later = self.chosen.as_ref().is_some_and(|chosen| new.epoch > chosen.epoch);
-        if self.is_recheck && !self.names_previous_master(new) && !is_later {
             return false;
         }
 
