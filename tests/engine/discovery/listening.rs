@@ -97,6 +97,21 @@ fn a_holder_keeps_its_master_without_sentinels_and_listens_again_when_they_are_b
     }
 }
 
+/// The master may accept no new connection, for example because it is full or has another password by now.
+#[test]
+fn an_idle_client_keeps_its_connection_when_its_subscription_ends() {
+    explore_long(2, || {
+        let cluster = start();
+        let handle = connected(LIST);
+        let connections = cluster[OLD].client_list();
+
+        sleep(ms(5_000));
+        cut(&cluster, USED);
+        assert_locks_on(&handle, OLD);
+        assert_eq!(cluster[OLD].client_list(), connections);
+    });
+}
+
 #[test]
 fn the_subscription_passes_over_a_sentinel_that_is_of_no_use() {
     let faults: [fn(); 5] = [
