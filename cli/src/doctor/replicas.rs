@@ -121,7 +121,7 @@ fn check_confirmations(node: usize, exam: &Exam, confirmations: &Result<u64, Str
                 replica_count(exam)
             );
             let cure = "keep this recommended setup, and pause the master's writes before a planned Sentinel failover: \
-                        see docs/failover.md";
+                        see docs/sentinel.md";
             Some(Finding::new(Severity::Note, "min-replicas", vec![node], message).with_cure(cure))
         }
         Ok(_) if needed > 1 => {
