@@ -20,19 +20,6 @@ pub const UNIT_FAULTS: &[Fault] = &[
         "a_new_master_gets_all_releases_of_a_lock_before_its_key_is_restored",
     ),
     fault(
-        "RepetitionWaitsForNoWait",
-        "Without `min_replicas`, a server that hides its identity gets repeated releases only after a `WAIT`.",
-        &[edit(REPLICATED, "self.replicated.contains(at)", "true")],
-        "a_master_that_hides_its_run_id_gets_the_releases_of_locks_that_are_not_held_again",
-    ),
-    fault(
-        "LastKeyIsReleased",
-        "The earlier key of a held lock is released on a server on which the later one is not restored.",
-        &[edit(REPLICATED, "self.resources.holds_any_name_of(&release.claim)", "false")
-            .after("forget_covered(|release|")],
-        "a_master_that_hides_its_run_id_gets_the_releases_of_locks_that_are_not_held_again",
-    ),
-    fault(
         "AbsentVoterGrants",
         "The vote of a disconnected node still counts in an attempt after a new server process has appeared.",
         &[edit(SWAPS, "self.withdraw_attempt_votes(cx, node, &fault);", "")],

@@ -115,20 +115,15 @@ impl Machine {
     /// is updated to describe the new server.
     pub(super) fn queue_releases_for_new_master(&mut self, now: Now, at: NodeId, info: &ServerInfo) {
         let node = &mut self.nodes[at];
-        if !node.is_same_process(info) {
-            node.answered_releases.repeat_all();
-        } else if !info.run_id.is_empty() {
-            return;
-        } else if self.replicated.contains(at) {
-            // A server that hides its `run_id` may be a new master on every connection.
-            node.answered_releases.repeat_now_or_postpone();
-        } else {
-            // Without `min_replicas`, no `WAIT` would end a postponement. Keys are not restored on such a server, so
-            // the key of an earlier lease is left alone, because it may be all that keeps the holder's rivals out.
-            node.answered_releases.forget_covered(|release| self.resources.holds_any_name_of(&release.claim));
-            node.answered_releases.repeat_all();
+        // A server that hides its `run_id` may be a new master on every connection.
+        if info.run_id.is_empty() || !node.is_same_process(info) {
+            if node.is_same_process(info) {
+                node.answered_releases.repeat_now_or_postpone();
+            } else {
+                node.answered_releases.repeat_all();
+            }
+            self.limit_repetition(now, at);
         }
-        self.limit_repetition(now, at);
     }
 
     /// Starts the timer that discards releases whose keys have expired. Without it, the releases for a new master would

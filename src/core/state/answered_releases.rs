@@ -186,11 +186,6 @@ impl AnsweredReleases {
         self.to_repeat.extend(arrived.to_repeat);
     }
 
-    /// Forgets the covered releases for which `is_meant` is true.
-    pub fn forget_covered(&mut self, is_meant: impl Fn(&PendingRelease) -> bool) {
-        self.covered.retain(|release| !is_meant(release));
-    }
-
     /// Forgets all releases with this token.
     pub fn forget_token(&mut self, token: &Bytes) {
         self.covered.retain(|release| release.token != *token);

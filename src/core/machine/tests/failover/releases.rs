@@ -188,25 +188,19 @@ fn releases_of_other_locks_delay_the_restoration_by_one_batch_at_most() {
     assert_eq!(script.releases_before_renewal(), 256);
 }
 
+/// Keys are not restored on such a server, so the released key may be all that keeps the next holder's rivals out.
 #[test]
-fn a_master_that_hides_its_run_id_gets_the_releases_of_locks_that_are_not_held_again() {
-    for is_held_again in [false, true] {
-        let mut script = Scripted::new(Config::new(1));
-        script.machine = script.machine.with_announcements(NodeSet::of(0));
-        script.up(0, "", 0, 0);
-        let op = script.lock(TTL_MS);
-        script.reply(0, Reply::Done);
-        let lease = script.lease(op);
-        script.submit(Operation::Unlock { lease });
-        script.reply(0, Reply::Done);
-        if is_held_again {
-            script.lock(TTL_MS);
-            script.reply(0, Reply::Done);
-        }
+fn without_min_replicas_a_master_that_hides_its_run_id_gets_no_release_after_a_crash() {
+    let mut script = Scripted::new(Config::new(1));
+    script.machine = script.machine.with_announcements(NodeSet::of(0));
+    script.up(0, "", 0, 0);
+    let op = script.lock(TTL_MS);
+    script.reply(0, Reply::Done);
+    let lease = script.lease(op);
+    script.submit(Operation::Unlock { lease });
+    script.reply(0, Reply::Done);
 
-        script.down(0);
-        script.up(0, "", 0, 0);
-        let expected = if is_held_again { &[][..] } else { &[RequestKind::Release] };
-        assert_eq!(script.unanswered_kinds(), expected);
-    }
+    script.down(0);
+    script.up(0, "", 0, 0);
+    assert_eq!(script.unanswered_kinds(), []);
 }
