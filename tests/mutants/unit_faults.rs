@@ -14,10 +14,16 @@ const fn fault(name: &'static str, what: &'static str, edits: &'static [Edit], t
 
 pub const UNIT_FAULTS: &[Fault] = &[
     fault(
-        "HeldReleasesInBatches",
-        "Only the first batch of a held lock's earlier releases precedes the request that restores its key.",
+        "HeldReleasesInTurn",
+        "The earlier releases of a held lock wait behind those of other locks, and so miss the first batch.",
         &[edit(REPLICATED, "!self.nodes[to].is_up()", "true")],
-        "a_new_master_gets_all_releases_of_a_lock_before_its_key_is_restored",
+        "a_new_master_gets_the_releases_of_a_held_lock_first_and_then_its_key_is_restored",
+    ),
+    fault(
+        "HeldReleasesInOneBurst",
+        "All earlier releases of a held lock are repeated at once, however many they are.",
+        &[edit(REPLICATED, "REPEATED_AT_ONCE.saturating_sub(node.connection.in_flight.len())", "usize::MAX")],
+        "releases_delay_the_restoration_by_one_batch_at_most",
     ),
     fault(
         "AbsentVoterGrants",

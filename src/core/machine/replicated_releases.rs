@@ -149,9 +149,11 @@ impl Machine {
         }
     }
 
-    /// Sends the outstanding releases of the locks that this handle has acquired again since, however many they are.
-    /// Call it before keys are restored. A new master may still have the key of an earlier lease, which would end the
-    /// later lease. The release would then delete that key, and so let a rival in before the later lease's deadline.
+    /// Sends the outstanding releases of the locks that this handle has acquired again since. Call it before keys are
+    /// restored. A new master may still have the key of an earlier lease, which would end the later lease. The release
+    /// would then delete that key, and so let a rival in before the later lease's deadline.
+    ///
+    /// A lock that is taken in a loop has thousands of answered releases, so those fill only one batch.
     pub(super) fn release_earlier_keys_of_held_locks(&mut self, now: Now, to: NodeId) {
         if !self.nodes[to].is_up() {
             return;
@@ -159,8 +161,9 @@ impl Machine {
 
         let is_held_again = |release: &PendingRelease| self.resources.holds_any_name_of(&release.claim);
         let node = &mut self.nodes[to];
+        let room = REPEATED_AT_ONCE.saturating_sub(node.connection.in_flight.len());
         let mut releases = node.releases.take_matching(is_held_again);
-        releases.extend(node.answered_releases.take_matching_repetitions(now, is_held_again));
+        releases.extend(node.answered_releases.take_matching_repetitions(now, room, is_held_again));
 
         for release in releases.iter().filter(|release| !release.is_obsolete(now)) {
             self.release_on_nodes(now, NodeSet::of(to), release, None);

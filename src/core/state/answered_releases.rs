@@ -147,16 +147,20 @@ impl AnsweredReleases {
         None
     }
 
-    /// Removes and returns the releases that are yet to be repeated on the new master, and for which `is_meant` is
-    /// true. Releases whose keys have expired by now stay queued, until their turn comes and they are dropped.
+    /// Removes and returns up to `most` of the next releases to repeat on the new master for which `is_meant` is true.
+    /// Releases whose keys have expired by now stay queued, until their turn comes and they are dropped.
     pub fn take_matching_repetitions(
         &mut self,
         now: Now,
+        most: usize,
         is_meant: impl Fn(&PendingRelease) -> bool,
-    ) -> VecDeque<Arc<PendingRelease>> {
-        let (taken, kept) =
-            self.to_repeat.drain(..).partition(|release| may_key_still_exist(release, now) && is_meant(release));
-        self.to_repeat = kept;
+    ) -> Vec<Arc<PendingRelease>> {
+        let mut taken = Vec::new();
+        self.to_repeat.retain(|release| {
+            let is_taken = taken.len() < most && may_key_still_exist(release, now) && is_meant(release);
+            taken.extend(is_taken.then(|| Arc::clone(release)));
+            !is_taken
+        });
         taken
     }
 

@@ -156,36 +156,43 @@ impl Scripted {
 
 /// Otherwise the key of an earlier lease, which the new master still has, would end the later lease.
 #[test]
-fn a_new_master_gets_all_releases_of_a_lock_before_its_key_is_restored() {
-    for count in [1, 256, 1_000] {
-        let mut script = script_with_replica();
-        for _ in 0..count {
-            script.lock_and_release();
+fn a_new_master_gets_the_releases_of_a_held_lock_first_and_then_its_key_is_restored() {
+    let mut script = script_with_replica();
+    for name in ["other", "held", "other"] {
+        for _ in 0..if name == "held" { 3 } else { 1_000 } {
+            let lease = script.acquire_with_confirmation(attempt_for_name(name));
+            script.submit(Operation::Unlock { lease });
+            script.reply(0, Reply::Done);
+            script.forget(lease);
         }
-        script.acquire_with_confirmation(one_attempt(TTL_MS));
+    }
+    script.acquire_with_confirmation(attempt_for_name("held"));
+    let is_of_held_lock =
+        |request: &Request| matches!(request, Request::Release { claim, .. } if **claim.key() == *b"held");
 
+    // On the second connection, the releases are unanswered, and so pending like any other.
+    for _ in 0..2 {
         script.down(0);
         script.up(0, "promoted", 86_400, 0);
-        assert_eq!(script.releases_before_renewal(), count);
-
-        // The releases are unanswered, so they are now pending like any other.
-        script.down(0);
-        script.up(0, "promoted", 86_400, 0);
-        assert_eq!(script.releases_before_renewal(), count);
+        assert!(script.asked[0].range(..3).all(is_of_held_lock));
+        assert!(script.releases_before_renewal() >= 3);
     }
 }
 
+/// Otherwise other calls would time out behind them.
 #[test]
-fn releases_of_other_locks_delay_the_restoration_by_one_batch_at_most() {
-    let mut script = script_with_replica();
-    for _ in 0..1_000 {
-        script.lock_and_release();
-    }
-    script.acquire_with_confirmation(LockParams { claim: b"other"[..].into(), ..one_attempt(TTL_MS) });
+fn releases_delay_the_restoration_by_one_batch_at_most() {
+    for held in ["r", "other"] {
+        let mut script = script_with_replica();
+        for _ in 0..1_000 {
+            script.lock_and_release();
+        }
+        script.acquire_with_confirmation(attempt_for_name(held));
 
-    script.down(0);
-    script.up(0, "promoted", 86_400, 0);
-    assert_eq!(script.releases_before_renewal(), 256);
+        script.down(0);
+        script.up(0, "promoted", 86_400, 0);
+        assert_eq!(script.releases_before_renewal(), 256);
+    }
 }
 
 /// Keys are not restored on such a server, so the released key may be all that keeps the next holder's rivals out.
