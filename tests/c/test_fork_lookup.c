@@ -13,8 +13,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-/* The limit that redlock.h documents. */
-enum { MAX_WAIT_MS = 1000 };
+/* The limits that redlock.h documents. */
+enum { MAX_WAIT_MS = 1000, MAX_LOOKUP_WAIT_MS = 250 };
 enum { NO_DELAY = 0, SHORT_DELAY_MS = 100, ENDLESS_MS = 3600000 };
 
 static char named_url[64];
@@ -99,6 +99,26 @@ static redlock_t *begin_lookup(uint64_t delay_ms)
     return rl;
 }
 
+/* Connects several times, and returns the shortest time that it took. A busy machine can only make it longer. */
+static uint64_t fastest_connection_ms(void)
+{
+    enum { ROUNDS = 10 };
+    uint64_t fastest_ms = UINT64_MAX;
+
+    for (int i = 0; i < ROUNDS; i++) {
+        uint64_t began_ms = cluster_now_ms(), took_ms;
+
+        if (connect_by_name() != REDLOCK_OK)
+            return UINT64_MAX;
+        took_ms = cluster_now_ms() - began_ms;
+        fastest_ms = took_ms < fastest_ms ? took_ms : fastest_ms;
+    }
+    return fastest_ms;
+}
+
+/* When the latest lookups_at_fork() had copied the process. */
+static uint64_t forked_ms;
+
 /* Returns how many lookups were running in the copy of the process. */
 static int lookups_at_fork(void)
 {
@@ -106,6 +126,7 @@ static int lookups_at_fork(void)
 
     if (child == 0)
         _exit(lookups_running);
+    forked_ms = cluster_now_ms();
     assert_true(child > 0);
     return fixture_exit_code(child);
 }
@@ -181,9 +202,13 @@ static void a_child_waits_for_no_fork_or_lookup_of_its_parent(void **state)
     rl = begin_lookup(ENDLESS_MS);
     child = fork();
     if (child == 0) {
-        uint64_t began_ms = cluster_now_ms();
+        uint64_t began_ms;
 
         lookup_delay_ms = NO_DELAY;
+        if (fastest_connection_ms() >= cluster_slowness() * MAX_LOOKUP_WAIT_MS)
+            _exit(3);
+
+        began_ms = cluster_now_ms();
         for (int i = 0; i < ROUNDS; i++) {
             if (connect_by_name() != REDLOCK_OK)
                 _exit(1);
@@ -236,7 +261,7 @@ static void a_lookup_waits_for_a_fork_in_progress(void **state)
 
     (void)state;
     lookup_delay_ms = (uint64_t)2 * SHORT_DELAY_MS;
-    assert_true(fork_beside_connection(copy_slowly) == 0 || has_limit_passed(began_ms));
+    assert_true(fork_beside_connection(copy_slowly) == 0 || forked_ms - began_ms >= MAX_LOOKUP_WAIT_MS);
 }
 
 /* As a handler that takes a mutex, whose owner is in a call of the library. */
@@ -269,24 +294,20 @@ static void *fork_all_the_time(void *unused)
 
 static void a_series_of_forks_does_not_hold_up_lookups(void **state)
 {
-    enum { THREADS = 2, HANDLES = 10 };
-    uint64_t began_ms = cluster_now_ms(), took_ms;
+    enum { THREADS = 2 };
     pthread_t threads[THREADS];
-    int connected = 0;
+    uint64_t took_ms;
 
     (void)state;
     during_fork = copy_slowly;
     for (int i = 0; i < THREADS; i++)
         assert_int_equal(pthread_create(&threads[i], NULL, fork_all_the_time, NULL), 0);
-    for (int i = 0; i < HANDLES; i++)
-        connected += connect_by_name() == REDLOCK_OK;
-    took_ms = cluster_now_ms() - began_ms;
+    took_ms = fastest_connection_ms();
     are_forks_over = true;
     for (int i = 0; i < THREADS; i++)
         pthread_join(threads[i], NULL);
 
-    assert_int_equal(connected, HANDLES);
-    assert_in_range(took_ms, 0, cluster_slowness() * HANDLES * MAX_WAIT_MS * 3 / 4);
+    assert_in_range(took_ms, 0, cluster_slowness() * MAX_LOOKUP_WAIT_MS - 1);
 }
 
 static void *fork_while_cancelled(void *child)
