@@ -15,15 +15,15 @@ const fn fault(name: &'static str, what: &'static str, edits: &'static [Edit], t
 pub const UNIT_FAULTS: &[Fault] = &[
     fault(
         "HeldReleasesInTurn",
-        "The earlier releases of a held lock wait behind those of other locks, and so miss the first batch.",
+        "The earlier releases of a held lock wait behind those of other locks, and so follow its restoration.",
         &[edit(REPLICATED, "!self.nodes[to].is_up()", "true")],
-        "a_new_master_gets_the_releases_of_a_held_lock_first_and_then_its_key_is_restored",
+        "the_releases_of_a_held_lock_precede_its_restoration_also_from_behind_those_of_others",
     ),
     fault(
         "HeldReleasesInOneBurst",
         "All earlier releases of a held lock are repeated at once, however many they are.",
-        &[edit(REPLICATED, "REPEATED_AT_ONCE.saturating_sub(node.connection.in_flight.len())", "usize::MAX")],
-        "releases_delay_the_restoration_by_one_batch_at_most",
+        &[edit(REPLICATED, "(now, HELD_REPEATED_AT_ONCE, is_held_again)", "(now, usize::MAX, is_held_again)")],
+        "the_releases_of_a_held_lock_are_limited_and_displace_no_newer_one",
     ),
     fault(
         "AbsentVoterGrants",

@@ -89,8 +89,8 @@ impl Machine {
         if self.nodes[up].search.is_moving {
             self.finish_announced_move(cx.now, up);
         }
-        self.release_earlier_keys_of_held_locks(cx.now, up);
         self.resend_releases_to_new_master(cx.now, up);
+        self.release_earlier_keys_of_held_locks(cx.now, up);
 
         self.start_restoring_keys(cx, up);
         self.send_pending_releases(cx.now, up);

@@ -26,6 +26,10 @@ use crate::core::time::Now;
 /// calls do not time out behind them.
 const REPEATED_AT_ONCE: usize = 256;
 
+/// How many older releases of held locks may follow the first batch at once. A lock that is taken in a loop has
+/// thousands of them.
+const HELD_REPEATED_AT_ONCE: usize = 64;
+
 /// The suffix of a dummy key that the client sets so that `WAIT` has a write to confirm. It follows the naming of the
 /// keys that store a lock's queue. Therefore it cannot be used in a lock name, and an ACL that permits the queue's keys
 /// permits the dummy key too.
@@ -152,8 +156,6 @@ impl Machine {
     /// Sends the outstanding releases of the locks that this handle has acquired again since. Call it before keys are
     /// restored. A new master may still have the key of an earlier lease, which would end the later lease. The release
     /// would then delete that key, and so let a rival in before the later lease's deadline.
-    ///
-    /// A lock that is taken in a loop has thousands of answered releases, so those fill only one batch.
     pub(super) fn release_earlier_keys_of_held_locks(&mut self, now: Now, to: NodeId) {
         if !self.nodes[to].is_up() {
             return;
@@ -161,9 +163,8 @@ impl Machine {
 
         let is_held_again = |release: &PendingRelease| self.resources.holds_any_name_of(&release.claim);
         let node = &mut self.nodes[to];
-        let room = REPEATED_AT_ONCE.saturating_sub(node.connection.in_flight.len());
         let mut releases = node.releases.take_matching(is_held_again);
-        releases.extend(node.answered_releases.take_matching_repetitions(now, room, is_held_again));
+        releases.extend(node.answered_releases.take_matching_repetitions(now, HELD_REPEATED_AT_ONCE, is_held_again));
 
         for release in releases.iter().filter(|release| !release.is_obsolete(now)) {
             self.release_on_nodes(now, NodeSet::of(to), release, None);

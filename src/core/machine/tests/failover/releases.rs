@@ -146,53 +146,54 @@ fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas()
 }
 
 impl Scripted {
-    /// The number of releases that node 0 gets before the first request that restores a key.
-    fn releases_before_renewal(&self) -> usize {
+    fn lock_and_release_often(&mut self, name: &str, count: usize) {
+        for _ in 0..count {
+            let lease = self.acquire_with_confirmation(attempt_for_name(name));
+            self.submit(Operation::Unlock { lease });
+            self.reply(0, Reply::Done);
+            self.forget(lease);
+        }
+    }
+
+    /// The number of releases of the lock that node 0 gets before the first request that restores a key.
+    fn releases_before_renewal(&self, name: &str) -> usize {
         let is_renewal = |request: &Request| matches!(request, Request::Grant { how: How::Renew, .. });
+        let is_release =
+            |request: &&Request| matches!(request, Request::Release { claim, .. } if **claim.key() == *name.as_bytes());
         let renewal = self.asked[0].iter().position(is_renewal).expect("the key is restored");
-        self.asked[0].range(..renewal).filter(|request| request.kind() == RequestKind::Release).count()
+        self.asked[0].range(..renewal).filter(is_release).count()
     }
 }
 
 /// Otherwise the key of an earlier lease, which the new master still has, would end the later lease.
 #[test]
-fn a_new_master_gets_the_releases_of_a_held_lock_first_and_then_its_key_is_restored() {
+fn the_releases_of_a_held_lock_precede_its_restoration_also_from_behind_those_of_others() {
     let mut script = script_with_replica();
-    for name in ["other", "held", "other"] {
-        for _ in 0..if name == "held" { 3 } else { 1_000 } {
-            let lease = script.acquire_with_confirmation(attempt_for_name(name));
-            script.submit(Operation::Unlock { lease });
-            script.reply(0, Reply::Done);
-            script.forget(lease);
-        }
-    }
+    script.lock_and_release_often("held", 3);
+    script.lock_and_release_often("other", 1_000);
     script.acquire_with_confirmation(attempt_for_name("held"));
-    let is_of_held_lock =
-        |request: &Request| matches!(request, Request::Release { claim, .. } if **claim.key() == *b"held");
 
     // On the second connection, the releases are unanswered, and so pending like any other.
     for _ in 0..2 {
         script.down(0);
         script.up(0, "promoted", 86_400, 0);
-        assert!(script.asked[0].range(..3).all(is_of_held_lock));
-        assert!(script.releases_before_renewal() >= 3);
+        assert_eq!(script.releases_before_renewal("held"), 3);
+        assert_eq!(script.releases_before_renewal("other"), 256);
     }
 }
 
-/// Otherwise other calls would time out behind them.
+/// Otherwise other calls would time out behind them, or find a released lock busy.
 #[test]
-fn releases_delay_the_restoration_by_one_batch_at_most() {
-    for held in ["r", "other"] {
-        let mut script = script_with_replica();
-        for _ in 0..1_000 {
-            script.lock_and_release();
-        }
-        script.acquire_with_confirmation(attempt_for_name(held));
+fn the_releases_of_a_held_lock_are_limited_and_displace_no_newer_one() {
+    let mut script = script_with_replica();
+    script.lock_and_release_often("held", 1_000);
+    script.lock_and_release_often("other", 1);
+    script.acquire_with_confirmation(attempt_for_name("held"));
 
-        script.down(0);
-        script.up(0, "promoted", 86_400, 0);
-        assert_eq!(script.releases_before_renewal(), 256);
-    }
+    script.down(0);
+    script.up(0, "promoted", 86_400, 0);
+    assert_eq!(script.releases_before_renewal("other"), 1);
+    assert_eq!(script.releases_before_renewal("held"), 255 + 64);
 }
 
 /// Keys are not restored on such a server, so the released key may be all that keeps the next holder's rivals out.
