@@ -22,7 +22,7 @@ pub const UNIT_FAULTS: &[Fault] = &[
     fault(
         "HeldReleasesInOneBurst",
         "All earlier releases of a held lock are repeated at once, however many they are.",
-        &[edit(REPLICATED, "(now, HELD_REPEATED_AT_ONCE, is_held_again)", "(now, usize::MAX, is_held_again)")],
+        &[edit(REPLICATED, "HELD_REPEATED_AT_ONCE", "usize::MAX").after("take_matching_repetitions(now,")],
         "the_releases_of_a_held_lock_are_limited_and_displace_no_newer_one",
     ),
     fault(
