@@ -19,8 +19,7 @@ use super::sys::{self, EventFd, SignalsBlocked};
 /// was abandoned.
 const FRESH_NS: u64 = 10_000_000_000;
 
-/// The name lookups of this process that may still be running. Use only `try_lock`, because a fork may have left the
-/// mutex locked forever.
+/// The name lookups of this process that may still be running. Use it through [`lookups_in_progress`].
 static IN_PROGRESS: Mutex<Vec<Weak<Resolution>>> = Mutex::new(Vec::new());
 
 /// Finds the addresses of one endpoint, by parsing an IP address or by resolving a host name.
@@ -112,7 +111,7 @@ impl Resolver {
 impl Resolution {
     /// Returns a running lookup of `host` that another endpoint has started, if there is one.
     fn find_in_progress(host: &str) -> Option<Arc<Resolution>> {
-        let all = IN_PROGRESS.try_lock().ok()?;
+        let all = lookups_in_progress()?;
         all.iter().filter_map(Weak::upgrade).find(|resolution| {
             let is_ours = resolution.fork_generation == sys::fork_generation();
             is_ours && resolution.host == host && lock(&resolution.answer).is_none()
@@ -142,7 +141,7 @@ impl Resolution {
             theirs.answered.signal();
         })?;
 
-        if let Ok(mut all) = IN_PROGRESS.try_lock() {
+        if let Some(mut all) = lookups_in_progress() {
             all.retain(|other| other.strong_count() > 0);
             all.push(Arc::downgrade(&resolution));
         }
@@ -154,6 +153,12 @@ impl Resolution {
     pub(super) fn fd(&self) -> super::Fd {
         self.answered.fd()
     }
+}
+
+/// A forked child does not wait for the mutex, because the fork may have left it locked forever. Without the list, an
+/// endpoint merely starts a lookup of its own.
+fn lookups_in_progress() -> Option<MutexGuard<'static, Vec<Weak<Resolution>>>> {
+    if sys::fork_generation() == 0 { Some(lock(&IN_PROGRESS)) } else { IN_PROGRESS.try_lock().ok() }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -220,6 +225,16 @@ mod tests {
         }
         *lock(&hanging.answer) = Some(LookupResult { at_ns: 0, addresses: Ok(Vec::new()) });
         assert!(Resolution::find_in_progress("shared.example").is_none());
+    }
+
+    #[test]
+    fn a_query_is_found_although_another_thread_is_using_the_list() {
+        let hanging = hanging_lookup("contended.example");
+        let list = lock(&IN_PROGRESS);
+        let finder = thread::spawn(|| Resolution::find_in_progress("contended.example"));
+        thread::sleep(std::time::Duration::from_millis(50));
+        drop(list);
+        assert!(finder.join().unwrap().is_some_and(|found| Arc::ptr_eq(&found, &hanging)));
     }
 
     #[test]
