@@ -116,7 +116,11 @@ impl Truth {
         } else {
             // The holder has extended its key only on the old master, so that it has expired on the new one.
             let has_moved = self.writes_of(first).any(|(at, server)| server == promotion.new && at > promotion.at);
-            let was_extended = on_old(first).any(|at| at >= promotion.at);
+            // The replica can also have missed an extension before the promotion. The key then lasts for at least one TTL.
+            let may_have_expired = on_old(first)
+                .next()
+                .is_some_and(|at| at + self.settings.ttl_ms.cast_signed() * MS <= second.0.answered);
+            let was_extended = on_old(first).skip(1).any(|at| at >= promotion.at || may_have_expired);
             (was_extended && !has_moved).then_some(Cause::UnreplicatedExtension)
         }
     }
