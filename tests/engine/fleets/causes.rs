@@ -23,6 +23,7 @@ pub enum Cause {
     UnreplicatedGrant,
     UnreplicatedExtension,
     UnannouncedSecond,
+    OtherReplicaPromoted,
     OtherReplicaConfirms,
     StayedBehind,
     UnexplainedOverlap,
@@ -39,6 +40,7 @@ impl fmt::Display for Cause {
             Cause::UnreplicatedGrant => "overlap after a failover just after a grant",
             Cause::UnreplicatedExtension => "overlap after an extension on the old master",
             Cause::UnannouncedSecond => "overlap with a grant in the unannounced second",
+            Cause::OtherReplicaPromoted => "overlap after promoting a replica without the lock",
             Cause::OtherReplicaConfirms => "overlap while the old master keeps a replica",
             Cause::StayedBehind => "overlap with a client that stays on the old master",
             Cause::UnexplainedOverlap => "overlap that the manual does not explain",
@@ -95,8 +97,14 @@ impl Truth {
         let on_old = |held| self.writes_of(held).filter(|&(_, server)| server == promotion.old).map(|(at, _)| at);
         let ended = first.1.ended.min(second.1.ended);
         let late_writes = || on_old(first).chain(on_old(second)).filter(|at| (promotion.at..=ended).contains(at));
+        let is_unreplicated = |held| {
+            on_old(held).next().is_some() && !self.writes_of(held).any(|write| write == (promotion.at, promotion.new))
+        };
 
         if self.settings.min_replicas > 0 {
+            if is_unreplicated(first) && on_old(first).next().is_some_and(|at| at < promotion.at) {
+                return Some(Cause::OtherReplicaPromoted);
+            }
             let departures = self.times_of(|fact| matches!(fact, Fact::Departure { old } if *old == promotion.old));
             let alone_since = departures.last()?;
             return late_writes().any(|at| at <= alone_since).then_some(Cause::OtherReplicaConfirms);
@@ -104,9 +112,6 @@ impl Truth {
 
         let announced = self.times_of(|fact| matches!(fact, Fact::Announcement)).next();
         let moved = announced.map(|at| at + MOVE_TIME + 2 * self.settings.round_trip_ms * MS);
-        let is_unreplicated = |held| {
-            on_old(held).next().is_some() && !self.writes_of(held).any(|write| write == (promotion.at, promotion.new))
-        };
         if late_writes().any(|at| moved.is_some_and(|moved| at > moved)) {
             Some(Cause::StayedBehind)
         } else if [first, second].into_iter().any(|held| on_old(held).next().is_some_and(|at| at >= promotion.at)) {
