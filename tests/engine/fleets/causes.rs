@@ -102,7 +102,8 @@ impl Truth {
         };
 
         if self.settings.min_replicas > 0 {
-            if is_unreplicated(first) && on_old(first).next().is_some_and(|at| at < promotion.at) {
+            let was_granted_before = on_old(first).next().is_some_and(|at| at < promotion.at);
+            if was_granted_before && is_unreplicated(first) && self.had_reached_a_replica(first) {
                 return Some(Cause::OtherReplicaPromoted);
             }
             let departures = self.times_of(|fact| matches!(fact, Fact::Departure { old } if *old == promotion.old));
@@ -128,6 +129,12 @@ impl Truth {
             let was_extended = on_old(first).skip(1).any(|at| at >= promotion.at || may_have_expired);
             (was_extended && !has_moved).then_some(Cause::UnreplicatedExtension)
         }
+    }
+
+    /// Whether a replica had the holder's key when the lock call returned, as `min_replicas` promises.
+    fn had_reached_a_replica(&self, (call, hold): Held<'_>) -> bool {
+        self.times_of(|fact| matches!(fact, Fact::Copy { token } if **token == *hold.token))
+            .any(|at| at <= call.answered)
     }
 
     /// Whether some nodes have lost the holder's key in a restart, and form a quorum with those that never had it.

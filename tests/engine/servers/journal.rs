@@ -2,7 +2,7 @@
 
 use std::virtual_time;
 
-use keyspace::{Bytes, Value};
+use keyspace::{Bytes, Entry, Value};
 
 use super::{Network, with};
 
@@ -17,6 +17,8 @@ pub struct Note {
 pub enum Fact {
     /// A master has set or extended the key of a lock, or has got it with its promotion. Without a token, the key is gone.
     Write { key: Bytes, token: Option<Bytes> },
+    /// A replica has received a key with this token. The note can be late, but precedes the replica's confirmation.
+    Copy { token: Bytes },
     /// The server has replaced this master.
     Promotion { old: usize },
     /// The server no longer replicates this master.
@@ -56,6 +58,13 @@ impl Network {
                 Value::Scores(_) => None,
             });
             self.note(server, Fact::Write { key: Bytes::clone(key), token });
+        }
+    }
+
+    /// Notes that a replica receives this entry, if it can be that of a lock.
+    pub(super) fn note_copy(&mut self, replica: usize, entry: Option<&Entry>) {
+        if let Some(Entry { value: Value::Text(token), .. }) = entry {
+            self.note(replica, Fact::Copy { token: Bytes::clone(token) });
         }
     }
 }

@@ -153,6 +153,7 @@ impl Network {
         for link in &mut links {
             let arrived = link.writes.iter().take_while(|write| write.due_ns <= now_ns).count();
             for write in link.writes.drain(..arrived) {
+                self.note_copy(link.replica, write.entry.as_ref());
                 self.nodes[link.replica].data.copy(write.key, write.entry);
             }
             self.announce(link.replica);
