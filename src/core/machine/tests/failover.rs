@@ -34,9 +34,9 @@ impl Scripted {
         self.lease(op)
     }
 
-    /// Locks "r" and releases it. The master has answered the release.
-    fn lock_and_release(&mut self) {
-        let lease = self.acquire_with_confirmation(one_attempt(TTL_MS));
+    /// Takes the lock and releases it. The master has answered the release.
+    fn lock_and_release(&mut self, name: &str) {
+        let lease = self.acquire_with_confirmation(attempt_for_name(name));
         let unlock = self.submit(Operation::Unlock { lease });
         self.reply(0, Reply::Done);
         assert!(matches!(self.result(unlock), Some(Ok(_))), "the caller does not wait for the replicas");

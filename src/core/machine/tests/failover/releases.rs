@@ -5,9 +5,9 @@ use super::*;
 #[test]
 fn a_release_shares_the_wait_of_the_next_grant_or_gets_its_own() {
     let mut script = script_with_replica();
-    script.lock_and_release();
+    script.lock_and_release("r");
     assert!(script.machine.has_unfinished_work());
-    script.lock_and_release();
+    script.lock_and_release("r");
     script.pass_ms(19);
     assert!(script.asked[0].is_empty());
     script.pass_ms(1);
@@ -20,7 +20,7 @@ fn a_release_shares_the_wait_of_the_next_grant_or_gets_its_own() {
 #[test]
 fn an_uncovered_release_needs_a_write_on_a_new_connection_and_is_repeated_on_a_new_master() {
     let mut script = script_with_replica();
-    script.lock_and_release();
+    script.lock_and_release("r");
     script.pass_ms(20);
     script.reply(0, UNCONFIRMED);
     script.up(0, "process 0", 86_400, 0);
@@ -37,7 +37,7 @@ fn an_uncovered_release_needs_a_write_on_a_new_connection_and_is_repeated_on_a_n
 #[test]
 fn nobody_works_for_an_uncovered_release_after_its_key_has_expired() {
     let mut script = script_with_replica();
-    script.lock_and_release();
+    script.lock_and_release("r");
     script.down(0);
     script.run_for_ms(TTL_MS, |script| assert!(script.machine.has_unfinished_work()));
     script.run_for_ms(2_000, |_| {});
@@ -49,7 +49,7 @@ fn nobody_works_for_an_uncovered_release_after_its_key_has_expired() {
 fn a_new_master_gets_a_limited_number_of_covered_releases_in_batches() {
     let mut script = script_with_replica();
     for _ in 0..5_000 {
-        script.lock_and_release();
+        script.lock_and_release("r");
     }
     script.down(0);
     script.up(0, "promoted", 86_400, 0);
@@ -82,7 +82,7 @@ fn a_close_waits_for_one_wait_and_for_the_search_after_a_shortfall() {
     for (answer, next_master) in [(CONFIRMED, None), (UNCONFIRMED, Some("process 0")), (UNCONFIRMED, Some("promoted"))]
     {
         let mut script = script_with_replica();
-        script.lock_and_release();
+        script.lock_and_release("r");
         let mut closing = Closing::new(script.now);
         assert!(!script.poll_close_done(&mut closing));
         assert_eq!(script.reply(0, answer).kind(), RequestKind::Confirm);
@@ -127,7 +127,7 @@ fn a_release_is_not_repeated_once_its_generated_token_is_used_again() {
 #[test]
 fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas() {
     let mut script = script_with_replica();
-    script.lock_and_release();
+    script.lock_and_release("r");
     script.down(0);
     script.up(0, "", 0, 0);
     assert_eq!(script.reply(0, Reply::Not).kind(), RequestKind::Release);
@@ -148,10 +148,7 @@ fn a_nameless_server_gets_the_releases_a_second_time_only_when_it_has_replicas()
 impl Scripted {
     fn lock_and_release_often(&mut self, name: &str, count: usize) {
         for _ in 0..count {
-            let lease = self.acquire_with_confirmation(attempt_for_name(name));
-            self.submit(Operation::Unlock { lease });
-            self.reply(0, Reply::Done);
-            self.forget(lease);
+            self.lock_and_release(name);
         }
     }
 
