@@ -41,6 +41,9 @@ impl Combination {
         let mut chosen = Combination::all();
         let words = words.split([' ', '/']).filter(|word| !word.is_empty());
         for word in words {
+            if word.split(',').any(str::is_empty) {
+                return Err(format!("`{word}` has an empty alternative; write alternatives as in `calm,cron`"));
+            }
             let has = |combination: &Combination, part: &str| combination.parts().contains(&part);
             if let Some(part) = word.split(',').find(|part| !chosen.iter().any(|it| has(it, part))) {
                 return Err(format!("no combination has `{part}` and the words before it; `make fleets` lists them"));
@@ -94,7 +97,7 @@ fn words_select_combinations() {
     assert_eq!(names("single/stall/tight/calm"), Ok(vec!["single/stall/tight/calm".to_owned()]));
     assert_eq!(names("cron,busy swap tight").map(|names| names.len()), Ok(2));
     assert_eq!(names("").map(|names| names.len()), Ok(Combination::all().len()));
-    for words in ["nonsense", "single replicas", "calm,clam"] {
+    for words in ["nonsense", "single replicas", "calm,clam", "calm, cron"] {
         assert!(names(words).is_err(), "{words}");
     }
 }

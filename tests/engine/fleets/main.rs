@@ -47,6 +47,9 @@ fn no_score_is_worse() {
 fn obey_variables() -> Result<(), String> {
     let combinations = Combination::select(&variable("ONLY").unwrap_or_default())?;
     if let Some(seed) = number("SEED", 0, SEED_MAX)? {
+        if let Some(name) = ["FIRST", "TIMES", "DUMP", "RECORD"].into_iter().find(|name| variable(name).is_some()) {
+            return Err(format!("SEED repeats one run, so it cannot be combined with {name}"));
+        }
         return replay(&combinations, seed);
     }
 
@@ -59,22 +62,28 @@ fn obey_variables() -> Result<(), String> {
     };
     let times = number("TIMES", 1, TIMES_MAX)?.unwrap_or(usual_times);
     let first = number("FIRST", 0, SEED_MAX)?.unwrap_or(0);
+    // A wrong path should fail before the runs, which can take minutes.
+    write_dump(&[])?;
 
     let samples = Sample::take(combinations.iter().map(|&it| (it, first..first + times * it.workload.runs)).collect());
     table::print_scores(&samples, &record);
     table::print_causes(&samples);
     println!("\n{} runs", samples.iter().map(|sample| sample.outcomes.len()).sum::<usize>());
-    if let Some(file) = variable("DUMP") {
-        // Cargo runs a test in the folder of its package.
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file);
-        fs::write(&file, table::dump(&samples)).map_err(|error| format!("{}: {error}", file.display()))?;
-    }
+    write_dump(&samples)?;
 
     if !is_recording {
         return compare(&samples, &record);
     }
     samples.iter().for_each(|sample| record.set(&sample.combination, sample.tally()));
     record.write()
+}
+
+/// Writes the file that `DUMP` names, if it is set.
+fn write_dump(samples: &[Sample]) -> Result<(), String> {
+    let Some(file) = variable("DUMP") else { return Ok(()) };
+    // Cargo runs a test in the folder of its package.
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file);
+    fs::write(&file, table::dump(samples)).map_err(|error| format!("{}: {error}", file.display()))
 }
 
 fn replay(combinations: &[Combination], seed: u64) -> Result<(), String> {
