@@ -18,9 +18,4 @@ impl PollSet {
     pub(crate) fn was_woken(&self) -> bool {
         self.fds.get(self.nodes.len()).is_some_and(PollFd::is_readable)
     }
-
-    /// Whether the last poll found any descriptor ready.
-    pub(super) fn is_any_ready(&self) -> bool {
-        self.fds.iter().any(|fd| fd.is_readable() || fd.is_writable())
-    }
 }

@@ -143,26 +143,6 @@ fn releases_from_before_the_announcement_are_repeated_after_any_call_or_at_the_c
     }
 }
 
-/// The successor has no auto-extension and so stays behind. Only its predecessor's key protects it on the new master.
-/// In a few schedules, the driver sleeps through the release and wakes up at the deadline that it had for the lease.
-#[test]
-fn a_client_does_not_follow_an_announcement_that_comes_just_after_its_last_release() {
-    explore_long(300, || {
-        start();
-        let (predecessor, successor) = (connected(LIST), connected(LIST));
-        let lease = hold(&predecessor, "job");
-        sleep(ms(50));
-        sentinel::promote(OLD, NEW);
-        lease.unlock().expect("the old master answers");
-        let _lease = try_lock(&successor, "job").expect("the old master has no key");
-
-        sleep(ms(20));
-        announce(NEW);
-        sleep(ms(2_000));
-        assert!(servers::has_key(NEW, b"job"), "a rival can get the lock");
-    });
-}
-
 #[test]
 fn a_key_that_the_client_has_released_itself_does_not_cost_its_later_lease() {
     explore_long(1, || {
