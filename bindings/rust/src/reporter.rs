@@ -132,7 +132,9 @@ pub(crate) fn log_reports(handle: &Redlock, span_of: impl Fn(&[u8]) -> Option<Sp
         };
         match (level, subject) {
             (Level::Info, Subject::Summary) => log!(info, "{message}"),
-            (Level::Warning, Subject::Summary | Subject::LeftBehind | Subject::InMemory) => log!(warn, "{message}"),
+            (Level::Warning, Subject::Summary | Subject::LeftBehind | Subject::InMemory | Subject::Setup) => {
+                log!(warn, "{message}")
+            }
             (Level::Info, _) => log!(info, lock = &resource, "{message}"),
             (Level::Warning, _) => log!(warn, lock = &resource, "{message}"),
         }
