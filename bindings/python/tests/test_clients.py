@@ -269,6 +269,28 @@ def test_a_setting_without_which_locks_work_is_named_in_a_warning(values: Any, c
     assert f"the setting {next(iter(setting))} of the Redis client is ignored" in record.getMessage()
 
 
+def test_the_hook_of_valkey_py_is_named_in_a_warning(urls: list[str], caplog: Any) -> None:
+    valkey = pytest.importorskip("valkey")
+    Client(valkey.Valkey.from_url(urls[0], valkey_connect_func=print)).close()
+    assert "the setting valkey_connect_func of the Redis client is ignored" in caplog.text
+
+
+def test_the_address_of_a_maintenance_is_not_copied_but_a_changed_host_is(urls: list[str]) -> None:
+    states = pytest.importorskip("redis.maint_notifications").MaintenanceState
+    theirs = redis.Redis.from_url(urls[0], protocol=3)
+    for state, host in (states.MOVING, "127.0.0.1"), (states.NONE, "localhost"):
+        theirs.connection_pool.connection_kwargs.update(host="localhost", maintenance_state=state)
+        with Client(theirs) as client:
+            assert f"//{host}:" in client.node_stats()[0].url
+
+
+def test_a_key_in_place_of_its_file_is_not_quoted(values: Any) -> None:
+    theirs = secure(values, ssl_certfile=values["cert_file"], ssl_keyfile=values["key_pem"], ssl_password="secret")
+    with pytest.raises(ConfigError, match="cannot read ssl_keyfile") as raised:
+        Client(theirs)
+    assert not any(line in str(raised.value) for line in values["key_pem"].splitlines()[1:-1])
+
+
 def test_a_cluster_from_the_constructor_gets_a_warning_too(values: Any, caplog: Any) -> None:
     tls = {"ssl": True, "ssl_ca_certs": values["ca_file"], "ssl_check_hostname": False}
     cluster = redis.RedisCluster("LocalHost", values["first.tls_port"], password=values["password"], **tls)
