@@ -6,6 +6,7 @@ import time
 
 import pytest
 from conftest import NOWHERE, in_thread, until
+from network import Proxy
 
 from libredlock import AsyncClient, Client, ClosedError, InvalidError, LockLostError, NoQuorumError, Observer
 
@@ -38,6 +39,21 @@ def test_it_is_told_of_locks_and_how_long_they_took(urls, client, name):
         assert not watched.lock(name, ttl=30).locked()
     [(first, names, waited), (second, _, held)] = seen.told
     assert (first, second, names) == ("acquired", "released", f"{name}, other") and waited > 0.2 and held >= 0.1
+
+
+@pytest.mark.parametrize("ttl, told", [(600, "released"), (2, "lost")])
+def test_a_cancelled_release_is_a_loss_if_it_comes_after_the_deadline(monkeypatch, name, ttl, told):
+    seen, proxy = Recorder(), Proxy(monkeypatch)
+
+    async def work():
+        async with AsyncClient(proxy.url, observer=seen) as watched, watched.lock(name, ttl=ttl):
+            proxy.pause(60_000)
+            time.sleep(2.1)
+            raise asyncio.CancelledError
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(work())
+    assert [event[0] for event in seen.told] == ["acquired", told]
 
 
 def test_it_is_told_of_a_loss_while_the_work_goes_on(urls, client, name):
