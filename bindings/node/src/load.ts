@@ -1,4 +1,4 @@
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 
@@ -37,15 +37,16 @@ function choose(wanted: string | undefined): NonNullable<typeof loaded> {
 }
 
 function loadAddon(): Addon {
-  const file = join(PREBUILDS, `${process.platform}-${process.arch}${isMusl() ? "-musl" : ""}`, "redlock.node");
-  if (!existsSync(file)) {
-    throw new Error(`it has no ${file}`);
+  const files = libcSuffixes().map((suffix) => join(PREBUILDS, `${process.platform}-${process.arch}${suffix}`, "redlock.node"));
+  let failure = new Error(`it has no ${files.join(" or ")}`);
+  for (const file of files.filter((candidate) => existsSync(candidate))) {
+    try {
+      return createRequire(__filename)(file) as Addon;
+    } catch (error) {
+      failure = new Error(whatIsMissing(String(error)), { cause: error });
+    }
   }
-  try {
-    return createRequire(__filename)(file) as Addon;
-  } catch (error) {
-    throw new Error(whatIsMissing(String(error)), { cause: error });
-  }
+  throw failure;
 }
 
 function loadModule(): Addon {
@@ -63,20 +64,25 @@ function loadModule(): Addon {
 
 function whatIsMissing(message: string): string {
   const needed = /GLIBC_([\d.]+)' not found/.exec(message)?.[1];
-  return needed === undefined ? message : `it needs glibc ${needed} or newer, and this system has ${glibcVersion()}`;
+  return needed === undefined ? message : `it needs glibc ${needed} or newer, and this system has an older one`;
 }
 
-/** Whether this is Alpine Linux or another Linux without glibc. */
-function isMusl(): boolean {
-  return process.platform === "linux" && glibcVersion() === undefined;
-}
-
-function glibcVersion(): string | undefined {
-  const report = process.report as typeof process.report & { excludeNetwork?: boolean };
-  const { excludeNetwork } = report;
-  // Otherwise the report asks the name server for the name of every peer.
-  report.excludeNetwork = true;
-  const { header } = report.getReport() as { header: { glibcVersionRuntime?: string } };
-  report.excludeNetwork = excludeNetwork ?? false;
-  return header.glibcVersionRuntime;
+/**
+ * Returns the suffixes of the folders whose addon may fit the C library of this process, in the order in which to try them.
+ *
+ * `process.report` also names the C library, but a report blocks until every worker thread has returned from its native call.
+ */
+function libcSuffixes(): string[] {
+  if (process.platform !== "linux") {
+    return [""];
+  }
+  try {
+    // Before glibc 2.34, libc.so.6 was a link to a file such as libc-2.17.so.
+    const hasGlibc = /\/libc(\.so\.6|-2\.[\d.]+\.so)/.test(readFileSync("/proc/self/maps", "latin1"));
+    return [hasGlibc ? "" : "-musl"];
+  } catch {
+    // The permissions of the process forbid it, or /proc is not mounted. glibc refuses to load an addon for musl, but musl may
+    // load one for glibc that fails only later. So the addon for musl comes first.
+    return ["-musl", ""];
+  }
 }

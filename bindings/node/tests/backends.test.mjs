@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import { resolveWithoutPool } from "../lib/wasm/resolve.js";
 import { Turns } from "../lib/wasm/turns.js";
-import { backend, newName, run, temporary, withClient } from "./support.mjs";
+import { backend, newName, PACKAGE, run, temporary, withClient } from "./support.mjs";
 
 /** These tests choose for themselves: one run of them is enough. */
 const once = { skip: backend === "wasm" };
@@ -28,6 +28,9 @@ const pretend = (/** @type {string} */ name, /** @type {unknown} */ value) =>
   `Object.defineProperty(process, "${name}", { value: ${JSON.stringify(value)} });`;
 const OLD_GLIBC = `process.dlopen = () => { throw new Error("libc.so.6: version \`GLIBC_9.34' not found") };`;
 const NO_FILES = `require("node:fs").existsSync = () => false;`;
+/** @param {string} libc the file of the C library that the process seems to use */
+const linkedWith = (libc) => `const fs = require("node:fs"), { readFileSync } = fs;
+  fs.readFileSync = (path, ...rest) => (path === "/proc/self/maps" ? "7f00-7f10 r-xp 0 08:01 7 ${libc}\\n" : readFileSync(path, ...rest));`;
 
 test("the_module_is_used_where_no_addon_fits", withModule, async () => {
   assert.equal(await load(""), "addon");
@@ -37,14 +40,45 @@ test("the_module_is_used_where_no_addon_fits", withModule, async () => {
 });
 
 test("what_is_missing_on_a_system_is_named", once, async () => {
-  assert.match(await load(OLD_GLIBC, "addon"), /needs glibc 9.34 or newer, and this system has \d/);
-  assert.match(await load(`${NO_FILES} process.report.getReport = () => ({ header: {} })`), /linux-[^/]*-musl\/redlock.node/);
+  assert.match(await load(OLD_GLIBC, "addon"), /needs glibc 9.34 or newer/);
+  const onX64 = NO_FILES + pretend("platform", "linux") + pretend("arch", "x64");
+  assert.match(await load(onX64 + linkedWith("/lib/ld-musl-x86_64.so.1")), /it has no \S*\/linux-x64-musl\/redlock.node;/);
+  assert.match(await load(onX64 + linkedWith("/usr/lib64/libc-2.17.so")), /it has no \S*\/linux-x64\/redlock.node;/);
   for (const arch of ["arm64", "x64"]) {
     assert.match(await load(NO_FILES + pretend("platform", "darwin") + pretend("arch", arch)), RegExp(`/darwin-${arch}/redlock.node`));
   }
   assert.match(await load(NO_FILES), /a bundler has copied only its JavaScript/);
   assert.match(await load(OLD_GLIBC + pretend("versions", { ...process.versions, bun: "1.0.0" })), /module needs Node.js/);
   assert.match(await load("", "native"), /REDLOCK_BACKEND is "addon" or "wasm"/);
+});
+
+test("the_first_lock_does_not_wait_for_a_worker_thread_in_a_native_call", withModule, async () => {
+  // The worker reads from a pipe that gets a line only after the lock. Opening its other end waits until the worker's command runs.
+  for (const before of ["", OLD_GLIBC]) {
+    const pipe = temporary()("pipe");
+    const inWorker = `require("node:child_process").execFileSync("timeout", ["100", "head", "-1", ${JSON.stringify(pipe)}])`;
+    const program = `${before}
+      const fs = require("node:fs");
+      require("node:child_process").execFileSync("mkfifo", [${JSON.stringify(pipe)}]);
+      new (require("node:worker_threads").Worker)(${JSON.stringify(inWorker)}, { eval: true });
+      fs.promises.open(${JSON.stringify(pipe)}, "w").then(async (writer) => {
+        await new (require("libredlock").Client)().using("${newName()}", () => undefined);
+        await writer.write("locked\\n");
+        await writer.close();
+      });`;
+    const { error, code } = await run(program, { bare: true, env: { REDLOCK_BACKEND: "" } });
+    assert.equal(code, 0, error);
+  }
+});
+
+const permission = ["--permission", "--experimental-permission"].find((flag) => process.allowedNodeEnvironmentFlags.has(flag));
+
+test("the_addon_is_found_by_a_process_that_may_read_only_its_package", { skip: once.skip || !permission }, async () => {
+  const allowed = ["--allow-addons", "--allow-net"].filter((flag) => process.allowedNodeEnvironmentFlags.has(flag));
+  const program = `const client = new (require("libredlock").Client)();
+    client.using("${newName()}", () => console.log(client.backend));`;
+  const { out, error } = await run(program, { bare: true, args: [String(permission), `--allow-fs-read=${PACKAGE}*`, ...allowed] });
+  assert.equal(out, "addon\n", error);
 });
 
 test("after_a_pause_within_a_turn_timeouts_wait_for_the_sockets_but_not_for_ever", once, async () => {
