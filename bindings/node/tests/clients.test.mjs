@@ -170,6 +170,24 @@ test("cluster_members_may_be_urls_and_ports", async () => {
   await check(redis.createCluster({ rootNodes: [{ url: `redis://127.0.0.1:${port}` }], defaults: { password } }), { server: "cluster" });
 });
 
+test("a_cluster_client_with_another_database_keeps_its_keys_and_is_warned_of", async () => {
+  const url = `redis://127.0.0.1:${values["cluster.port"]}`;
+  /** @type {[theirs: any, ofLocks: number, ofClient?: number][]} */
+  const rows = [
+    [new ioredis.Cluster([url], { lazyConnect: true, redisOptions: { db: 3 } }), 0, 3],
+    [new ioredis.Cluster([`${url}/4`], { lazyConnect: true, redisOptions: { db: 0 } }), 0],
+    [redis.createCluster({ rootNodes: [{ url: `${url}/0` }], defaults: { database: 3 } }), 0, 3],
+    [redis.createCluster({ rootNodes: [{ url: `${url}/2` }] }), 2, 0],
+    [redis.createCluster({ rootNodes: [{ url }], defaults: { database: 3 } }), 3],
+    [redis.createCluster({ rootNodes: [{ url: `${url}/0` }] }), 0],
+  ];
+  for (const [theirs, ofLocks, ofClient] of rows) {
+    const warnings = await warningsDuring(() => assert.deepEqual(describeAll(theirs).urls, [`${url}/${ofLocks}`]));
+    const named = warnings.map((warning) => warning.match(/(?<=database )\d+/g)?.map(Number));
+    assert.deepEqual(named, ofClient === undefined ? [] : [[ofLocks, ofClient]]);
+  }
+});
+
 test("tls_is_used_if_any_setting_asks_for_it", async () => {
   const [plain, asking] = ["redis", "rediss"].map((scheme) => `${scheme}://127.0.0.1:${secure.port}`);
   const socket = { tls: true, ca };
