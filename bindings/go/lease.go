@@ -81,11 +81,12 @@ func (l *Lease) Until() time.Time {
 }
 
 // Unlock releases the lock. It needs no context and waits at most the node timeout ([WithNodeTimeout]). The lease has
-// ended whatever the result. After [ErrLost], another client may have held the lock in the meantime. After [ErrUnknown]
-// and [ErrNoQuorum], each remaining key is deleted when its node answers again, or expires with its TTL.
+// ended whatever the result. After [ErrLost] or [ErrClosed], another client may have held the lock in the meantime. After
+// [ErrUnknown] and [ErrNoQuorum], each remaining key is deleted when its node answers again, or expires with its TTL.
 func (l *Lease) Unlock() error { return l.UnlockContext(context.Background()) }
 
-// UnlockContext is like [Lease.Unlock], but waits until ctx ends. The release is sent even if ctx has already ended.
+// UnlockContext is like [Lease.Unlock], but waits until ctx ends. The release is sent even if ctx has already ended. If the
+// lease had expired before the call, and the nodes have not confirmed the release by then, the error is [ErrLost].
 func (l *Lease) UnlockContext(ctx context.Context) error { return l.release(ctx, 0) }
 
 // release waits for the nodes until ctx has ended and the grace period has passed.
@@ -119,6 +120,8 @@ func (s *leaseState) unlock(ctx context.Context, grace time.Duration) error {
 		status, failure := s.endedAs()
 		return newError("unlock", s.resource, status, failure)
 	}
+	// Only a call that may stop waiting needs to know this.
+	isLate := ctx.Done() != nil && (handle.IsOverdue() || handle.RemainingMs() <= 0)
 	isSubmitted := false
 	o, err := s.engine.submit("unlock", s.resource, nil, func(tag uint64, send bool) (int32, *capi.Failure) {
 		isSubmitted = true
@@ -130,7 +133,7 @@ func (s *leaseState) unlock(ctx context.Context, grace time.Duration) error {
 		}
 		return err
 	}
-	return s.engine.awaitRelease(ctx, o, s.resource, grace)
+	return s.engine.awaitRelease(ctx, o, s.resource, grace, isLate)
 }
 
 // DropMinHold gives up the minimum hold time ([WithMinHold]), so that others can get the lock as soon as it is released. Call it

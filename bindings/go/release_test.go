@@ -91,3 +91,19 @@ func TestAnEndedContextDoesNotShortenAChosenTimeout(t *testing.T) {
 		}
 	}
 }
+
+func TestAReleaseIsCountedAlthoughItsCallerHasStoppedWaiting(t *testing.T) {
+	t.Parallel()
+	p := newPausable(t, "", redlock.WithNodeTimeout(time.Minute))
+	lease := lock(t, p.Client, "job", redlock.WithTTL(time.Hour))
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	p.pause(t, "600000")
+	is(t, lease.UnlockContext(ended), redlock.ErrCanceled)
+	commandTo(t, p.url, "CLIENT", "UNPAUSE")
+	eventually(t, "the count", func() bool {
+		stats, err := p.Stats()
+		return err == nil && stats.Released == 1
+	})
+}

@@ -158,6 +158,10 @@ func (l Lease) Free() { l.call("redlock_lease_free") }
 // RemainingMs returns the remaining time of the lease.
 func (l Lease) RemainingMs() int64 { return int64(l.call("redlock_lease_remaining_ms")) }
 
+// IsOverdue reports whether the deadline has passed. Unlike RemainingMs, it does not mark the lease as lost. It is false once the
+// lease has been marked.
+func (l Lease) IsOverdue() bool { return uint32(l.call("redlock_lease_is_overdue")) != 0 }
+
 func (l Lease) call(name string, arguments ...uint64) uint64 {
 	if !l.Valid() {
 		return 0
