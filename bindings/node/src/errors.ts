@@ -57,6 +57,8 @@ const CODES: Record<number, ErrorCode> = {
   [c.E_INVALID]: "INVALID",
   [c.E_CONFIG]: "CONFIG",
   [c.E_UNKNOWN]: "UNKNOWN",
+  // A lock that is cancelled fails with the reason of its signal. Other calls are cancelled when nobody can wait any longer.
+  [c.E_CANCELLED]: "UNKNOWN",
   [c.E_CLOSED]: "CLOSED",
 };
 const OUTCOMES: Record<number, Outcome> = {

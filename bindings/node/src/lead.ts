@@ -56,7 +56,7 @@ export async function lead<T>(
     }
     if (result !== undefined) {
       // The release may be the first to find that another program has led in the meantime.
-      if (hasCode(failure, "LOST", "NO_QUORUM", "UNKNOWN")) {
+      if (hasCode(failure, "LOST", "CLOSED", "NO_QUORUM", "UNKNOWN")) {
         throwUnlessRepeated(failure);
       }
       return result.value;

@@ -25,6 +25,8 @@ export function pretend(request: native.Request, { maxTtl, label }: ClientOption
       forget();
       return Promise.resolve();
     },
+    isOverdue: () => false,
+    cancelRelease: () => undefined,
     prolong: () => Promise.resolve(),
     stopExtending: () => undefined,
     reportLoss: () => undefined,

@@ -117,6 +117,10 @@ export class Engine implements Orders, Questions {
     return this.#host.call("lease_remaining_ms", this.#lease(lease));
   }
 
+  isOverdue(lease: number): boolean {
+    return this.#host.call("lease_is_overdue", this.#lease(lease)) !== 0;
+  }
+
   checkReady(): Failure | undefined {
     return this.#try("wait_ready", this.#handle, 0n);
   }

@@ -29,6 +29,7 @@ export interface Questions {
   open(urls: string[], options: (string | number)[]): Failure | undefined;
   check(...request: Ordered): Failure | undefined;
   remaining(lease: number): number;
+  isOverdue(lease: number): boolean;
   checkReady(): Failure | undefined;
   stats(): Stats;
   releaseGrace(): number;
