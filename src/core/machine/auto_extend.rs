@@ -22,13 +22,18 @@ impl Machine {
     /// constant time.
     #[must_use]
     pub fn has_leases_that_extend(&mut self) -> bool {
-        while let Some(&last) = self.extending.last() {
+        while let Some(&last) = self.extending.back() {
             if extension_due_mono_ns(&self.leases, last).is_some() {
                 return true;
             }
-            self.extending.pop();
+            self.extending.pop_back();
         }
         false
+    }
+
+    /// Like [`Machine::has_leases_that_extend`], but ignores the leases that were acquired through the event loop.
+    pub(crate) fn has_leases_that_extend_without_loop(&mut self) -> bool {
+        self.has_leases_that_extend() && self.extending.back().is_some_and(|&last| !self.is_extended_by_loop(last))
     }
 
     /// Schedules the automatic extension of a lease that was just acquired. For a lease that was acquired through the
@@ -46,7 +51,11 @@ impl Machine {
             self.extending.retain(|&lease| extension_due_mono_ns(leases, lease).is_some());
         }
 
-        self.extending.push(lease_id);
+        if self.is_extended_by_loop(lease_id) {
+            self.extending.push_front(lease_id);
+        } else {
+            self.extending.push_back(lease_id);
+        }
         let due = extension_due_mono_ns(&self.leases, lease_id);
         let first = &mut self.program_loop.first_extension_mono_ns;
         *first = first.iter().copied().chain(due).min();
@@ -113,6 +122,10 @@ impl Machine {
         let is_extension_due = lease.is_held(cx.now)
             && lease.auto.as_ref().is_some_and(|auto| auto.op.is_none() && auto.next_mono_ns <= cx.now.mono_ns);
         if is_extension_due {
+            if self.leave_extension_to_loop(cx.now, lease_id) {
+                return;
+            }
+
             // The next extension is scheduled before this one starts. Otherwise, if this one failed at once, the timer
             // would be due again immediately.
             self.schedule_extension(cx.now, lease_id);

@@ -95,6 +95,12 @@ impl Router {
         has_any
     }
 
+    pub(crate) fn has_leases_that_extend_without_loop(&mut self) -> bool {
+        let mut has_any = false;
+        self.for_each_machine(|machine| has_any = has_any || machine.has_leases_that_extend_without_loop());
+        has_any
+    }
+
     #[inline(always)]
     pub fn take_first_extension(&mut self) -> Option<u64> {
         let mut first = None;

@@ -2,8 +2,8 @@
 
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
-use crate::core::operation::{LockParams, Notice, OpId, Operation};
-use crate::core::request::Reply;
+use crate::core::operation::{LeaseState, LockParams, Notice, OpId, Operation};
+use crate::core::request::{Reply, Request};
 
 const TTL_MS: u64 = 30_000;
 
@@ -17,6 +17,10 @@ fn submit_loop_lock(script: &mut Scripted, resource: &[u8], wait_ms: u64) -> OpI
 
 fn grant_on_all_nodes(script: &mut Scripted) {
     script.reply_each(0..3, &Reply::Done);
+}
+
+fn is_extension_sent(script: &Scripted) -> bool {
+    script.asked.iter().flatten().any(|request| matches!(request, Request::Grant { .. }))
 }
 
 #[test]
@@ -58,4 +62,46 @@ fn the_leases_of_a_loop_that_has_ended_extend_themselves_only_when_the_next_one_
     assert!(script.machine.has_leases_that_extend() && script.machine.take_first_extension().is_some());
     script.pass_ms(TTL_MS / 5);
     assert!(script.asked.iter().all(|asked| !asked.is_empty()));
+}
+
+#[test]
+fn an_extension_that_is_reserved_for_the_loop_waits_until_it_runs() {
+    for does_loop_run in [true, false] {
+        let mut script = Scripted::connected(Config::new(3));
+        let params = LockParams { notice: Notice::AtExpiry, auto_extend: true, ..one_attempt(TTL_MS) };
+        let op = script.submit(Operation::Lock(params));
+        grant_on_all_nodes(&mut script);
+        script.lease(op);
+
+        script.machine.reserve_extensions_for_loop(true);
+        script.pass_ms(TTL_MS / 2);
+        assert!(script.machine.needs_loop() && !is_extension_sent(&script));
+
+        if does_loop_run {
+            script.machine.reserve_extensions_for_loop(false);
+            script.machine.loop_runs(script.now);
+            script.pass_ms(1);
+            assert!(!script.machine.needs_loop() && is_extension_sent(&script));
+        } else {
+            script.pass_until_due(TTL_MS);
+            assert!(script.views.last().is_some_and(|(_, view)| view.state == LeaseState::Lost));
+            assert!(!is_extension_sent(&script));
+        }
+    }
+}
+
+#[test]
+fn the_lease_of_a_thread_is_found_among_those_of_the_loop() {
+    let mut script = Scripted::connected(Config::new(3));
+    let mut acquire = |name: &[u8], notice| {
+        let params = LockParams { claim: name.into(), notice, auto_extend: true, ..one_attempt(TTL_MS) };
+        let op = script.submit(Operation::Lock(params));
+        grant_on_all_nodes(&mut script);
+        script.lease(op)
+    };
+    let leases = [acquire(b"a", Notice::AtOnce), acquire(b"b", Notice::Never), acquire(b"c", Notice::AtOnce)];
+    assert!(script.machine.has_leases_that_extend_without_loop());
+
+    script.submit(Operation::Unlock { lease: leases[1] });
+    assert!(!script.machine.has_leases_that_extend_without_loop() && script.machine.has_leases_that_extend());
 }
