@@ -23,6 +23,25 @@ TEST_CASE("a lease that is declared before its client is released")
     CHECK(patient().try_lock({ name, name + "/2" }, seconds(5), seconds(10)));
 }
 
+TEST_CASE("a permit outlives held() although another thread releases it meanwhile")
+{
+    // held() tells the observer of the loss, and then goes on to read the lease.
+    redlock::semaphore *permits = nullptr;
+    std::error_code released;
+    redlock::observer told;
+    told.lost = [&](const std::string &name, const char *) {
+        std::thread([&] { permits->release(released); }).join();
+        CHECK(has(name, "permit"));
+    };
+    const redlock::client c = patient(redlock::options().observed_by(told));
+    redlock::semaphore own(c, fresh("permit"), seconds(1), 2);
+    permits = &own;
+
+    own.acquire();
+    await([&] { return !own.held() && released; });
+    CHECK(released == redlock::errc::lost);
+}
+
 TEST_CASE("the end of a client frees no lock beneath its holder")
 {
     const std::string name = fresh("working");
