@@ -119,6 +119,30 @@ TEST_CASE_FIXTURE(program, "a cancellation ends a wait")
     CHECK(client.try_lock(name, seconds(5), seconds(10)));
 }
 
+TEST_CASE_FIXTURE(program, "a failed release is repeated although the context has run out of work")
+{
+    const auto set_min_replicas = [](const std::string &count) {
+        for (const std::string &node : nodes())
+            ask(node, "CONFIG SET min-replicas-to-write " + count);
+    };
+    const auto release_in_vain = [&]() -> asio::awaitable<void> {
+        const redlock::lease lease = co_await locks.lock(redlock::request(name, seconds(600)));
+        set_min_replicas("1");
+        std::error_code code;
+        try {
+            co_await locks.unlock(lease);
+        } catch (const redlock::error &failed) {
+            code = failed.code();
+        }
+        CHECK(code == redlock::errc::no_quorum);
+    };
+
+    spawn(release_in_vain());
+    run();
+    set_min_replicas("0");
+    CHECK(patient().try_lock(name, seconds(5), seconds(30)));
+}
+
 TEST_CASE("a loop closes its descriptor when it ends")
 {
     asio::io_context context;

@@ -28,14 +28,14 @@ using io_code = ::boost::system::error_code;
 } // namespace detail
 
 /// The operations of an event_loop as asio::awaitable. They throw redlock::error, with errc::cancelled if Asio cancels them or
-/// this object is destroyed.
+/// this object is destroyed. Even then, an unlock() that came after the end of its lease throws errc::lost.
 ///
 ///     redlock::asio_loop locks(context.get_executor(), nodes);
 ///     const redlock::lease lease = co_await locks.lock(what);
 ///
 /// The client must outlive the loop. All coroutines that use a loop run on its executor: one thread, or a strand. Only
 /// operations in progress keep run() from returning. Between them a thread of the library extends the locks, so that
-/// options::extend_while_busy() must stay on.
+/// options::extend_while_busy() must stay on. It notices a removed key only at the next extension, unless a coroutine awaits lost().
 class asio_loop {
 public:
     template <class Result>
@@ -51,9 +51,12 @@ public:
     asio_loop(const detail::io::any_io_executor &, client &&) = delete;
     ~asio_loop()
     {
+        for (auto next = calls_.begin(); next != calls_.end();)
+            (*next++)->stop();
+        (void)loop_.dispatch();
+
         while (!calls_.empty())
             (*calls_.begin())->withdraw();
-        (void)loop_.dispatch();
         detach();
     }
 
@@ -66,7 +69,7 @@ public:
     }
     awaitable<void> unlock(const lease &held)
     {
-        call running(*this, perform([&] { return loop_.unlock(held); }));
+        call running(*this, perform([&] { return loop_.unlock(held); }), on_cancel::fetch_result);
         co_await running.end();
     }
     awaitable<void> extend(const lease &held, milliseconds ttl)
@@ -85,6 +88,9 @@ public:
 
 private:
     class call;
+
+    /// A cancelled release needs the library's result, which says whether the lease had expired.
+    enum class on_cancel { withdraw, fetch_result };
 
     /// The coroutines of Asio await only their own kind. This one awaits an operation of the event_loop for them.
     struct bridge {
@@ -112,8 +118,8 @@ private:
     /// An operation in progress. It may outlive the loop: a stopped io_context destroys its coroutines last.
     class call {
     public:
-        call(asio_loop &owner, bridge work)
-            : owner_(&owner), work_(work), wakeup_(owner.readable_.get_executor(), detail::instant::max())
+        call(asio_loop &owner, bridge work, on_cancel reaction = on_cancel::withdraw)
+            : owner_(&owner), work_(work), reaction_(reaction), wakeup_(owner.readable_.get_executor(), detail::instant::max())
         {
             owner.calls_.insert(this);
             work_.frame.promise().caller = this;
@@ -139,6 +145,11 @@ private:
             detail::io_code ignored;
             if (!result_)
                 co_await wakeup_.async_wait(detail::io::redirect_error(detail::io::use_awaitable, ignored));
+            if (!result_ && owner_ != nullptr && reaction_ == on_cancel::fetch_result) {
+                stop();
+                (void)owner_->loop_.dispatch();
+            }
+
             if (!result_)
                 throw error(failure(REDLOCK_E_CANCELLED));
             if (*result_)
@@ -148,6 +159,13 @@ private:
         {
             result_ = std::move(failed);
             wakeup_.cancel();
+        }
+        void stop()
+        {
+            if (reaction_ == on_cancel::fetch_result)
+                owner_->loop_.cancel(work_.frame);
+            else
+                withdraw();
         }
         void withdraw()
         {
@@ -159,6 +177,7 @@ private:
     private:
         asio_loop *owner_;
         bridge work_;
+        on_cancel reaction_;
         detail::io::steady_timer wakeup_; // never expires, and is cancelled to resume end()
         std::optional<std::exception_ptr> result_;
     };
