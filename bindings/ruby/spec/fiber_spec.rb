@@ -155,6 +155,23 @@ RSpec.describe "Fibers under a scheduler" do
     expect_no_key(name)
   end
 
+  { "by its lease" => ->(_, lease) { lease.unlock },
+    "by its token" => ->(client, lease) { client.unlock_token(*lease.detach) } }.each do |way, release|
+    it "leave a failed release to the library, which repeats it although no fiber waits: #{way}" do
+      node = servers(1)
+      url = node.urls.first
+      alone = connect(node.urls).wait_ready(Helpers::SOON)
+      async do
+        lease = alone.lock!(name, ttl: 600)
+        Helpers.ask(url, "CONFIG", "SET", "min-replicas-to-write", "1")
+        expect { release.call(alone, lease) }.to raise_error(Redlock::FFI::NoQuorumError)
+      end
+      expect(keys(name, node.urls)).to eq 1
+      Helpers.ask(url, "CONFIG", "SET", "min-replicas-to-write", "0")
+      eventually { keys(name, node.urls).zero? }
+    end
+  end
+
   it "share a client with threads and with the schedulers of other threads" do
     count = 0
     mutex = Mutex.new
