@@ -259,6 +259,21 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     expect(log.string).to match(/WARN.*ignored: \["reconnect_attempts"\]/)
   end
 
+  it "keeps the database that a parameter of its URL names, and warns that Redis clients may use another" do
+    { "/2?db=5" => 2, "?database=5" => 0 }.each do |ending, other|
+      expect_lock({ url: "redis://#{address('open')}#{ending}" }, { server: "open", db: 5 })
+      expect(log.string.lines.last).to match(/WARN.*locks use database 5,.*may use database #{other}\./)
+    end
+  end
+
+  it "does not warn of a database on which all clients agree" do
+    url = "redis://#{address('open')}"
+    [{ url: "#{url}/5?db=5" }, { url: "#{url}/5?db=2", password: nil }, { url: "#{url}/2?db=3", db: 5 }].each do |settings|
+      expect_lock(settings, { server: "open", db: 5 })
+    end
+    expect(log.string).not_to include "may use database"
+  end
+
   it "warns if its settings name no host" do
     expect(Redlock.const_get(:Servers).convert([{ url: nil, db: 2 }], {}).first).to eq ["redis://localhost/2"]
     expect(log.string).to include "no url, host or path"
