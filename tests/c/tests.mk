@@ -19,6 +19,12 @@ $(C_SUPPORT_OBJECTS): $(TARGET)/tests-c/%.o: tests/c/%.c $(wildcard tests/c/supp
 $(TARGET)/tests-c/%: tests/c/%.c $(C_SUPPORT_OBJECTS) $(RELEASE)/libredlock.so
 	$(CC) -std=gnu11 $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(LINK) -lcmocka -o $@
 
+# The adapters for tests/conformance/crossings.
+test-c: $(TARGET)/tests-crossings/blocking $(TARGET)/tests-crossings/loop
+$(TARGET)/tests-crossings/%: tests/c/crossings/%.c tests/c/crossings/adapter.h $(RELEASE)/libredlock.so
+	@mkdir -p $(@D)
+	$(CC) -std=gnu11 $(CFLAGS) $(WARNINGS) -Iinclude $< $(LINK) -o $@
+
 $(TARGET)/tests-quick/%: tests/c/%.c $(C_SUPPORT_OBJECTS) | $(QUICK_LIBRARY)
 	@mkdir -p $(@D)
 	$(CC) -std=gnu11 $(CFLAGS) -O0 $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(subst $(RELEASE),$(DEMO),$(LINK)) -lcmocka -o $@
