@@ -17,7 +17,8 @@
 enum { MAX_WAIT_MS = 1000, MAX_LOOKUP_WAIT_MS = 250 };
 enum { NO_DELAY = 0, SHORT_DELAY_MS = 100, ENDLESS_MS = 3600000 };
 
-static char named_url[64];
+/* The second URL spells the host in capitals, and its lookup is never delayed. */
+static char named_url[64], quick_url[64];
 
 static _Atomic uint64_t lookup_delay_ms;
 static atomic_int lookups_begun, lookups_running, lookup_threads_ended;
@@ -38,7 +39,7 @@ int getaddrinfo(const char *host, const char *service, const struct addrinfo *hi
     pthread_setspecific(lookup_thread_key, &lookup_thread_key);
     lookups_running++;
     lookups_begun++;
-    while (cluster_now_ms() - began_ms < lookup_delay_ms)
+    while (host[0] != 'L' && cluster_now_ms() - began_ms < lookup_delay_ms)
         cluster_sleep_ms(1);
     result = real(host, service, hints, found);
     lookups_running--;
@@ -185,6 +186,30 @@ static void a_hanging_lookup_delays_only_the_first_fork(void **state)
         total_ms += timed_fork_ms();
     assert_in_range(total_ms, 0, cluster_slowness() * FORKS * MAX_WAIT_MS / 2);
     redlock_free(rl);
+}
+
+static void a_lookup_that_has_ended_does_not_renew_the_wait_for_a_hanging_one(void **state)
+{
+    redlock_t *hanging = begin_lookup(ENDLESS_MS);
+    redlock_options_t *options = fixture_options();
+    const char *url = quick_url;
+    uint64_t fastest_ms = UINT64_MAX;
+
+    (void)state;
+    timed_fork_ms();
+    for (int i = 0; i < 5; i++) {
+        redlock_t *rl = NULL;
+        uint64_t took_ms;
+
+        OK(redlock_new(&url, 1, options, &rl, NULL));
+        OK(redlock_wait_ready(rl, 10000 * (int64_t)cluster_slowness(), NULL));
+        took_ms = timed_fork_ms();
+        fastest_ms = took_ms < fastest_ms ? took_ms : fastest_ms;
+        redlock_free(rl);
+    }
+    assert_in_range(fastest_ms, 0, cluster_slowness() * MAX_WAIT_MS / 2);
+    redlock_options_free(options);
+    redlock_free(hanging);
 }
 
 /* A count that the child had inherited would delay each of its lookups, or each of its forks, until the limit. */
@@ -362,6 +387,7 @@ int main(void)
         cmocka_unit_test_teardown(a_fork_waits_for_a_running_lookup, end_lookups),
         cmocka_unit_test_teardown(a_fork_does_not_wait_after_a_lookup_has_ended, end_lookups),
         cmocka_unit_test_teardown(a_hanging_lookup_delays_only_the_first_fork, end_lookups),
+        cmocka_unit_test_teardown(a_lookup_that_has_ended_does_not_renew_the_wait_for_a_hanging_one, end_lookups),
         cmocka_unit_test_teardown(a_child_waits_for_no_fork_or_lookup_of_its_parent, end_lookups),
         cmocka_unit_test_teardown(a_lookup_waits_for_a_fork_in_progress, end_lookups),
         cmocka_unit_test_teardown(a_fork_handler_that_waits_for_a_connection_causes_no_deadlock, end_lookups),
@@ -373,6 +399,7 @@ int main(void)
     int failed;
 
     snprintf(named_url, sizeof named_url, "redis://localhost:%u", (unsigned)cluster_port(cluster, 0));
+    snprintf(quick_url, sizeof quick_url, "redis://LOCALHOST:%u", (unsigned)cluster_port(cluster, 0));
     pthread_key_create(&lookup_thread_key, note_end_of_lookup_thread);
     /* Before the library registers its handlers, because a fork calls the latest first. */
     pthread_atfork(call_during_fork, NULL, NULL);
