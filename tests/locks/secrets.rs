@@ -118,6 +118,13 @@ fn a_peer_that_repeats_what_it_is_told_is_not_quoted() {
 }
 
 #[test]
+fn a_password_in_place_of_its_file_is_not_shown() {
+    let cluster = Cluster::start(1);
+    let options = Options { password_file: Some(PASSWORD.into()), ..options() };
+    assert_error_is_discreet(&Redlock::new(&cluster.urls(), &options).expect_err("no such file"));
+}
+
+#[test]
 fn urls_that_are_refused_are_not_repeated() {
     let mistakes = [
         format!("redis://{USER}:{PASSWORD}@"),

@@ -15,6 +15,8 @@ mod library_resolve;
 #[path = "../../../src/net/read.rs"]
 pub mod read;
 mod resolve;
+#[path = "../../../src/net/secret_paths.rs"]
+pub mod secret_paths;
 #[path = "../../../src/net/stream.rs"]
 pub mod stream;
 pub mod sys;
