@@ -75,10 +75,10 @@ static void react(redlock_event_t *event)
             taken += is_good;
             failed += !is_good;
         } else {
-            /* After the work, only a lost lock is a failure. The library keeps trying an unconfirmed release. */
+            /* After the work, only a loss or a close is a failure. The library keeps trying an unconfirmed release. */
             releasing--;
             released += is_good;
-            lost += redlock_event_status(event) == REDLOCK_E_LOST;
+            lost += redlock_event_status(event) == REDLOCK_E_LOST || redlock_event_status(event) == REDLOCK_E_CLOSED;
             redlock_lease_free(leases[tag - 1]);
             leases[tag - 1] = NULL;
         }

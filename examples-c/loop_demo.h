@@ -46,8 +46,8 @@ static inline void demo_on_done(demo_t *demo, redlock_event_t *event)
     redlock_lease_t **lease = &demo->leases[tag - 1];
     int32_t work = redlock_event_operation(event);
     redlock_status_t status = redlock_event_status(event);
-    /* After the work, only a lost lock is a failure. The library keeps trying an unconfirmed release. */
-    int is_warning = work == REDLOCK_OPERATION_UNLOCK && status != REDLOCK_E_LOST;
+    /* After the work, only a loss or a close is a failure. The library keeps trying an unconfirmed release. */
+    int is_warning = work == REDLOCK_OPERATION_UNLOCK && status != REDLOCK_E_LOST && status != REDLOCK_E_CLOSED;
 
     if (status != REDLOCK_OK) {
         fprintf(stderr, "%slock %" PRIu64 ": %s\n", is_warning ? "warning: " : "", tag,

@@ -34,7 +34,7 @@ task ship(redlock::event_loop &loop, int number, int &running, int &status)
         co_await loop.unlock(lease, code);
         if (code)
             std::cerr << "order " << number << ": " << code.message() << "\n";
-        if (code == redlock::errc::lost) // an unconfirmed release is only a warning
+        if (code == redlock::errc::lost || code == redlock::errc::closed) // an unconfirmed release is only a warning
             status = 1;
     } catch (const redlock::error &e) {
         std::cerr << "order " << number << ": " << e.what() << "\n";

@@ -50,7 +50,7 @@ int main(int argc, char **argv)
         std::error_code code;
         lease.unlock(code); // ends the watcher's wait, whatever the result
         watcher.join();
-        const bool is_lost = code == redlock::errc::lost;
+        const bool is_lost = code == redlock::errc::lost || code == redlock::errc::closed;
         std::cout << (is_lost ? "stopped: " + code.message() : "done") << " after " << done << " steps\n";
 
         redlock::failure why;
