@@ -120,7 +120,7 @@ async def cause_event(stage: Stage, cell: Ending) -> None:
 
 
 async def move_deadline_back(stage: Stage, cell: Ending) -> None:
-    """The first of three nodes misses the extensions, and then the second loses the key. The lease now ends with its oldest key."""
+    """The first of three nodes misses the extensions, and the second loses the key. The lease then ends with its oldest key."""
     stage.proxies[0].silence()
     left_ms = MARGIN_LEFT_MS if cell.needs_margin else SHORT_TTL_MS // 2
     await asyncio.sleep((await stage.left_ms() - left_ms) / 1000)

@@ -98,8 +98,9 @@ class Hold:
         except anyio.get_cancelled_exc_class():
             self._was_cancelled.set()
             say("work cancelled")
-            with anyio.CancelScope(shield=True):
-                return await self._await_ending()
+        with anyio.CancelScope(shield=True):
+            is_cancelled = await self._await_ending()
+        return is_cancelled
 
     async def _await_ending(self) -> bool:
         while (order := await self._for_work.receive()) == "own-close":
@@ -122,4 +123,4 @@ async def main(form: str, name: str) -> None:
         tasks.cancel_scope.cancel()
 
 
-anyio.run(main, *sys.argv[2:], backend=sys.argv[1])
+anyio.run(main, sys.argv[2], sys.argv[3], backend=sys.argv[1])
