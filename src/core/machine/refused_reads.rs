@@ -7,7 +7,7 @@
 
 use super::{Context, Machine};
 use crate::core::refusal::Refusal;
-use crate::core::request::{Cause, Fault, NodeId, Reply, RequestKind};
+use crate::core::request::{Fault, NodeId, Reply, RequestKind};
 use crate::core::state::node::{LinkState, Node};
 use crate::core::state::node_timers::NodeTimer;
 use crate::core::state::pending::{Pending, ReplyTo};
@@ -30,6 +30,7 @@ impl Machine {
             (Refusal::Loading, _) if may_be_tracked_read(refused) => {
                 timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);
             }
+            (Refusal::SlotMigrating, &ReplyTo::Check(lease)) => self.check_key_again_later(now, lease),
             (Refusal::NoPermission, &ReplyTo::ForcedUnlock { op, number }) => {
                 self.on_forced_unlock_forbidden(node, op, number);
             }
@@ -42,7 +43,7 @@ impl Machine {
     #[cold]
     pub(super) fn schedule_read_retry_if_busy(&mut self, now: Now, from: NodeId, refused: &Pending, fault: &Fault) {
         let Node { connection, timers, .. } = &mut self.nodes[from];
-        if fault.cause == Cause::Busy && connection.tracks && may_be_tracked_read(refused) {
+        if fault.is_of_busy_server() && connection.tracks && may_be_tracked_read(refused) {
             timers[NodeTimer::ReadRetry].within(now, BUSY_PAUSE_NS);
         }
     }

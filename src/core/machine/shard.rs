@@ -163,9 +163,16 @@ impl Machine {
             .retain(|parked| parked.reply_to.pending_release().is_none_or(|release| release.token != *token));
     }
 
-    /// Records that the master's next reply comes from the importing master, to which ASK has pointed.
+    /// Records that the master's next reply comes from the importing master, to which ASK has pointed. That master
+    /// tracks no keys for this client, so holders and waiters repeat their reads until the hash slot has moved.
     pub(super) fn record_ask_redirect(&mut self, now: Now, node: NodeId) {
-        self.nodes[node].connection.ask_mono_ns = Some(now.mono_ns);
+        let connection = &mut self.nodes[node].connection;
+        connection.ask_mono_ns = Some(now.mono_ns);
+
+        let redirected = connection.in_flight.get(connection.confirmations.held_reply_count());
+        if let Some(&Pending { reply_to: ReplyTo::Check(lease), .. }) = redirected {
+            self.check_key_again_later(now, lease);
+        }
     }
 
     /// Records that the master's next reply is MOVED. The refused request may be the dummy write that `WAIT` relies on,

@@ -213,3 +213,32 @@ fn a_pause_after_a_release_during_a_migration_fails_no_call() {
         });
     }
 }
+
+/// The holder checks its key on the importer, which tracks no keys for it.
+#[test]
+fn a_holder_notices_a_forced_unlock_after_its_slot_has_moved() {
+    for prefix in ["", "{t}"] {
+        explore_long(3, move || {
+            let masters = cluster::form(2);
+            let options = Options { key_prefix: prefix.into(), ..Options::default() };
+            let [holder, rival] = [0, 1].map(|master| client_with(&url(masters[master]), &options));
+            let slot = slot_of(&format!("{prefix}job"));
+            let importer = masters[usize::from(cluster::owner(slot) == masters[0])];
+            let wanted = LockRequest { ttl_ms: 60_000, auto_extend: true, ..request("job") };
+            let lease = holder.lock(&wanted).expect("a free lock");
+            sleep_ms(500);
+
+            cluster::begin_migration(slot, importer);
+            while cluster::migrate_key(slot, importer) {}
+            sleep_ms(10 + below(2_500));
+            cluster::move_slot(slot, importer);
+            sleep_ms(1_100);
+
+            assert_eq!(rival.force_unlock(b"job"), Ok(1));
+            assert_eq!(lease.wait_lost(SOON_MS as i64, None), Ok(true));
+            drop(lease);
+            close(holder, &[]);
+            close(rival, &[]);
+        });
+    }
+}
