@@ -37,6 +37,10 @@ const AHEAD_MAX_MS: u64 = 10_000;
 const LEAD_MIN_US: u64 = 2_000;
 pub(super) const LEAD_MAX_US: u64 = 50_000;
 
+/// A counter that is further ahead of its server's clock is *inflated*: it may expire before the clock has caught up,
+/// and the next fencing token is then smaller than the last.
+const INFLATED_LEAD_US: u64 = 24 * 3_600 * 1_000_000;
+
 const US_PER_MS: u64 = 1_000;
 
 /// Fencing counters stay below this limit, because Lua's numbers are doubles, which round larger integers.
@@ -128,6 +132,16 @@ impl Machine {
             fencing.credible.insert(node);
         }
         None
+    }
+
+    /// Records whether the fencing counter in a node's vote is inflated. `time_us` is the server's time in that vote.
+    pub(super) fn record_counter_lead(&mut self, node: NodeId, counter: u64, time_us: u64) {
+        self.nodes[node].had_inflated_counter |= counter.saturating_sub(time_us) > INFLATED_LEAD_US;
+    }
+
+    /// Whether any node has reported a fencing counter that was more than a day ahead of its clock.
+    pub(crate) fn has_seen_inflated_counter(&self) -> bool {
+        self.nodes.iter().any(|node| node.had_inflated_counter)
     }
 
     /// Decides the fencing token after a quorum has voted: it is the largest counter that the voters have reported.

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
+use super::fencing::counter_key;
 use super::loss::auto;
 use crate::locking::*;
 use crate::test;
@@ -139,4 +140,35 @@ fn the_warnings_of_the_program_share_the_limit_and_a_close_ends_the_period() {
     let summary = handle.next_report().expect("our process").expect("a summary");
     assert_eq!(summary.message, "3 more jobs were skipped in the last 10 s");
     assert!(!handle.expects_reports() && handle.admit_report("jobs were skipped"));
+}
+
+#[test(without_moves)]
+fn a_fencing_counter_that_is_more_than_a_day_ahead_is_reported_once() {
+    const HOUR_US: u64 = 3_600_000_000;
+    let cluster = Cluster::start(1);
+    let handle = connect(&cluster);
+    let next_token = || {
+        let lease = handle.lock(&LockRequest { fence: true, ..request("account", 0) }).expect("free");
+        lease.unlock().expect("ours");
+        lease.fence().expect("requested")
+    };
+    let now_us = next_token();
+    let advance_counter = |hours: u64| {
+        let counter = now_us + hours * HOUR_US;
+        cluster[0].cli(&["SET", &counter_key("account"), &counter.to_string(), "PX", "60000"]);
+        assert!(next_token() > counter, "tokens go on growing");
+    };
+
+    advance_counter(23);
+    assert_silent(&handle);
+
+    advance_counter(25);
+    assert!(handle.expects_reports());
+    let report = fetch(&handle, 1).remove(0);
+    assert_eq!((report.subject, report.level), (Subject::Setup, Some(Level::Warning)));
+    assert!(report.message.contains("docs/upgrading.md#fencing-tokens-behind-envoy"), "{}", report.message);
+
+    advance_counter(50);
+    assert!(!handle.expects_reports());
+    assert_silent(&handle);
 }
