@@ -21,6 +21,7 @@ mod holders;
 pub mod kinds;
 pub mod loss;
 pub mod node_faults;
+mod permits;
 pub mod pushes;
 mod queue;
 mod quorum;
