@@ -2,13 +2,68 @@
 
 from __future__ import annotations
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from libredlock import Client, NoQuorumError
 
 from conftest import is_busy
-from programs import PATIENCE_S, Programs
+from programs import PATIENCE_S, Programs, wait_for
+
+
+def next_token(client: Client, name: str) -> int:
+    with client.lock(name, fence=True, wait=PATIENCE_S) as lock:
+        assert lock.fence
+        return lock.fence
+
+
+def test_fencing_tokens_behind_envoy_follow_the_clock(programs: Programs) -> None:
+    with Client(programs.envoy([programs.redis()]).url) as client:
+        # Only a client that is already connected proposes a token from the time in its handshake.
+        client.wait_ready(PATIENCE_S)
+        assert next_token(client, "account") / 1e6 == pytest.approx(time.time(), abs=PATIENCE_S)
+
+
+@pytest.mark.parametrize("prefix", ["", "{locks}:"])
+def test_the_upgrade_steps_repair_inflated_fencing_tokens(
+    programs: Programs, prefix: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Follows docs/upgrading.md#fencing-tokens-behind-envoy."""
+    server = programs.redis()
+    url = programs.envoy([server]).url
+
+    def write(client: Client) -> bool:
+        """Locks each name, and returns whether the storage has accepted all tokens."""
+        tokens = {name: next_token(client, name) for name in stored}
+        accepted = {name: token for name, token in tokens.items() if token > stored[name]}
+        stored.update(accepted)
+        return accepted == tokens
+
+    def delete_counters() -> None:
+        assert server.ask("DEL", *server.ask("KEYS", "*:redlock-fence").split()) == "2"
+
+    # A client of 0.17.0 has left a counter of twice the time, which new clients continue and spread to other names.
+    stored = {"account": 0, "ledger": 0}
+    with Client(url, key_prefix=prefix) as client:
+        assert write(client)
+        server.ask("SET", server.ask("KEYS", "*account*:redlock-fence"), 2 * stored["account"], "KEEPTTL")
+        assert write(client)
+        wait_for(lambda: "upgrading.md#fencing-tokens-behind-envoy" in caplog.text)
+    assert all(token > 3 * 10**15 for token in stored.values())
+
+    delete_counters()
+    with Client(url, key_prefix=prefix) as client:
+        assert not write(client), "without the third step, the storage refuses every holder"
+
+    stored.update({name: 0 for name, token in stored.items() if token > 3 * 10**15})
+    with Client(url, key_prefix=prefix) as client:
+        assert write(client)
+
+    delete_counters()  # As if they had expired.
+    with Client(url, key_prefix=prefix) as client:
+        assert write(client)
+    assert caplog.text.count("fencing-tokens-behind-envoy") == 1
 
 
 def test_a_client_does_not_bypass_envoy(programs: Programs) -> None:
