@@ -11,14 +11,14 @@ use redlock::engine::Options;
 use serde_json::json;
 
 use super::clients::Target;
+use super::cure::Cure;
 use super::exam::{Exam, examine, has_hash_tag, summary};
-use super::finding::{Finding, Severity, print_all};
+use super::finding::{Finding, Severity, print_all, verdict};
 use super::findings::{check_clocks, check_master, check_replica, check_round_trip};
+use super::outage::Ttls;
 use super::proxy::check_proxy;
 use super::refusals::{check_tracking, describe_unreachable};
-use super::replicas::extend_acl_cures;
 use crate::args::Connection;
-use crate::duration::Milliseconds;
 use crate::exit;
 use crate::masters::{self, Master};
 use crate::nodes;
@@ -95,7 +95,7 @@ impl Cluster {
         let known = masters::behind_proxy(client, &mut probe);
 
         let mut cluster = Cluster::examine(target, masters::discover_once(client, known));
-        for finding in [check_tracking(0, node), check_proxy(0, node, &settings.options)].into_iter().flatten() {
+        for finding in check_tracking(0, node).into_iter().chain(check_proxy(0, node, &settings.options)) {
             // The proxy is no member, so the message itself must name it.
             let message = format!("node 1 {}", finding.message);
             cluster.about_proxy.push(Finding { nodes: Vec::new(), message, ..finding });
@@ -104,10 +104,10 @@ impl Cluster {
     }
 
     /// Returns all findings, most severe first.
-    pub fn check_all(&self, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
+    pub fn check_all(&self, ttls: Ttls, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
         let mut found = Vec::new();
         for (at, _) in self.members_with_master(None) {
-            found.extend(self.check_master(at, ttl, options, timeouts));
+            found.extend(self.check_master(at, ttls, options, timeouts));
         }
         for (at, _) in self.members.iter().enumerate().filter(|(_, member)| member.master.is_some()) {
             found.extend(self.check_replica(at, options));
@@ -126,9 +126,9 @@ impl Cluster {
                 "no master has {} of the {HASH_SLOTS} slots: their names cannot be locked",
                 self.unserved_slots
             );
-            found.push(
-                Finding::new(Severity::Error, "slots", vec![], message).with_cure("redis-cli --cluster fix HOST:PORT"),
-            );
+            let cure = "first finish any half-moved slot (see \"Finishing an interrupted move\" in docs/cluster.md), and then \
+                        run redis-cli --cluster fix with the address of a member";
+            found.push(Finding::new(Severity::Error, "slots", vec![], message).with_cure(cure));
         }
 
         let mut found = merge_findings(found);
@@ -137,12 +137,12 @@ impl Cluster {
         found
     }
 
-    fn check_master(&self, at: usize, ttl: Milliseconds, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
+    fn check_master(&self, at: usize, ttls: Ttls, options: &Options, timeouts: Timeouts) -> Vec<Finding> {
         let exam = match &self.exams[at] {
             Ok(exam) => exam,
             Err(error) => return vec![describe_unreachable(at, error)],
         };
-        let mut found = check_master(at, exam, ttl, options);
+        let mut found = check_master(at, exam, ttls, options);
 
         // All CLUSTERDOWN errors have one cause, which is usually another master.
         let is_cluster_down = |finding: &Finding| finding.message.contains("CLUSTERDOWN");
@@ -157,9 +157,9 @@ impl Cluster {
         // Each master is needed for its names, so it gets the longer timeout. The advice for the slowest master suits all.
         let masters = self.members_with_master(None).filter_map(|(at, _)| self.exams[at].as_ref().ok());
         let slowest = masters.max_by_key(|exam| exam.round_trip).unwrap_or(exam);
-        let own = check_round_trip(at, exam, ttl, timeouts.query_timeout_ms());
+        let own = check_round_trip(at, exam, ttls.own, timeouts.query_timeout_ms());
         let is_own = |finding: &Finding| own.iter().any(|other| other.check == finding.check);
-        found.extend(check_round_trip(at, slowest, ttl, timeouts.query_timeout_ms()).into_iter().filter(is_own));
+        found.extend(check_round_trip(at, slowest, ttls.own, timeouts.query_timeout_ms()).into_iter().filter(is_own));
 
         found.extend(self.check_membership(at, exam));
         found
@@ -172,10 +172,8 @@ impl Cluster {
             let user = exam.acl_user();
             let message =
                 format!("does not permit {user} the command ASKING: locks fail while their slot moves (NOPERM)");
-            let mut finding = [Finding::new(Severity::Warning, "permission", vec![at], message)
-                .with_cure(format!("ACL SETUSER {user} +asking"))];
-            extend_acl_cures(exam, &mut finding);
-            found.extend(finding);
+            let cure = Cure::permit(exam, "+asking");
+            found.push(Finding::new(Severity::Warning, "permission", vec![at], message).with_cure(cure));
         }
 
         if self.members[at].has_moving_slot {
@@ -229,7 +227,12 @@ impl Cluster {
                 writeln!(out, "{indent}{}: {}", member.name(), summary(exam))?;
             }
         }
-        print_all(&mut out, found, connection.quiet, |finding| self.name_subject(&finding.nodes))
+        print_all(&mut out, found, |finding| self.name_subject(&finding.nodes))?;
+
+        if !connection.quiet {
+            writeln!(out, "{}", verdict(found))?;
+        }
+        Ok(())
     }
 
     /// Says whom a finding concerns: `each master: `, or `master 10.0.0.1:6379: `.
@@ -280,7 +283,8 @@ impl Member {
     }
 }
 
-/// Merges the findings that say the same about several members. The longest cure is kept.
+/// Merges the findings that say the same about several members. The cure of a master with replicas is kept, because it
+/// covers them too.
 fn merge_findings(found: Vec<Finding>) -> Vec<Finding> {
     let mut merged: Vec<Finding> = Vec::new();
     for finding in found {
@@ -291,23 +295,18 @@ fn merge_findings(found: Vec<Finding>) -> Vec<Finding> {
 
         other.nodes.extend(finding.nodes);
         other.severity = other.severity.max(finding.severity);
-        other.cure = [finding.cure, other.cure.take()].into_iter().flatten().max_by_key(String::len);
+        if finding.cure.as_ref().is_some_and(Cure::covers_replicas) {
+            other.cure = finding.cure;
+        }
     }
     merged
 }
 
-/// A cure may say more for a master with replicas, so it is enough that one cure has all words of the other.
+/// Cures with the same commands may differ in their remarks, which say more for a master with replicas.
 fn are_equivalent(one: &Finding, other: &Finding) -> bool {
-    if one.check != other.check || one.message != other.message {
-        return false;
-    }
-
-    let words = cure_words(one);
-    let other_words = cure_words(other);
-    // Both cures for a lack of persistence end with the same settings.
-    words.is_subset(&other_words) || words.is_superset(&other_words) || one.check == "persistence"
-}
-
-fn cure_words(finding: &Finding) -> BTreeSet<&str> {
-    finding.cure.iter().flat_map(|cure| cure.split([' ', ',', ';', '.'])).collect()
+    let has_same_cure = match (&one.cure, &other.cure) {
+        (Some(one), Some(other)) if !one.commands().is_empty() => one.commands() == other.commands(),
+        (one, other) => one == other,
+    };
+    one.check == other.check && one.message == other.message && has_same_cure
 }

@@ -3,6 +3,7 @@
 use redlock::engine::Options;
 
 use super::commands::is_permission_error;
+use super::cure::Cure;
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use super::refusals::{is_about_keys, key_permission_cure};
@@ -31,17 +32,17 @@ fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failu
     let message = format!("{} {verdict}: {}", join_with_and(&names), failure.reason);
 
     if is_permission_error(&failure.reason) {
-        let user = exam.acl_user();
         let cure = if is_about_keys(&failure.reason) {
-            key_permission_cure(user, options)
+            key_permission_cure(exam, options)
         } else {
-            command_permission_cure(user, features)
+            command_permission_cure(exam, features)
         };
         return Finding::new(severity, "permission", vec![node], message).with_cure(cure);
     }
 
     let cure = if !failure.is_proven {
-        "run redlock doctor again; if this stays, see the log of the server or its proxy, or raise --node-timeout"
+        "run redlock doctor again; if this stays, see the log of the server or its proxy, or raise the option \
+         node_timeout (--node-timeout)"
     } else if breaks_plain_locks {
         "use another server, or connect to it without its proxy"
     } else {
@@ -50,16 +51,16 @@ fn describe_failure(node: usize, exam: &Exam, options: &Options, failure: &Failu
     Finding::new(severity, "lock-type", vec![node], message).with_cure(cure)
 }
 
-/// Returns the ACL command that grants all permissions for these features, because up to Redis 7.0 a script's error
+/// Returns the cure that grants all permissions for these features, because up to Redis 7.0 a script's error
 /// does not name the refused command.
-fn command_permission_cure(user: &str, features: &[Feature]) -> String {
+fn command_permission_cure(exam: &Exam, features: &[Feature]) -> Cure {
     let mut rules = Vec::new();
     for rule in features.iter().flat_map(|&feature| acl_rules(feature).split(' ')) {
         if !rules.contains(&rule) {
             rules.push(rule);
         }
     }
-    format!("ACL SETUSER {user} {}", rules.join(" "))
+    Cure::permit(exam, &rules.join(" "))
 }
 
 /// The ACL rules that a feature's scripts need. Every feature also needs the rules for plain locks.

@@ -1,10 +1,15 @@
 //! Estimates how long a failover prevents lock extensions, and recommends a TTL that outlasts it (docs/failover.md).
 
+use redlock::engine::environment::Variables;
+
+use super::cure::Cure;
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use super::replicas::replica_count;
 use crate::duration::Milliseconds;
+use crate::exit::Failure;
 use crate::run::GRACE;
+use crate::settings::Settings;
 
 /// The time from the detection of a master's failure until a replica is promoted.
 const PROMOTION_S: u64 = 2;
@@ -19,14 +24,52 @@ const OLD_MASTER_S: u64 = 12;
 const RECONNECTING_S: u64 = 4;
 /// The TTL that outlasts a fast failover with a spare replica.
 const LEAST_USEFUL_TTL_S: u64 = 40;
+/// The TTL that docs/production.md recommends for a failover of unknown length.
+const RECOMMENDED_TTL_S: u64 = 90;
+/// The TTL of the packages and of `redlock_hold()` without `REDLOCK_TTL`.
+const PACKAGES_TTL: Milliseconds = Milliseconds(10_000);
+
+/// The TTLs that the doctor judges.
+#[derive(Debug, Clone, Copy)]
+pub struct Ttls {
+    /// The TTL of the CLI.
+    pub own: Milliseconds,
+    /// The TTL of the CLI or of the packages, whichever is shorter. This one must outlast a failover.
+    pub shortest: Milliseconds,
+    /// The limit above which clients refuse a TTL.
+    pub max: Option<Milliseconds>,
+}
+
+impl Ttls {
+    /// `given` and `REDLOCK_TTL` stand for all clients, but the packages do not read the CLI's configuration file.
+    pub fn gather(settings: &Settings, given: Option<Milliseconds>) -> Result<Ttls, Failure> {
+        let own = settings.ttl(given)?;
+        let variables = Variables { min_replicas: None, ..Variables::read() };
+        let is_shared = given.is_some() || variables.parse()?.ttl_ms.is_some();
+
+        let shortest = if is_shared { own } else { own.min(PACKAGES_TTL) };
+        Ok(Ttls { own, shortest, max: settings.options.max_ttl_ms.map(Milliseconds) })
+    }
+
+    /// Returns the cure that sets these variables and a TTL.
+    pub fn export_with(self, mut variables: Vec<(&'static str, String)>, ttl_s: u64) -> Cure {
+        variables.push(("REDLOCK_TTL", format!("{ttl_s}s")));
+        let cure = Cure::export(variables);
+        if self.max.is_some_and(|max| max.0 / 1_000 < ttl_s) {
+            return cure
+                .with_preface(format!("first raise the option max_ttl (--max-ttl) to {ttl_s} s in every client"));
+        }
+        cure
+    }
+}
 
 /// Returns a note with the TTL that a job needs, if the node has replicas.
-pub fn check_failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
+pub fn check_failover_ttl(node: usize, exam: &Exam, ttls: Ttls) -> Option<Finding> {
     if replica_count(exam) == 0 {
         return None;
     }
     let Some((setting, detection_ms)) = exam.failure_detection else {
-        return check_ttl_for_unknown_outage(node, exam, ttl);
+        return check_ttl_for_unknown_outage(node, exam, ttls);
     };
 
     let mut recovery_s = FOLLOWING_S.saturating_add(exam.sync_delay_s.unwrap_or(SYNC_DELAY_S));
@@ -41,32 +84,43 @@ pub fn check_failover_ttl(node: usize, exam: &Exam, ttl: Milliseconds) -> Option
         "a failover takes about {outage_s} s ({setting} {detection_ms}), so a job needs a TTL of {job_s} s to keep its \
          lock, or {run_s} s under redlock run"
     );
+    let ttl = ttls.shortest;
     let mut cure = if ttl.0 / 1_000 < run_s {
-        message += &format!("; the TTL here is {ttl}");
-        format!("REDLOCK_TTL={run_s}s or more in the environment of every client")
+        let whose = if ttl == ttls.own { "the TTL here" } else { "the packages' default TTL" };
+        message += &format!("; {whose} is {ttl}");
+        ttls.export_with(Vec::new(), run_s)
     } else {
-        format!("nothing to do if every client has the TTL of this one, which is {ttl}")
+        Cure::from(format!("nothing to do if every client has the TTL of this one, which is {ttl}"))
     };
 
     // Give the advice about a spare replica even if this client does not use `min_replicas` yet.
     if replica_count(exam) <= exam.min_replicas.max(1) {
-        cure += ". With min_replicas and no spare replica, the outage lasts until the failed server is back as a \
-                 replica: add 1.5 times that time, or add a replica";
+        cure = cure.with_remark(
+            "with min_replicas and no spare replica, the outage lasts until the failed server is back as a replica: add \
+             1.5 times that time, or add a replica",
+        );
     }
     Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).with_cure(cure))
 }
 
 /// Checks the TTL when the length of a failover is unknown, as with a hosted service. Clients without `min_replicas`
 /// are skipped, because another finding recommends a TTL for them.
-fn check_ttl_for_unknown_outage(node: usize, exam: &Exam, ttl: Milliseconds) -> Option<Finding> {
-    if exam.min_replicas == 0 || ttl.0 / 1_000 >= LEAST_USEFUL_TTL_S {
+fn check_ttl_for_unknown_outage(node: usize, exam: &Exam, ttls: Ttls) -> Option<Finding> {
+    if exam.min_replicas == 0 {
         return None;
     }
 
-    let message =
-        format!("has replicas, and a TTL of {ttl} may not outlast a failover: running jobs would lose their locks");
-    let cure = "two replicas, and REDLOCK_TTL=90s in the environment of every client";
+    let cure = ttls.export_with(Vec::new(), ttl_for_unknown_outage_s(exam, ttls)?);
+    let message = format!(
+        "has replicas, and a TTL of {} may not outlast a failover: running jobs would lose their locks",
+        ttls.shortest
+    );
     Some(Finding::new(Severity::Note, "failover-ttl", vec![node], message).with_cure(cure))
+}
+
+/// The TTL to recommend if the length of a failover is unknown and the clients' TTL is too short for most.
+pub fn ttl_for_unknown_outage_s(exam: &Exam, ttls: Ttls) -> Option<u64> {
+    (exam.failure_detection.is_none() && ttls.shortest.0 / 1_000 < LEAST_USEFUL_TTL_S).then_some(RECOMMENDED_TTL_S)
 }
 
 /// A lock is extended after a third of its TTL, so two thirds must cover the outage.

@@ -6,6 +6,7 @@ use redlock::redis::refusal;
 use redlock::redis::url::SEVERAL;
 
 use super::commands::{TIME_IN_SCRIPTS, is_permission_error};
+use super::cure::{Cure, quote};
 use super::exam::Exam;
 use super::finding::{Finding, Severity};
 use crate::probe::code;
@@ -20,16 +21,17 @@ const CURES: [(&[&str], &str); 21] = [
         &["sentinel_password"],
         "put the Sentinels' login into the URL of every client: ?sentinel_password=… or ?sentinel_username=…&sentinel_password=…",
     ),
-    (&["NOAUTH"], "set REDLOCK_PASSWORD, or use --password-file"),
+    (&["NOAUTH"], "set REDLOCK_PASSWORD, or the option password or password_file (--password-file)"),
     (
         &["login failed", "authentication failed", "WRONGPASS"],
-        "check the user and the password: ACL GETUSER USER on the node; REDLOCK_PASSWORD or --password-file here",
+        "check the user and the password: ACL GETUSER shows the user on the node, and clients take the password from \
+         the URL, REDLOCK_PASSWORD, or the option password or password_file (--password-file)",
     ),
     (
         &["DENIED", "protected mode"],
         "set a password on the node, or protected-mode no if only trusted hosts can reach it",
     ),
-    (&["to run the 'cluster"], "ACL SETUSER USER +cluster|nodes +asking"),
+    (&["to run the 'cluster"], "give the user +cluster|nodes and +asking on every member of the cluster"),
     (&["NOPERM"], "give the user that permission on the node; docs/permissions.md lists all that clients need"),
     (
         &["no master with this name"],
@@ -45,20 +47,29 @@ const CURES: [(&[&str], &str); 21] = [
     (&[UPSTREAM_FAILURE], "start the servers behind the proxy, including those of Envoy's catch-all route"),
     (
         &[NO_UPSTREAM_HOST],
-        "--prefix TEXT, with a prefix for which Envoy has a route with endpoints; a database other than 0 needs a \
-         catch-all route",
+        "set the option key_prefix (--prefix) to a prefix for which Envoy has a route with endpoints; a database other \
+         than 0 needs a catch-all route",
     ),
     (&["LOADING"], "wait until the server has read its data"),
-    (&["tls_ca_file"], "--tls-ca FILE"),
-    (&["tls_cert_file", "client certificate"], "--tls-cert FILE --tls-key FILE"),
+    (&["tls_ca_file"], "name the CA's certificate in the option tls_ca_file (--tls-ca FILE)"),
+    (
+        &["tls_cert_file", "client certificate"],
+        "set the options tls_cert_file and tls_key_file (--tls-cert FILE --tls-key FILE)",
+    ),
     (
         &["expired: renew"],
         "renew the certificate on the server, then restart it or repeat CONFIG SET tls-cert-file FILE",
     ),
     (&["compare the clocks"], "set the clock of this machine and that of the server: chronyc tracking"),
-    (&["certificate"], "give the server a certificate for the name in the URL, signed by a CA that --tls-ca contains"),
+    (
+        &["certificate"],
+        "give the server a certificate for the name in the URL, signed by a CA in tls_ca_file (--tls-ca)",
+    ),
     (&["rediss://", "rediss+sentinel://", "is not a Redis server"], "correct the URL in the list of every client"),
-    (&["no connection within"], "open the port to this machine, or raise --connect-timeout: redis-cli -u URL PING"),
+    (
+        &["no connection within"],
+        "open the port to this machine, or raise the option connect_timeout (--connect-timeout): redis-cli -u URL PING",
+    ),
     (&["cannot resolve"], "correct the name in the URL, or the name server: getent hosts NAME"),
 ];
 
@@ -86,7 +97,7 @@ pub fn check_connection(node: usize, exam: &Exam, about_server: &[Finding]) -> O
 
 fn cure_for(error: &str) -> Option<&'static str> {
     if refusal::is_reported(Refusal::ConnectionLimit, error) {
-        return Some("CLIENT LIST shows who is connected; CONFIG SET maxclients NUMBER");
+        return Some("raise the server's maxclients, or close connections: CLIENT LIST shows who has them");
     }
     CURES.iter().find(|(words, _)| words.iter().any(|word| error.contains(word))).map(|(_, cure)| *cure)
 }
@@ -106,12 +117,12 @@ fn check_key_permissions(node: usize, exam: &Exam, options: &Options) -> Option<
 
     if options.key_prefix.is_empty() {
         let message = "permits only certain key names, so that the other permissions could not be checked";
-        let cure = "--prefix TEXT, with a prefix that the user may access: ACL GETUSER on the node shows them";
+        let cure = "pass your clients' key_prefix as --prefix; it must be one that the user may access: ACL GETUSER on the node shows them";
         return Some(Finding::new(Severity::Warning, "key-permission", vec![node], message).with_cure(cure));
     }
 
     let message = format!("does not permit keys that begin with {}", String::from_utf8_lossy(&options.key_prefix));
-    let cure = key_permission_cure(exam.acl_user(), options);
+    let cure = key_permission_cure(exam, options);
     Some(Finding::new(Severity::Error, "key-permission", vec![node], message).with_cure(cure))
 }
 
@@ -143,7 +154,7 @@ fn check_command_permissions(node: usize, exam: &Exam, options: &Options) -> Vec
 
         if !commands.is_empty() {
             let message = format!("does not permit {user} all commands that {need} (NOPERM)");
-            let cure = format!("ACL SETUSER {user} +{}", commands.join(" +"));
+            let cure = Cure::permit(exam, &format!("+{}", commands.join(" +")));
             found.push(Finding::new(severity, "permission", vec![node], message).with_cure(cure));
         }
     }
@@ -153,9 +164,9 @@ fn check_command_permissions(node: usize, exam: &Exam, options: &Options) -> Vec
 fn check_info(node: usize, exam: &Exam) -> Option<Finding> {
     if exam.info.is_empty() {
         let (verb, cure) = if exam.unsupported.contains(&"info") {
-            ("support", "if it is a proxy, also run redlock doctor on each server behind it".to_owned())
+            ("support", "if it is a proxy, also run redlock doctor on each server behind it".into())
         } else {
-            ("permit", format!("ACL SETUSER {} +info", exam.acl_user()))
+            ("permit", Cure::permit(exam, "+info"))
         };
         let message = format!(
             "does not {verb} INFO: restarts, replicas, lost data and servers listed twice cannot be detected, and the \
@@ -179,9 +190,9 @@ pub fn check_tracking(node: usize, exam: &Exam) -> Option<Finding> {
 
     let message = "does not notify clients when a key changes (CLIENT TRACKING): waiters have to poll";
     let cure = if exam.unsupported.contains(&"client|tracking") {
-        "if waiters must react faster, connect directly to Valkey, or to Redis 6 or later".to_owned()
+        "if waiters must react faster, connect directly to Valkey, or to Redis 6 or later".into()
     } else {
-        format!("ACL SETUSER {} +client|tracking +client|caching", exam.acl_user())
+        Cure::permit(exam, "+client|tracking +client|caching")
     };
     Some(Finding::new(Severity::Note, "tracking", vec![node], message).with_cure(cure))
 }
@@ -192,10 +203,21 @@ pub fn is_about_keys(message: &str) -> bool {
     ["access a key", "one of the keys", "access to the key"].iter().any(|words| message.contains(words))
 }
 
-/// Returns the command that permits all keys of the client's locks.
-pub fn key_permission_cure(user: &str, options: &Options) -> String {
-    let prefix = String::from_utf8_lossy(&options.key_prefix);
-    format!("ACL SETUSER {user} ~{prefix}* ~{{{prefix}*")
+/// Returns the cure that permits all keys of the client's locks.
+pub fn key_permission_cure(exam: &Exam, options: &Options) -> Cure {
+    let mut pattern = Vec::new();
+    for &byte in &options.key_prefix {
+        match byte {
+            b'*' | b'?' | b'[' | b']' | b'\\' => pattern.extend([b'\\', byte]),
+            // The server accepts neither NUL nor white space in a pattern. It accepts quotes, but would not start
+            // again after it has written them to its configuration file.
+            0 | b'\t'..=b'\r' | b' ' | b'"' | b'\'' => pattern.push(b'?'),
+            _ => pattern.push(byte),
+        }
+    }
+
+    let rules = [&b"~"[..], b"~{"].map(|start| quote(&[start, &pattern, b"*"].concat()));
+    Cure::permit(exam, &rules.join(" "))
 }
 
 /// Commands that fail although the user may call them.
@@ -240,16 +262,19 @@ fn refusal_cure(exam: &Exam, command: &str, message: &str) -> &'static str {
     }
 
     match code(message) {
-        "OOM" => "CONFIG SET maxmemory BYTES with more than it uses, or delete keys: redis-cli --bigkeys",
+        "OOM" => "raise its maxmemory above what it uses, or delete keys: redis-cli --bigkeys finds large ones",
         "MISCONF" => "free some disk space, or fix the error in its log; then check with BGSAVE that it can save",
-        "NOREPLICAS" => "start its replicas, or CONFIG SET min-replicas-to-write 0",
-        "BUSY" => "SCRIPT KILL ends the script that blocks the server",
+        "NOREPLICAS" => "start its replicas; only if it is meant to have none, set min-replicas-to-write to 0",
+        "BUSY" => "wait for the script that blocks the server, or end it with SCRIPT KILL",
         "LOADING" => "wait until the server has read its data",
         "CLUSTERDOWN" if exam.has_other_hosts => {
             "remove it from the URL if it has left the cluster; redis-cli --cluster check HOST:PORT on another member \
              shows which slots are not served"
         }
-        "CLUSTERDOWN" => "CLUSTER ADDSLOTSRANGE 0 16383 if it is alone; otherwise redis-cli --cluster fix HOST:PORT",
+        "CLUSTERDOWN" => {
+            "only if it is meant to be the only master, send it CLUSTER ADDSLOTSRANGE 0 16383; otherwise redis-cli --cluster \
+             check HOST:PORT shows which slots are not served"
+        }
         "READONLY" => "use the master's URL",
         _ if command == TIME_IN_SCRIPTS => {
             "use another server if you need fencing tokens, minimum hold times or read locks"
@@ -278,7 +303,7 @@ mod tests {
             ("10.0.0.1:6379: ERR max number of clients reached", "maxclients"),
             ("connection refused", "start the server"),
         ] {
-            let found = describe_unreachable(0, error).cure.expect("a cure");
+            let found = describe_unreachable(0, error).cure.expect("a cure").to_string();
             assert!(found.contains(cure), "{error}: {found}");
         }
     }

@@ -76,11 +76,10 @@ fn each_misconfiguration_is_named_with_its_node_and_a_cure() {
     assert!(stdout(&text).contains("CONFIG SET maxmemory-policy noeviction"), "{text:?}");
     assert!(stdout(&text).contains("error: node 4: keeps no data on disk"), "{text:?}");
     // What it prints for people has a cure below each finding.
-    let (findings, cures) = stdout(&text)
-        .lines()
-        .filter(|line| !line.starts_with("node"))
-        .fold((0, 0), |(f, c), line| if line.starts_with("    ") { (f, c + 1) } else { (f + 1, c) });
-    assert!(findings == cures && findings >= 6, "{text:?}");
+    let said = stdout(&text);
+    let is_finding = |line: &str| ["error: ", "warning: ", "note: "].iter().any(|start| line.starts_with(start));
+    let below_findings: Vec<_> = said.lines().zip(said.lines().skip(1)).filter(|(line, _)| is_finding(line)).collect();
+    assert!(below_findings.len() >= 6 && below_findings.iter().all(|(_, next)| next.starts_with("    ")), "{said}");
     let members = format!("{},127.0.0.1:{}", cluster[5].url(), cluster[4].port());
     let found = checks(&bare(&["-S", &members, "--json", "doctor"]).output().unwrap());
     assert!(has(&found, "error", "refusal", &[1]), "of a cluster, the member that answers is examined: {found:?}");
@@ -126,7 +125,7 @@ fn nodes_that_refuse_to_write_are_named_with_their_own_words() {
     {
         assert!(stdout(&output).contains(said), "{said}: {output:?}");
     }
-    assert!(stdout(&output).contains("in redis-cli: CONFIG SET maxmemory"), "{output:?}");
+    assert!(stdout(&output).contains("raise its maxmemory"), "{output:?}");
 }
 
 /// A user as docs/permissions.md recommends it may not read the configuration.
@@ -186,7 +185,7 @@ fn a_sentinel_is_recognised_without_further_advice() {
     assert!(wait_for(SOON, || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()));
     let output = bare(&["--json", "-S", &format!("redis://127.0.0.1:{port}"), "doctor"]).output().unwrap();
     let found = checks(&output);
-    assert!(has(&found, "error", "sentinel", &[1]) && found.len() == 2, "and a single node: {output:?}");
+    assert!(has(&found, "error", "sentinel", &[1]) && found.len() == 1, "{output:?}");
     // With the master's name, it leads there.
     let master = Node::start(&DURABLE);
     let monitor = ["SENTINEL", "MONITOR", "shop", "127.0.0.1", &master.port().to_string(), "1"];
@@ -206,7 +205,7 @@ fn a_single_server_that_keeps_its_data_passes() {
     let cluster = Cluster::start_with(1, &DURABLE);
     let output = redlock(&cluster, &["--json", "doctor"]).output().unwrap();
     assert_eq!(code(&output), 0, "{output:?}");
-    assert_eq!(checks(&output), [("note".to_owned(), "node-count".to_owned(), vec![])], "{output:?}");
+    assert_eq!(checks(&output), [], "{output:?}");
 }
 
 #[test]
@@ -244,7 +243,7 @@ fn missing_permissions_are_named() {
         }
     }
     let again = bare(&["-S", &url, "--json", "doctor"]).env("REDLOCK_PASSWORD", "pw").output().unwrap();
-    let left: Vec<_> = checks(&again).into_iter().filter(|(_, check, _)| check != "node-count").collect();
+    let left = checks(&again);
     let unchecked = ("note".to_owned(), "persistence".to_owned(), vec![1]);
     assert_eq!(left, [unchecked], "this needs a permission that locking does not: {again:?}");
     let secured = cluster[0].url().replace("redis://", "rediss://");
@@ -342,12 +341,12 @@ fn a_master_with_replicas_needs_clients_that_wait_for_them() {
     let _replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
     let is_content = || code(&doctor("?min_replicas=1")) == 0;
     assert!(support::wait_for(std::time::Duration::from_secs(30), is_content), "{:?}", doctor("?min_replicas=1"));
-    finds("?min_replicas=1", "note", "failover-ttl", "two replicas, and REDLOCK_TTL=90s");
+    finds("?min_replicas=1", "note", "failover-ttl", "REDLOCK_TTL=90s");
     master.cli(&["CONFIG", "SET", "appendonly", "no"]);
     finds("?min_replicas=1", "warning", "persistence", "let a replica take over");
-    finds("", "warning", "has-replicas", "REDLOCK_MIN_REPLICAS=1 and a REDLOCK_TTL");
+    finds("", "warning", "has-replicas", "REDLOCK_MIN_REPLICAS=1 and REDLOCK_TTL=90s");
     master.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
-    finds("", "note", "has-replicas", "Keep min-replicas-to-write");
+    finds("", "note", "has-replicas", "keep min-replicas-to-write");
     master.cli(&["ACL", "SETUSER", "default", "-wait"]);
     finds("?min_replicas=1", "error", "min-replicas", "ACL SETUSER default +wait");
 }
@@ -365,7 +364,14 @@ fn the_ttl_that_a_job_needs_follows_from_the_settings_of_sentinel() {
         assert!(said.contains(words), "{words}: {said}");
     }
     let said = stdout(&bare(&["doctor", &url]).env("REDLOCK_TTL", "2m").output().unwrap());
-    assert!(said.contains("nothing to do") && !said.contains("REDLOCK_TTL=65s"), "{said}");
+    assert!(said.contains("nothing to do") && !said.contains("REDLOCK_TTL="), "{said}");
+
+    // A TTL of 21 s would do. The CLI's default is longer than that, but the packages' default is not.
+    assert_eq!(sentinel.cli(None, &["SENTINEL", "SET", "main", "down-after-milliseconds", "1000"]), "OK");
+    let said = stdout(&bare(&["doctor", &url]).output().unwrap());
+    assert!(said.contains("default TTL is 10.0 s") && said.contains("export REDLOCK_TTL=21s"), "{said}");
+    let said = stdout(&bare(&["--max-ttl", "15s", "doctor", &url]).output().unwrap());
+    assert!(said.contains("first raise the option max_ttl (--max-ttl) to 21 s"), "{said}");
 }
 
 #[test]

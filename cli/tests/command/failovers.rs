@@ -182,5 +182,5 @@ fn the_doctor_says_that_replicas_need_a_permission_too() {
     let service = Service::start();
     service.master.cli(&["ACL", "SETUSER", "default", "-wait"]);
     let said = stdout(&service.redlock(&["doctor"]).output().unwrap());
-    assert!(said.contains("ACL SETUSER default +wait; also on every replica"), "{said}");
+    assert!(said.contains("also on every replica:\n        ACL SETUSER default +wait\n"), "{said}");
 }

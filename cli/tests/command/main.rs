@@ -1,6 +1,7 @@
 //! The command as a shell meets it: real servers, real jobs, exit statuses, signals.
 
 mod clusters;
+mod cures;
 mod descendants;
 mod doctor;
 mod environment;

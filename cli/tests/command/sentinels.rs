@@ -195,14 +195,17 @@ fn a_sentinel_that_forbids_listening_is_named_with_a_cure_that_works() {
     let ports = [sentinel.port()];
     let run = |line: &str| assert_eq!(sentinel.cli(None, &Vec::from_iter(line.split(' '))), "OK", "{line}");
     let login = "?sentinel_username=app&sentinel_password=s3cret";
-    let cure = "ACL SETUSER app +sentinel|master +subscribe &+switch-master &+promoted-slave";
+    let cure = "ACL SETUSER app +sentinel|master +subscribe; ACL SETUSER app &+switch-master &+promoted-slave";
 
     for rules in ["allchannels", "+subscribe resetchannels"] {
         run(&format!("ACL SETUSER app reset on >s3cret +sentinel|get-master-addr-by-name +sentinel|master {rules}"));
-        assert_report(&doctor(&ports, login), 0, &["alone", "listening"], cure);
+        assert_report(&doctor(&ports, login), 0, &["alone", "listening", "replicas"], cure);
     }
     assert_eq!(sentinel_checks(&doctor(&ports, &format!("{login}&min_replicas=1"))), ["alone"], "it does not listen");
 
-    run(cure);
+    cure.split("; ").for_each(run);
+    assert_report(&doctor(&ports, login), 0, &["alone", "replicas"], "ACL SETUSER app +sentinel|replicas");
+
+    run("ACL SETUSER app +sentinel|replicas");
     assert_report(&doctor(&ports, login), 0, &["alone"], "knows no other Sentinel");
 }

@@ -90,7 +90,7 @@ fn each_missing_permission_names_its_lock_type_and_a_cure_that_works() {
         let output = doctor(&url, &[]);
         assert_finding(&output, 0, &["note: ", name, "NOPERM"]);
 
-        for cure in stdout(&output).lines().filter_map(|line| line.strip_prefix("    in redis-cli: ")) {
+        for cure in stdout(&output).lines().filter_map(|line| line.strip_prefix("        ")) {
             run(cure);
         }
         let cured = doctor(&url, &[]);
