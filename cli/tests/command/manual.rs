@@ -1,5 +1,6 @@
 //! The command lines, configuration files and tables about the CLI in the manual.
 
+mod first_minutes;
 mod recipes;
 
 use std::collections::BTreeSet;
