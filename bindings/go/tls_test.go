@@ -238,3 +238,14 @@ func TestAClientConnectsAgainToAServerWithoutASessionCache(t *testing.T) {
 		time.Sleep(50 * time.Millisecond)
 	}
 }
+
+func TestAKeyInPlaceOfTheNameOfItsFileIsNotQuoted(t *testing.T) {
+	ca := issue(t, nil)
+	text, err := os.ReadFile(ca.file)
+	is(t, err, nil)
+	_, err = connect(t, []string{"rediss://127.0.0.1:" + freePort(t)}, redlock.WithTLSCAFile(ca.file), redlock.WithTLSCertificate(ca.file, string(text)))
+	isRefusal(t, err, "is not the path of a file")
+	if strings.Contains(err.Error(), strings.Split(string(text), "\n")[1]) {
+		t.Error(err)
+	}
+}

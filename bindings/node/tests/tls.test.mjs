@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
 
 import { Redis } from "ioredis";
 
@@ -85,3 +86,12 @@ test("a_client_connects_again_to_a_server_without_a_session_cache", (t) =>
     await client.close();
     admin.disconnect();
   })());
+
+test("a_key_in_place_of_the_name_of_its_file_is_not_quoted", async () => {
+  const key = String(contents("client.key"));
+  const files = { tlsCaFile: path("ca.crt"), tlsCertFile: path("client.crt"), tlsKeyFile: key };
+  await assert.rejects(lockOnce(`rediss://127.0.0.1:${await freePort()}`, files), (/** @type {Error} */ error) => {
+    assert.match(error.message, /is not the path of a file/);
+    return !inspect(error).includes(String(key.split("\n")[1]));
+  });
+});
