@@ -11,6 +11,7 @@ mod digests;
 mod fairness;
 #[path = "../locks/locking.rs"]
 mod locking;
+mod reconnects;
 mod signals;
 mod sleeps;
 mod terms;

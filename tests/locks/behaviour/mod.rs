@@ -11,6 +11,7 @@
 
 mod busy;
 pub mod closing;
+mod dead_connections;
 mod defaults;
 pub mod event_loop;
 mod extension;
