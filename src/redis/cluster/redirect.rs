@@ -1,10 +1,9 @@
 //! The errors about hash slots: MOVED, ASK, TRYAGAIN and CLUSTERDOWN.
 
 use super::{ServerAddress, parse_address, parse_slot};
-use crate::core::refusal::Refusal;
 use crate::core::request::{Cause, FAULT_TEXT_MAX, Fault, FaultKind};
 use crate::core::router::SlotNotServed;
-use crate::redis::{error, refusal};
+use crate::redis::error;
 
 /// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
 pub(crate) fn parse_target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
@@ -27,11 +26,10 @@ pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
     Some(SlotNotServed { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
 }
 
-/// Marks a fault that was caused by the migration of one hash slot. Such a fault is temporary, and says nothing about
-/// the master's other slots. A script fails with different error messages if one of its undeclared keys has moved.
-pub(crate) fn mark_if_migrating(fault: &mut Fault) {
-    let is_of_script = ["a non local key", "rehashing of slot"].iter().any(|phrase| fault.text.contains(phrase));
-    if is_of_script || refusal::of_fault(fault) == Some(Refusal::SlotMigrating) || fault.text.starts_with("ASK ") {
+/// Marks the fault of an error `frame` that was caused by the migration of one hash slot. Such a fault is temporary, and
+/// says nothing about the master's other slots.
+pub(crate) fn mark_if_migrating(frame: &[u8], fault: &mut Fault) {
+    if error::message(frame).is_some_and(error::is_slot_migrating) {
         fault.kind = FaultKind::Refused;
         fault.cause = Cause::Moved;
     }
@@ -67,6 +65,21 @@ mod tests {
         assert_eq!(to(b"-CLUSTERDOWN Hash slot not served\r\n"), Some(None));
         for other in ["-CLUSTERDOWN The cluster is down\r\n", "-ASK 1 h:1\r\n", "-MOVED 16384 h:1\r\n", "+OK\r\n"] {
             assert_eq!(to(other.as_bytes()), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_migration_is_recognised_by_the_words_of_the_server() {
+        for (frame, cause) in [
+            ("-TRYAGAIN Multiple keys request during rehashing of slot\r\n", Cause::Moved),
+            ("-ASK 3999 127.0.0.1:6381\r\n", Cause::Moved),
+            ("-ERR Script attempted to access a non local key in a cluster node script: f00\r\n", Cause::Moved),
+            ("-ERR unknown command 'SET', with args beginning with: 'a non local key'\r\n", Cause::Other),
+            ("-CLUSTERDOWN The cluster is down\r\n", Cause::Other),
+        ] {
+            let mut fault = Fault::new(FaultKind::Permanent, "any message");
+            mark_if_migrating(frame.as_bytes(), &mut fault);
+            assert_eq!(fault.cause, cause, "{frame}");
         }
     }
 }
