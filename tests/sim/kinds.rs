@@ -21,6 +21,8 @@ pub enum Kinds {
     },
     /// At most so many holders.
     Limited(u8),
+    /// One semaphore, and no plain locks. The first client has a thread for each permit, which asks again at once.
+    Permits(u8),
     /// Nobody else gets the lock for a while, even if it is released. Of one or several names.
     Minimum,
 }
@@ -44,13 +46,16 @@ impl Wanted {
     pub fn choose(kinds: Kinds, first: u8, resources: u8, config: &Config, ttl_ms: u64, rng: &mut Rng) -> Wanted {
         let one = 1 << rng.between(u64::from(first), u64::from(resources) - 1);
         let plain = Wanted { names: one, ..Wanted::PLAIN };
+        if let Kinds::Permits(limit) = kinds {
+            return Wanted { limit, ..plain };
+        }
         if kinds == Kinds::Plain || rng.one_in(4) {
             return plain;
         }
         let all = (u8::MAX << first) & !(u8::MAX << resources);
         let names = if rng.one_in(2) { one } else { one | rng.bits() as u8 & all };
         match kinds {
-            Kinds::Plain | Kinds::Crowded { .. } => plain,
+            Kinds::Plain | Kinds::Crowded { .. } | Kinds::Permits(_) => plain,
             Kinds::Several => Wanted { names, ..plain },
             Kinds::Shared => Wanted { names, is_shared: !rng.one_in(3), ..plain },
             Kinds::Limited(limit) => Wanted { limit, ..plain },
