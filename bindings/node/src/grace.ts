@@ -9,7 +9,7 @@ export function releaseWithinGrace(hold: Hold, signal: AbortSignal | undefined, 
   if (!signal || grace === undefined) {
     return hold.release();
   }
-  const isInTime = hold.isWithinDeadline;
+  const isInTime = hold.peekRemaining() > 0;
   const release = hold.release();
   return new Promise((resolve, reject) => {
     const [until, stop] = [steadyNow() + grace, newController()];

@@ -2,9 +2,10 @@ import { hasCode, LockError } from "./errors";
 import { callBody } from "./lazy-work";
 import { throwUnlessRepeated, type Lease } from "./lease";
 import { debug, summarised } from "./log";
+import { OVERDUE } from "./native";
 import type { LockOptions } from "./options";
 import { follow, newController } from "./signals";
-import { clearTimeout, LONGEST_TIMEOUT, setTimeout } from "./timers";
+import { clearTimeout, LONGEST_TIMEOUT, setTimeout, steadyNow } from "./timers";
 
 /** How a program leads. All times are in milliseconds. */
 export interface LeadOptions {
@@ -27,6 +28,10 @@ export interface Term {
   /** The fencing token: larger than that of every earlier leader. Undefined if none was requested. */
   readonly fence: number | undefined;
 }
+
+/** How often a leader checks its deadline within the length of its margin. The deadline moves back without an event if a node loses
+ * its key. A check sends no request. */
+const CHECKS_PER_MARGIN = 10;
 
 const warnOfDoubt = summarised("leaders were told to stop");
 
@@ -95,11 +100,17 @@ async function serve<T>(
  * alive: the body may only wait for that. Returns what ends this. */
 function stopInTime(lease: Lease, third: number, stop: AbortController): () => void {
   let timer: NodeJS.Timeout | undefined;
+  let stopAt = -Infinity;
   const look = (): void => {
     clearTimeout(timer);
-    const left = lease.remaining - third;
-    if (left > 0) {
-      timer = setTimeout(look, Math.min(left, LONGEST_TIMEOUT));
+    const now = steadyNow();
+    const remaining = lease.hold.peekRemaining();
+    // A lease that is overdue before its time has met a step of the clock. The library then asks the nodes, and reports a loss.
+    if (remaining !== OVERDUE) {
+      stopAt = now + remaining - third;
+    }
+    if (now < stopAt) {
+      timer = setTimeout(look, Math.min(stopAt - now, third / CHECKS_PER_MARGIN, LONGEST_TIMEOUT));
     } else if (!stop.signal.aborted) {
       const reason = new LockError("LOST", `no longer sure to lead ${JSON.stringify(String(lease.name))}`);
       warnOfDoubt(() => reason.message);

@@ -21,11 +21,11 @@ export function pretend(request: native.Request, { maxTtl, label }: ClientOption
   const forget = (): void => void held.delete(tag);
   const keeper = {
     remaining: () => request.ttl,
+    peekRemaining: () => request.ttl,
     release: (): Promise<void> => {
       forget();
       return Promise.resolve();
     },
-    isOverdue: () => false,
     cancelRelease: () => undefined,
     prolong: () => Promise.resolve(),
     stopExtending: () => undefined,

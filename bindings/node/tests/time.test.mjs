@@ -39,6 +39,18 @@ describe("time", { concurrency: true }, () => {
     assert.equal(await afterStep(-3600, 1000, "setTimeout(() => console.log(lease.held), 1000)"), "false\n");
   });
 
+  test("a_leader_goes_on_if_the_nodes_confirm_its_lock_after_a_step_of_the_clock", async () => {
+    const env = { LD_PRELOAD: file("wall-clock.so"), WALL_CLOCK_AHEAD: file(newName()) };
+    const program = `
+      await client.lead(name, 15_000, async ({ signal }) => {
+        require("node:fs").symlinkSync("3600", process.env.WALL_CLOCK_AHEAD);
+        await require("node:timers/promises").setTimeout(11_000);
+        console.log(signal.aborted);
+        process.exit();
+      });`;
+    assert.equal(await outputOf(program, env), "false\n");
+  });
+
   test(
     "a_reply_that_arrives_during_a_pause_is_no_timeout",
     withServers(1, async ([url], [server]) => {

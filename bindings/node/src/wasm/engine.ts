@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
 import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST, REPORT_IN_MEMORY } from "../constants";
-import { isInMemory, ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
+import { isInMemory, OVERDUE, ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
 import { Host, memoryNodes } from "./host";
 import { MemoryDescriptor } from "./memory";
 import { now, type Event, type Moment, type Orders, type Questions } from "./protocol";
@@ -117,8 +117,8 @@ export class Engine implements Orders, Questions {
     return this.#host.call("lease_remaining_ms", this.#lease(lease));
   }
 
-  isOverdue(lease: number): boolean {
-    return this.#host.call("lease_is_overdue", this.#lease(lease)) !== 0;
+  peekRemaining(lease: number): number {
+    return this.#host.call("lease_is_overdue", this.#lease(lease)) === 0 ? this.remaining(lease) : OVERDUE;
   }
 
   checkReady(): Failure | undefined {

@@ -29,7 +29,7 @@ export interface Questions {
   open(urls: string[], options: (string | number)[]): Failure | undefined;
   check(...request: Ordered): Failure | undefined;
   remaining(lease: number): number;
-  isOverdue(lease: number): boolean;
+  peekRemaining(lease: number): number;
   checkReady(): Failure | undefined;
   stats(): Stats;
   releaseGrace(): number;
