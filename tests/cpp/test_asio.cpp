@@ -106,6 +106,57 @@ TEST_CASE_FIXTURE(program, "a loss ends the wait for it")
     CHECK(seen.take() == "acquired " + name + "; lost " + name + "; ");
 }
 
+TEST_CASE_FIXTURE(program, "a wait for a loss ends although the close came before it")
+{
+    const auto watch_after_close = [&]() -> asio::awaitable<void> {
+        const redlock::lease lease = co_await locks.lock(redlock::request(name, seconds(600)));
+        // The operation that the close ends also fetches the event about the lease.
+        asio::post(context, [&] { client.close(false, seconds(10)); });
+        co_await fail(redlock::request(name), redlock::errc::closed);
+
+        const bool is_lost = co_await locks.lost(lease);
+        CHECK(is_lost);
+    };
+
+    spawn(watch_after_close());
+    run();
+    CHECK(done == 1);
+}
+
+TEST_CASE_FIXTURE(program, "a wait for a loss is false after the holder's own release, even if a close follows")
+{
+    const auto watch_after_release = [&]() -> asio::awaitable<void> {
+        const redlock::lease lease = co_await locks.lock(redlock::request(name, seconds(600)));
+        co_await locks.unlock(lease);
+        client.close(true, seconds(10));
+
+        const bool is_lost = co_await locks.lost(lease);
+        CHECK_FALSE(is_lost);
+    };
+
+    spawn(watch_after_release());
+    run();
+    CHECK(done == 1);
+}
+
+TEST_CASE("a release that outlives its loop reports that its lease had expired")
+{
+    asio::io_context context;
+    const redlock::client client = patient();
+    const redlock::lease lease = client.lock(fresh("late"), seconds(1));
+    await([&] { return !lease.held(); });
+
+    std::exception_ptr thrown;
+    {
+        redlock::asio_loop locks(context.get_executor(), client);
+        asio::co_spawn(context, locks.unlock(lease), [&](std::exception_ptr failed) { thrown = std::move(failed); });
+        REQUIRE(context.run_one() == 1);
+    }
+    context.run_for(seconds(60));
+    REQUIRE(thrown);
+    CHECK_THROWS_WITH(std::rethrow_exception(thrown), doctest::Contains("lock lost"));
+}
+
 TEST_CASE_FIXTURE(program, "a cancellation ends a wait")
 {
     const redlock::lease other = patient().lock(name, seconds(600));
