@@ -26,6 +26,11 @@ pub fn since_event(virtual_ns: u64) -> Time {
     virtual_ns as Time - EVENT_NS as Time
 }
 
+/// The virtual time this many milliseconds after the event.
+pub fn virtual_ns(ms: i64) -> u64 {
+    EVENT_NS.saturating_add_signed(ms * MS)
+}
+
 pub fn sleep_until(time: Time) {
     thread::sleep(Duration::from_nanos((time - now()).max(0).unsigned_abs()));
 }
@@ -39,7 +44,7 @@ pub fn at(ms: i64, what: impl fmt::Display + 'static, action: impl FnOnce() + 's
 }
 
 pub fn silently_at(ms: i64, action: impl FnOnce() + 'static) {
-    virtual_time::at(EVENT_NS.saturating_add_signed(ms * MS), action);
+    virtual_time::at(virtual_ns(ms), action);
 }
 
 pub fn trace(line: fmt::Arguments<'_>) {

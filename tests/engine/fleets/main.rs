@@ -45,7 +45,7 @@ fn no_score_is_worse() {
 }
 
 fn obey_variables() -> Result<(), String> {
-    let combinations = Combination::select(&variable("ONLY").unwrap_or_default())?;
+    let mut combinations = Combination::select(&variable("ONLY").unwrap_or_default())?;
     if let Some(seed) = number("SEED", 0, SEED_MAX)? {
         if let Some(name) = ["FIRST", "TIMES", "DUMP", "RECORD"].into_iter().find(|name| variable(name).is_some()) {
             return Err(format!("SEED repeats one run, so it cannot be combined with {name}"));
@@ -55,6 +55,9 @@ fn obey_variables() -> Result<(), String> {
 
     let mut record = Record::read()?;
     let is_recording = number("RECORD", 0, 1)? == Some(1);
+    if !is_recording && variable("THOROUGH").is_none() && variable("ONLY").is_none() {
+        combinations.retain(|combination| !combination.is_only_in_long_form());
+    }
     let usual_times = match variable("THOROUGH") {
         _ if is_recording => RECORD_TIMES,
         Some(_) => THOROUGH_TIMES,

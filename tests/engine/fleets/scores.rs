@@ -10,7 +10,7 @@ use crate::worker::{Answer, Call, End, Hold};
 pub enum Score {
     /// Pairs of holders that worked under one lock at the same time.
     Overlaps,
-    /// Overlaps of which neither holder was told: both finished their work, and both releases succeeded.
+    /// Overlaps of which neither holder was told, because no call reported a loss.
     Untold,
     /// Overlaps with none of the causes that the manual names.
     Unexplained,
@@ -121,7 +121,7 @@ impl Outcome {
                 ));
 
                 self.scores[Score::Overlaps] += 1;
-                self.scores[Score::Untold] += u64::from(hold.end == End::Released && other_hold.end == End::Released);
+                self.scores[Score::Untold] += u64::from(!hold.end.is_told() && !other_hold.end.is_told());
                 self.scores[Score::Unexplained] += u64::from(cause == Cause::UnexplainedOverlap);
                 self.scores[Score::OverlapMs] += (length / MS).unsigned_abs();
                 self.causes.push(cause);
@@ -133,7 +133,7 @@ impl Outcome {
         for &(call, hold) in holds {
             match hold.end {
                 End::Released => {}
-                End::ReleaseFailed => self.scores[Score::Failed] += 1,
+                End::ReleaseFailed | End::LostAtRelease => self.scores[Score::Failed] += 1,
                 End::KeyLost | End::Expired => {
                     let cause = truth.cause_of_loss((call, hold), holds);
                     let (client, lock) = (call.client, call.lock);
@@ -193,6 +193,8 @@ fn longest_out_of_reach(calls: &[Call], holds: &[Held<'_>]) -> Time {
 
 #[cfg(test)]
 mod tests {
+    use modelled::servers::journal::{Fact, Note};
+
     use super::*;
     use crate::settings::SETTINGS;
 
@@ -218,12 +220,25 @@ mod tests {
     }
 
     #[test]
-    fn an_overlap_is_untold_only_if_both_releases_succeed() {
+    fn an_overlap_is_untold_unless_a_call_reports_a_loss() {
         let which = [Score::Overlaps, Score::Untold, Score::OverlapMs, Score::Lost, Score::Failed];
         let beside = |end| [hold(0, 0, 100, end), hold(0, 70, 200, End::Released), hold(0, 200, 300, End::Released)];
         assert_eq!(scores(&beside(End::Released), which), [1, 1, 30, 0, 0]);
         assert_eq!(scores(&beside(End::KeyLost), which), [1, 0, 30, 1, 0]);
-        assert_eq!(scores(&beside(End::ReleaseFailed), which), [1, 0, 30, 0, 1]);
+        assert_eq!(scores(&beside(End::LostAtRelease), which), [1, 0, 30, 0, 1]);
+        assert_eq!(scores(&beside(End::ReleaseFailed), which), [1, 1, 30, 0, 1]);
+    }
+
+    #[test]
+    fn a_promotion_explains_no_overlap_that_began_before_it() {
+        let unexplained = |promoted_ms| {
+            let note = |ms, server, fact| Note { at_ns: clock::virtual_ns(ms), server, fact };
+            let grant = Fact::Write { key: b"lock0"[..].into(), token: Some(b""[..].into()) };
+            let journal = vec![note(0, 0, grant), note(promoted_ms, 1, Fact::Promotion { old: 0 })];
+            let calls = vec![hold(0, 0, 100, End::Released), hold(0, 70, 200, End::Released)];
+            judge(calls, &Truth { journal, nodes: 1, settings: &SETTINGS[0] }).scores[Score::Unexplained]
+        };
+        assert_eq!([60, 80].map(unexplained), [0, 1]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use modelled::engine::{Error, Lease, LockRequest, Redlock};
 use crate::clock::{self, MS, Time, now, sleep_until};
 use crate::dice::Dice;
 use crate::settings::Settings;
-use crate::workloads::{Client, Start, lock_name};
+use crate::workloads::{Client, IDLE_MS, Start, lock_name};
 
 /// No call begins so shortly before the end of a run.
 const LAST_CALL: Time = 200 * MS;
@@ -51,12 +51,21 @@ pub struct Hold {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     Released,
-    /// The work was done, but the release has failed or has reported a loss.
+    /// The work was done, but the release was not confirmed.
     ReleaseFailed,
+    /// The work was done, and the release has reported a loss.
+    LostAtRelease,
     /// The holder was told during its work that its key is gone.
     KeyLost,
     /// The holder was told during its work that its lease has run out.
     Expired,
+}
+
+impl End {
+    /// Whether a call has reported a loss to the holder. Any other error does not say that there may be another holder.
+    pub fn is_told(self) -> bool {
+        matches!(self, End::LostAtRelease | End::KeyLost | End::Expired)
+    }
 }
 
 /// What the threads of a client share.
@@ -68,14 +77,13 @@ pub struct Process {
     pub settings: &'static Settings,
     pub begin: Time,
     pub end: Time,
+    /// The event has a history of some minutes, which the clients must have lived through.
+    pub has_history: bool,
 }
 
 impl Process {
     pub fn run(&self, mut dice: Dice) -> Vec<Call> {
-        sleep_until(match self.plan.start {
-            Start::AfterBegin(ms) => self.begin + ms * MS,
-            Start::AfterEvent(ms) => ms * MS,
-        });
+        sleep_until(self.first_call());
 
         let handle = (!self.plan.is_short_lived).then(|| self.connect());
         let calls = thread::scope(|scope| {
@@ -90,6 +98,24 @@ impl Process {
             self.close(&handle, 0);
         }
         calls
+    }
+
+    /// When the client begins to work regularly.
+    fn start(&self) -> Time {
+        match self.plan.start {
+            Start::AfterBegin(ms) | Start::AfterIdling(ms) => self.begin + ms * MS,
+            Start::AfterEvent(ms) => ms * MS,
+        }
+    }
+
+    /// If this is before the start, the client does one job then, and idles in between.
+    fn first_call(&self) -> Time {
+        let idles = match self.plan.start {
+            Start::AfterBegin(_) => self.has_history && !self.plan.is_short_lived,
+            Start::AfterIdling(_) => true,
+            Start::AfterEvent(_) => false,
+        };
+        self.start() - if idles { IDLE_MS * MS } else { 0 }
     }
 
     fn connect(&self) -> Redlock {
@@ -115,7 +141,7 @@ impl Process {
             };
             let back_off = if matches!(call.answer, Answer::Granted(_)) { 0 } else { BACK_OFF };
             calls.push(call);
-            sleep_until(self.end.min(now() + rest + back_off));
+            sleep_until((now() + rest + back_off).max(self.start()).min(self.end));
         }
         calls
     }
@@ -172,7 +198,7 @@ impl Process {
             (None, Ok(())) => End::Released,
             (None, Err(error)) => {
                 self.trace(lock, "fails to release", Some(&error));
-                End::ReleaseFailed
+                if error.status == Status::Lost { End::LostAtRelease } else { End::ReleaseFailed }
             }
         };
         Hold { token: lease.token().to_vec(), ended, end }

@@ -27,6 +27,7 @@ pub const DEPLOYMENT: Deployment = Deployment {
         Event { name: "drain", length_ms: 8_000, plan: drain },
         Event { name: "swap", length_ms: 26_000, plan: swap },
     ],
+    long_form_events: &[],
 };
 
 fn start(stage: &mut Stage) -> usize {

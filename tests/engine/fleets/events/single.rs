@@ -2,7 +2,7 @@
 
 use modelled::servers;
 
-use super::{Deployment, Event, Stage, add_servers};
+use super::{Deployment, Event, SHORT_IDLE_TIMEOUTS_MS, Stage, add_servers};
 use crate::clock::at;
 
 const SERVER: usize = 0;
@@ -18,14 +18,19 @@ pub const DEPLOYMENT: Deployment = Deployment {
         Event { name: "restart", length_ms: 16_000, plan: |stage| restart(stage, true) },
         Event { name: "empty-restart", length_ms: 16_000, plan: |stage| restart(stage, false) },
         Event { name: "stall", length_ms: 14_000, plan: stall },
-        Event { name: "idle-timeout", length_ms: 8_000, plan: |stage| stage.close_idle_connections(&[SERVER]) },
+        Event { name: "idle-timeout", length_ms: 8_000, plan: close_idle_connections },
         Event { name: "drain", length_ms: 8_000, plan: |stage| stage.drain_connections(&[SERVER]) },
     ],
+    long_form_events: &[],
 };
 
 fn restart(stage: &mut Stage, keeps_data: bool) {
     let down_ms = stage.dice.within(50..=4_000);
     stage.restart(0, SERVER, down_ms, keeps_data);
+}
+
+fn close_idle_connections(stage: &mut Stage) {
+    stage.close_idle_connections(&[SERVER], SHORT_IDLE_TIMEOUTS_MS);
 }
 
 fn stall(stage: &mut Stage) {
