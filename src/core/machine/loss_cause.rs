@@ -7,7 +7,7 @@ use crate::core::report::{Failure, Milliseconds, NodeReport, Outcome, Status};
 use crate::core::request::{Fault, FaultKind, NodeId};
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::state::ops::{ExtendOp, Op};
-use crate::core::state::process::Past;
+use crate::core::state::process::{Past, Succession};
 use crate::core::state::round::{Answer, Round};
 use crate::core::state::trouble::Failing;
 use crate::core::time::{NS_PER_MS, Now};
@@ -152,7 +152,13 @@ impl Machine {
             if lease.bounds.holds(node) {
                 report.outcome = Outcome::Done;
             } else if matches!(process.past, Past::Replaced { .. }) && known_ns < held_ns {
-                let why = format!("restarted {} ago, without the key", Milliseconds(known_ns / NS_PER_MS));
+                let why = match process.succession {
+                    Succession::Restart => {
+                        format!("restarted {} ago, without the key", Milliseconds(known_ns / NS_PER_MS))
+                    }
+                    // The promotion can be seconds older than the connection, so its time is unknown.
+                    Succession::Failover => "took over in a failover, without the key".to_owned(),
+                };
                 report.outcome = Outcome::Failed(Fault::new(FaultKind::Refused, why));
             } else if missing.contains(node) {
                 report.outcome = Outcome::NotMine;
