@@ -86,6 +86,28 @@ fn a_job_is_ended_before_its_lock_when_a_majority_is_killed() {
     assert_eq!(beats(path).lines().last(), Some("term"), "{output:?}");
 }
 
+/// One node misses two extensions, and then another loses the key. The lock now ends with its oldest key, in 3 s.
+#[test]
+fn a_job_gets_sigterm_before_the_end_of_a_lock_whose_deadline_has_moved_back() {
+    let (cluster, directory) = (Cluster::start(3), TempDir::new());
+    let name = resource("job");
+    let path = directory.path().join(&name);
+    let path = path.to_str().expect("UTF-8");
+    let options = ["run", "-t", "12s", "--grace", "4s", "--node-timeout", "300ms"];
+    let job = Running::start(redlock(&cluster, &[&options[..], &[&name, "sh", "-c", OBEDIENT, path]].concat()));
+    assert!(wait_for(SOON, || beats(path).contains("beat") && cluster.holding(&name) == 3));
+    let expiry = Instant::now() + Duration::from_millis(cluster[0].pttl_ms(&name).unsigned_abs());
+    cluster[0].stop();
+
+    std::thread::sleep(expiry - Instant::now() - Duration::from_secs(3));
+    assert!(!beats(path).contains("term"), "a minority is of no consequence");
+    cluster[1].cli(&["SET", &name, "rival"]);
+    assert!(wait_for(SOON, || beats(path).contains("term")));
+    let left = expiry.saturating_duration_since(Instant::now());
+    assert!(left > Duration::from_secs(1), "SIGTERM came {left:?} before the expiry");
+    assert_lost(&job.finish(), "the lock expires in");
+}
+
 /// Packets vanish in both directions, connections stay: neither side is told.
 #[test]
 fn a_partition_ends_the_job_and_a_short_one_does_not() {
