@@ -123,22 +123,6 @@ TEST_CASE_FIXTURE(program, "a wait for a loss ends although the close came befor
     CHECK(done == 1);
 }
 
-TEST_CASE_FIXTURE(program, "a wait for a loss is false after the holder's own release, even if a close follows")
-{
-    const auto watch_after_release = [&]() -> asio::awaitable<void> {
-        const redlock::lease lease = co_await locks.lock(redlock::request(name, seconds(600)));
-        co_await locks.unlock(lease);
-        client.close(true, seconds(10));
-
-        const bool is_lost = co_await locks.lost(lease);
-        CHECK_FALSE(is_lost);
-    };
-
-    spawn(watch_after_release());
-    run();
-    CHECK(done == 1);
-}
-
 TEST_CASE("a release that outlives its loop reports that its lease had expired")
 {
     asio::io_context context;

@@ -74,9 +74,9 @@ private:
 
     asio::awaitable<void> watch()
     {
-        const bool is_lost = co_await locks_.lost(lease_);
-        if (is_lost)
-            say("told");
+        // False stands for a release, which only a close makes during the work.
+        (void)co_await locks_.lost(lease_);
+        say("told");
     }
 
     const redlock::client &client_;

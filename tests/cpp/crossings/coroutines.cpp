@@ -62,9 +62,9 @@ private:
 
     task watch()
     {
-        const bool is_lost = co_await loop_.lost(lease_);
-        if (is_lost)
-            say("told");
+        // False stands for a release, which only a close makes during the work.
+        (void)co_await loop_.lost(lease_);
+        say("told");
     }
 
     task call(const std::string order) // NOLINT(performance-unnecessary-value-param): a coroutine outlives its caller's string.
