@@ -170,6 +170,7 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
   it "is refused if a setting makes no sense or cannot be honoured" do
     here = { host: "127.0.0.1", port: value("closed_port") }
     { { url: address("open"), password: "x" } => /scheme/, { **here, host: "x@127.0.0.1" } => /host/,
+      { path: "redis://:secret@#{address('open')}" } => /\Apath must be that of a Unix socket: pass a URL as url:\z/,
       { sentinels: [here] } => /name of their master/, { sentinels: [], name: "main" } => /sentinels is empty/,
       { sentinels: [here, { **here, password: "x" }], name: "main" } => /same username, password/,
       { sentinels: [here], name: "main", sentinel_password: ->(_) { "x" } } => /sentinel_password/,
