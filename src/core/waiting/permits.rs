@@ -1,36 +1,78 @@
 //! Decides whether a call for a semaphore's permit makes an attempt at once, or lets the waiters go first.
 //!
 //! Usually such a call tries at once, because another permit may be free. But a holder that asks again right after its
-//! release is faster than any waiter. So a call joins the queue if its handle knows of waiters, as for any other lock.
+//! release is faster than any waiter. So if its handle knows of waiters, that call *yields*: it joins the queue first.
 //!
-//! The queue serves only one waiter at a time, and takes a few round trips for each. If every call had to pass through
-//! it, busy clients would keep it full for ever, while most permits of a large semaphore stayed free. A handle's *turn*
-//! therefore goes on after it has got a permit from the queue, for as long as the queue needs to hand out all permits.
-//! Its calls try at once during that time.
+//! Yielding must not leave permits unused, which could happen in two ways:
+//!
+//! - The queue serves only one waiter at a time, and takes a few round trips for each. If every call had to pass
+//!   through it, busy clients would keep it full for ever, while most permits of a large semaphore stayed free. A
+//!   handle's *turn* therefore goes on after it has got a permit from the queue, for as long as the queue needs to hand
+//!   out all permits. Its calls try at once during that time.
+//! - The first waiter may be unable to take a free permit, because it has died, or has a smaller limit. A call therefore
+//!   yields only until it first renews its place. If it then gets a permit while the queue stands still, its handle has
+//!   a longer turn.
 
-use super::Waiting;
+use super::queue::{NEXT_RENEWAL_MS, RENEWAL_MS};
+use super::{Next, Waiting};
+use crate::core::request::Bytes;
 use crate::core::state::ops::LockOp;
+use crate::core::state::others::PermitUse;
+use crate::core::time::NS_PER_MS;
+
+/// For this long after a handle has released a permit, its calls yield. By then, a waiter has had time to take it.
+const YIELD_NS: u64 = RENEWAL_MS * NS_PER_MS;
+
+/// The minimum length of a turn that a handle has taken while the queue stood still.
+const STANDSTILL_TURN_NS: u64 = 2_000 * NS_PER_MS;
 
 impl Waiting<'_> {
     /// Whether the operation wants a permit, and must join the queue before its first attempt.
     pub(super) fn must_queue_for_permit(&self, lock: &LockOp) -> bool {
         let claim = &lock.params.claim;
+        let now_ns = self.now.mono_ns;
+        let has_just_released =
+            |used: PermitUse| used.released_mono_ns.is_none_or(|since| now_ns.saturating_sub(since) < YIELD_NS);
+        let must_yield = |used: PermitUse| has_just_released(used) && used.turn_end_mono_ns <= now_ns;
+
         claim.limit() > 1
             && lock.params.wait_ms != Some(0)
-            && self.others.must_yield(claim.key(), self.now.mono_ns)
+            && self.others.must_yield(claim.key(), now_ns)
+            && self.others.permit_use(claim.key()).is_some_and(must_yield)
             && self.queue_node_of(lock).is_some()
-            && !self.has_turn_at_semaphore(lock)
     }
 
-    /// Whether the operation is in this handle's local queue only to let waiters for a permit go first, and no longer
-    /// has to. All such operations then try together, because there may be a permit for each.
+    /// Whether the operation is in this handle's local queue only to yield, and no longer has to. All such operations
+    /// then try together, because there may be a permit for each.
     pub(super) fn may_stop_queueing_for_permit(&self, lock: &LockOp) -> bool {
-        lock.params.claim.limit() > 1 && !lock.has_failed_attempt() && !self.must_queue_for_permit(lock)
+        lock.is_yielding_permit() && !self.must_queue_for_permit(lock)
     }
 
-    fn has_turn_at_semaphore(&self, lock: &LockOp) -> bool {
-        let claim = &lock.params.claim;
-        let turn_ns = self.settling_ns().saturating_mul(u64::from(claim.limit()));
-        self.others.last_turn_mono_ns(claim.key()).is_some_and(|since| self.now.mono_ns < since.saturating_add(turn_ns))
+    /// Begins the handle's turn at the semaphore, if the operation has got its permit from a place in the queue.
+    pub fn on_permit_acquired(&mut self, lock: &LockOp) -> Next {
+        let Some(place) = lock.tickets.last() else { return Next::Sleep };
+        let mut turn_ns = self.settling_ns().saturating_mul(u64::from(lock.params.claim.limit()));
+        let unmoved_ns = self.now.mono_ns.saturating_sub(place.moved_mono_ns);
+        if place.ahead > 0 && unmoved_ns >= NEXT_RENEWAL_MS * NS_PER_MS {
+            turn_ns = turn_ns.max(STANDSTILL_TURN_NS);
+        }
+
+        if let Some(used) = self.others.permit_use_mut(&place.key) {
+            used.turn_end_mono_ns = self.now.mono_ns.saturating_add(turn_ns);
+        }
+        Next::Sleep
+    }
+
+    pub(super) fn on_permit_released(&mut self, key: &Bytes) {
+        if let Some(used) = self.others.permit_use_mut(key) {
+            used.released_mono_ns = Some(self.now.mono_ns);
+        }
+    }
+}
+
+impl LockOp {
+    /// Whether this waiting operation wants a permit, and has not tried to get one yet.
+    pub(super) fn is_yielding_permit(&self) -> bool {
+        self.params.claim.limit() > 1 && !self.has_failed_attempt()
     }
 }
