@@ -92,9 +92,8 @@ fn a_lease_that_extends_itself_survives_the_crash_of_its_master() {
     lease.unlock().expect("released");
 }
 
-/// The old master grants locks for ten more seconds, and keeps its connections.
-#[test]
-fn the_documented_user_hears_of_a_planned_failover() {
+/// A master, its replica, a Sentinel, and a client that logs in there as the user of docs/permissions.md.
+fn with_documented_user() -> (Node, Node, Sentinel, Redlock) {
     let page = include_str!("../../docs/permissions.md");
     let user = page.lines().find(|line| line.starts_with("user locker ")).expect("the user for the Sentinels");
     let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
@@ -104,8 +103,15 @@ fn the_documented_user_hears_of_a_planned_failover() {
 
     let login = "sentinel_username=locker&sentinel_password=s3cret";
     let handle = connect_with(&[format!("redis+sentinel://127.0.0.1:{}/main?{login}", sentinel.port())], &options());
-    // This keeps the Sentinel from demoting the old master, so only its announcement can move the client.
+    // This keeps the Sentinel from demoting the old master, so only the Sentinel's word can move the client.
     assert_eq!(master.cli(&["ACL", "SETUSER", "default", "-slaveof", "-replicaof", "-client"]), "OK");
+    (master, replica, sentinel, handle)
+}
+
+/// The old master grants locks for ten more seconds, and keeps its connections.
+#[test]
+fn the_documented_user_hears_of_a_planned_failover() {
+    let (master, _replica, sentinel, handle) = with_documented_user();
     assert!(wait_for(SOON, || sentinel.cli(None, &["SENTINEL", "FAILOVER", "main"]) == "OK"));
 
     let has_moved = || {
@@ -115,6 +121,26 @@ fn the_documented_user_hears_of_a_planned_failover() {
     };
     assert!(wait_for(SOON, has_moved));
     assert!(master.cli(&["INFO", "replication"]).contains("role:master"));
+    assert_eq!(sentinel.cli(None, &["ACL", "LOG"]).trim(), "");
+}
+
+#[test]
+fn the_documented_user_follows_a_failover_that_it_has_missed_while_idle() {
+    let (master, replica, sentinel, handle) = with_documented_user();
+    lock(&handle, &resource("earlier")).unlock().expect("released");
+    assert!(wait_for(SOON, || sentinel.cli(None, &["CLIENT", "KILL", "TYPE", "pubsub"]) == "1"));
+
+    assert!(wait_for(SOON, || sentinel.cli(None, &["SENTINEL", "FAILOVER", "main"]) == "OK"));
+    let new_port = format!("\nport\n{}\n", replica.port());
+    assert!(wait_for(SOON, || sentinel.cli(None, &["SENTINEL", "MASTER", "main"]).contains(&new_port)));
+
+    // On a busy machine, the Sentinel may be too slow for the first call. `tests/engine/discovery` tests that call.
+    let has_moved = || {
+        let key = resource("missed");
+        let _lease = lock(&handle, &key);
+        master.get(&key).is_none()
+    };
+    assert!(wait_for(SOON, has_moved));
     assert_eq!(sentinel.cli(None, &["ACL", "LOG"]).trim(), "");
 }
 
