@@ -227,3 +227,9 @@ def test_no_error_contains_a_password(urls, password):
         with pytest.raises(RedlockError) as refused:
             attempt()
         assert "hidden" not in repr(refused.value) + str(refused.value)
+
+
+def test_an_ignored_setting_is_logged_by_the_first_lock(urls, name, caplog):
+    with Client(urls[0], tls_insecure=True) as client:
+        client.lock(name, ttl=5).take()
+        assert "the TLS options are ignored" in caplog.text
