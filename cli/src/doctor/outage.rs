@@ -3,9 +3,8 @@
 use redlock::engine::environment::Variables;
 
 use super::cure::Cure;
-use super::exam::Exam;
+use super::exam::{Exam, replica_count};
 use super::finding::{Finding, Severity};
-use super::replicas::replica_count;
 use crate::duration::Milliseconds;
 use crate::exit::Failure;
 use crate::run::GRACE;
