@@ -183,6 +183,11 @@ def test_clients_of_redis_py_say_where_they_are_connected(urls, name):
     assert RedLockFactory([socket]).redis_nodes[0].url == "unix:///run/my%20redis.sock?db=1"
 
 
+def test_tls_arguments_of_a_plain_connection_cause_no_warning(urls, name, caplog):
+    with RedLock(name, [{"url": url, "ssl": False, "ssl_cert_reqs": None} for url in urls]):
+        assert "TLS" not in caplog.text
+
+
 def test_urls_are_read_like_redis_py_does(urls, name):
     def node(url, **details):
         return RedLockFactory([{"url": url, **details}]).redis_nodes[0]
