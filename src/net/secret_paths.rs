@@ -19,7 +19,9 @@ pub fn looks_like_secret(path: &Path) -> bool {
         && [u8::is_ascii_uppercase, u8::is_ascii_lowercase, u8::is_ascii_digit]
             .iter()
             .all(|is_kind| text.as_bytes().iter().any(is_kind));
-    is_pem || is_base64
+    // An absolute path can have all of them. Keys never begin with a slash, and only one random password in 64 does.
+    let is_absolute_path = text.starts_with('/') && !text.contains('+') && !text.ends_with('=');
+    is_pem || (is_base64 && !is_absolute_path)
 }
 
 /// Whether `path` may be a password. Any text can be one, unless it begins as only a path does.
@@ -44,7 +46,7 @@ mod tests {
         for secret in secrets {
             assert!(looks_like_secret(Path::new(secret)) && may_be_password(Path::new(secret)), "{secret}");
         }
-        for path in ["/run/secrets/redis/production/client/key", "/Users/Ann/Library/Application Support/ca2.pem"] {
+        for path in ["/Users/Ann/secrets/redis2/password1", "/Users/Ann/Library/Application Support/ca2.pem"] {
             assert!(!looks_like_secret(Path::new(path)) && !may_be_password(Path::new(path)), "{path}");
         }
         assert!(!looks_like_secret(Path::new("key.pem")));
