@@ -50,6 +50,12 @@ impl Ttls {
         Ok(Ttls { own, shortest, max: settings.options.max_ttl_ms.map(Milliseconds) })
     }
 
+    /// The value to recommend for `REDLOCK_TTL`. That variable overrides the CLI's TTL, and must not shorten it, because
+    /// nothing extends a lock of `redlock lock`.
+    fn recommend_s(self, needed_s: u64) -> u64 {
+        needed_s.max(self.own.0.div_ceil(1_000))
+    }
+
     /// Returns the cure that sets these variables and a TTL.
     pub fn export_with(self, mut variables: Vec<(&'static str, String)>, ttl_s: u64) -> Cure {
         variables.push(("REDLOCK_TTL", format!("{ttl_s}s")));
@@ -87,7 +93,7 @@ pub fn check_failover_ttl(node: usize, exam: &Exam, ttls: Ttls) -> Option<Findin
     let mut cure = if ttl.0 / 1_000 < run_s {
         let whose = if ttl == ttls.own { "the TTL here" } else { "the packages' default TTL" };
         message += &format!("; {whose} is {ttl}");
-        ttls.export_with(Vec::new(), run_s)
+        ttls.export_with(Vec::new(), ttls.recommend_s(run_s))
     } else {
         Cure::from(format!("nothing to do if every client has the TTL of this one, which is {ttl}"))
     };
@@ -119,7 +125,8 @@ fn check_ttl_for_unknown_outage(node: usize, exam: &Exam, ttls: Ttls) -> Option<
 
 /// The TTL to recommend if the length of a failover is unknown and the clients' TTL is too short for most.
 pub fn ttl_for_unknown_outage_s(exam: &Exam, ttls: Ttls) -> Option<u64> {
-    (exam.failure_detection.is_none() && ttls.shortest.0 / 1_000 < LEAST_USEFUL_TTL_S).then_some(RECOMMENDED_TTL_S)
+    let is_too_short = ttls.shortest.0 / 1_000 < LEAST_USEFUL_TTL_S;
+    (exam.failure_detection.is_none() && is_too_short).then(|| ttls.recommend_s(RECOMMENDED_TTL_S))
 }
 
 /// A lock is extended after a third of its TTL, so two thirds must cover the outage.

@@ -205,6 +205,13 @@ pub fn is_about_keys(message: &str) -> bool {
 
 /// Returns the cure that permits all keys of the client's locks.
 pub fn key_permission_cure(exam: &Exam, options: &Options) -> Cure {
+    // The only pattern for all lock names would also permit every key of the application.
+    if options.key_prefix.is_empty() {
+        return "give the user two key patterns for each group of lock names, such as ~orders/* and ~{orders/*: see \
+                docs/permissions.md"
+            .into();
+    }
+
     let mut pattern = Vec::new();
     for &byte in &options.key_prefix {
         match byte {

@@ -366,10 +366,11 @@ fn the_ttl_that_a_job_needs_follows_from_the_settings_of_sentinel() {
     let said = stdout(&bare(&["doctor", &url]).env("REDLOCK_TTL", "2m").output().unwrap());
     assert!(said.contains("nothing to do") && !said.contains("REDLOCK_TTL="), "{said}");
 
-    // A TTL of 21 s would do. The CLI's default is longer than that, but the packages' default is not.
+    // A TTL of 21 s would do. The CLI's default is longer than that, but the packages' default is not. The advice
+    // does not shorten the CLI's TTL.
     assert_eq!(sentinel.cli(None, &["SENTINEL", "SET", "main", "down-after-milliseconds", "1000"]), "OK");
     let said = stdout(&bare(&["doctor", &url]).output().unwrap());
-    assert!(said.contains("default TTL is 10.0 s") && said.contains("export REDLOCK_TTL=21s"), "{said}");
+    assert!(said.contains("default TTL is 10.0 s") && said.contains("export REDLOCK_TTL=30s"), "{said}");
     let said = stdout(&bare(&["--max-ttl", "15s", "doctor", &url]).output().unwrap());
     assert!(said.contains("first raise the option max_ttl (--max-ttl) to 21 s"), "{said}");
 }
