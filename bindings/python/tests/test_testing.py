@@ -161,3 +161,21 @@ def test_event_loops_have_the_mode_too():
 
     with testing.mode("bypass"):
         asyncio.run(work())
+
+
+def test_a_leader_does_not_slow_down_a_fake_clock() -> None:
+    import trio.testing
+
+    class Steps(trio.abc.Instrument):
+        count = 0
+
+        def before_task_step(self, task: object) -> None:
+            self.count += 1
+
+    async def work_for_an_hour(_: object) -> None:
+        await trio.sleep(3600)
+
+    steps, clock = Steps(), trio.testing.MockClock(autojump_threshold=0)
+    with testing.mode("bypass"):
+        trio.run(AsyncClient(NOWHERE).lead, "scheduler", work_for_an_hour, clock=clock, instruments=[steps])
+    assert steps.count < 1000
