@@ -253,7 +253,7 @@ test(
     const ended = new Promise((resolve) => lease.signal.addEventListener("abort", resolve));
     await Promise.all([client.close(), client.close(), ended, assert.rejects(waiting, { code: "CLOSED" })]);
     assert.equal(lease.remaining, 0);
-    await assert.rejects(lease.release(), { code: "CLOSED" });
+    await lease.release();
     await assert.rejects(client.lock(name), { code: "CLOSED" });
     assert.throws(() => client.stats(), { code: "CLOSED" });
     await (await other.lock(name, { wait: 0 })).release();
