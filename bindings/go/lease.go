@@ -94,12 +94,14 @@ func (l *Lease) release(ctx context.Context, grace time.Duration) error {
 	s := l.state
 	l.cleanup.Stop()
 	s.end(ErrReleased, nil)
+
 	var err error
 	if bubble.Inside() {
 		err = s.unlockOutside()
 	} else {
 		err = s.unlock(ctx, grace)
 	}
+
 	s.report.released(err)
 	runtime.KeepAlive(l)
 	return err
@@ -120,6 +122,7 @@ func (s *leaseState) unlock(ctx context.Context, grace time.Duration) error {
 		status, failure := s.endedAs()
 		return newError("unlock", s.resource, status, failure)
 	}
+
 	// Only a call that may stop waiting needs to know this.
 	isLate := ctx.Done() != nil && (handle.IsOverdue() || handle.RemainingMs() <= 0)
 	isSubmitted := false

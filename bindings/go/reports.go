@@ -22,11 +22,13 @@ func (e *engine) watchReports() {
 
 func (e *engine) pollReports() {
 	e.logReports()
+
 	// From here on, a lock call starts the timer itself.
 	e.tables.Lock()
 	e.isPollDue = false
 	isNeeded := len(e.ops) > 0
 	e.tables.Unlock()
+
 	e.use(func(h capi.Handle) { isNeeded = isNeeded || h.ExpectsReports() })
 	if isNeeded {
 		e.tables.Lock()
@@ -47,6 +49,7 @@ func (e *engine) logReports() {
 		if report == nil {
 			return
 		}
+
 		var attributes []any
 		if report.Resource != "" {
 			attributes = []any{"resource", report.Resource}
@@ -88,6 +91,7 @@ func (e *engine) waitsForItself(report *capi.WaitReport) bool {
 	if op == nil || op.lease == nil {
 		return false
 	}
+
 	own := 0
 	for _, token := range report.OwnTokens {
 		if op.lease.values.Value(tokenKey(token)) != nil {

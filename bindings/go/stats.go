@@ -75,6 +75,7 @@ func (e *engine) stats() (Stats, error) {
 	if status != capi.OK {
 		return Stats{}, newError("stats", "", status, failure)
 	}
+
 	stats := Stats{Attempts: read.Attempts, Acquired: read.Acquired, Contended: read.Contended, NoQuorum: read.NoQuorum,
 		Released: read.Released, Extended: read.Extended, Lost: read.Lost, AcquireTime: read.AcquireTime}
 	for _, node := range read.Nodes {

@@ -36,6 +36,7 @@ func (e *engine) pollLock(ctx context.Context, r *request, s *leaseState) error 
 	if r.WaitMs != 0 {
 		single.WaitMs, single.Retries = 0, 0
 	}
+
 	for retries := int64(0); ; retries++ {
 		err := e.lock(ctx, &single, s)
 		waited := time.Since(begun)

@@ -38,6 +38,7 @@ func (c *Client) LoseLock(resource string) error {
 	if c.engine.testMode != TestBypass {
 		return invalid("lose", resource, "LoseLock needs WithTestMode(TestBypass); to lose a lock in memory, use ResetMemory or UnlockToken")
 	}
+
 	holders := c.engine.pretendedHolders(resource)
 	if len(holders) == 0 {
 		return invalid("lose", resource, "nobody holds the lock")
@@ -61,6 +62,7 @@ func (e *engine) pretendToken() string {
 func (e *engine) pretendLock(r *request, s *leaseState) error {
 	status, failure := int32(capi.Closed), (*capi.Failure)(nil)
 	bubble.Outside(func() { e.use(func(h capi.Handle) { status, failure = h.CheckLock(&r.Request) }) })
+
 	e.tables.Lock()
 	defer e.tables.Unlock()
 	if status = cmp.Or(e.ended, status); status != capi.OK {
@@ -69,6 +71,7 @@ func (e *engine) pretendLock(r *request, s *leaseState) error {
 	if e.testMode == TestFail {
 		return newError("lock", r.Resource, capi.NotAcquired, &capi.Failure{Message: "not acquired: the test mode is TestFail"})
 	}
+
 	e.tag++
 	s.tag, s.token = e.tag, cmp.Or(r.Token, e.pretendToken())
 	if r.Fence {
@@ -102,6 +105,7 @@ func (e *engine) pretendedHolders(resource string) (holders []*leaseState) {
 		}
 	}
 	e.tables.Unlock()
+
 	slices.SortFunc(holders, func(a, b *leaseState) int { return cmp.Compare(a.tag, b.tag) })
 	return slices.DeleteFunc(holders, func(s *leaseState) bool { return s.why() != nil })
 }
@@ -114,6 +118,7 @@ func (e *engine) pretendByToken(op, resource, token string) error {
 	case e.testMode == TestFail:
 		return newError(op, resource, capi.Lost, nil)
 	}
+
 	for _, s := range e.pretendedHolders(resource) {
 		if op == "unlock" && s.token == token {
 			s.pretendLoss("it was released by its token")

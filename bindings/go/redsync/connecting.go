@@ -25,10 +25,12 @@ func connectTimeoutOf(given any) time.Duration {
 		}
 		return maxConnectTimeout
 	}
+
 	dial, read, hasAlternatives := settings.Dialing(given)
 	if hasAlternatives {
 		return minConnectTimeout
 	}
+
 	timeout := maxConnectTimeout
 	// redsync gives up after two read timeouts: one for the attempt, and one for its release.
 	for _, limit := range []time.Duration{dial, 2 * read} {

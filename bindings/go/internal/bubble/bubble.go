@@ -29,6 +29,7 @@ func Outside(f func()) {
 		f()
 		return
 	}
+
 	var running sync.Mutex
 	running.Lock()
 	errand := func() { defer running.Unlock(); f() }
@@ -39,6 +40,7 @@ func Outside(f func()) {
 			return
 		default:
 		}
+
 		// A goroutine inherits the bubble of its creator, but synctest documents that cleanups run outside of all bubbles.
 		runtime.AddCleanup(new(*byte), func(struct{}) { go runErrands() }, struct{}{})
 		runtime.GC()

@@ -54,6 +54,7 @@ func adopt(fd int) (*plainGate, error) {
 		_ = syscall.Close(fd)
 		return nil, os.NewSyscallError("fcntl", err)
 	}
+
 	file := os.NewFile(uintptr(fd), "redlock")
 	raw, err := file.SyscallConn()
 	if err == nil {

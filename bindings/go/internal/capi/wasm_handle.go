@@ -128,6 +128,7 @@ func New(urls []string, o Options) (Handle, int32, *Failure) {
 	if failure := checkURLs(urls); failure != nil {
 		return Handle{}, failure.Status, failure
 	}
+
 	o.Enter()
 	defer o.leave()
 	list, place := o.Room(4*len(urls)), o.Room(4)
@@ -135,6 +136,7 @@ func New(urls []string, o Options) (Handle, int32, *Failure) {
 		at, _ := o.Pass(url)
 		o.Store(list+uint64(4*i), at)
 	}
+
 	status, failure := o.try("redlock_new", list, uint64(len(urls)), o.p, place)
 	o.handle = o.Load(place)
 	return Handle{o.library}, status, failure
@@ -149,11 +151,13 @@ func (h Handle) Close(release bool, timeoutMs int64) (int32, *Failure) {
 	}
 	h.isClosing = true
 	h.announceTurn()
+
 	for {
 		h.GiveBack()
 		if status, failure := h.try("redlock_close", h.handle, flag(release), uint64(timeoutMs)); status != Interrupted {
 			return status, failure
 		}
+
 		h.Leave()
 		select {
 		case <-h.Due:
@@ -184,6 +188,7 @@ func (h Handle) WaitReady(canceller Canceller) (int32, *Failure) {
 		if status != Interrupted {
 			return status, failure
 		}
+
 		select {
 		case <-turned:
 		case <-canceller.cancelled:
@@ -205,6 +210,7 @@ func (h Handle) SetCredentials(username, password string, lifetimeMs int64) (int
 	if failure := checkLogin(username, password); failure != nil {
 		return failure.Status, failure
 	}
+
 	h.Enter()
 	defer h.leave()
 	var texts [2]uint64
@@ -255,6 +261,7 @@ func (h Handle) Turn(wait time.Duration, batch Batch) (count int, status int32) 
 		h.CatchUp()
 		return h.process(batch)
 	}
+
 	for until := time.Now().Add(wait); ; h.Sleep() {
 		h.Attend()
 		count, status = h.process(batch)
@@ -270,11 +277,13 @@ func (h Handle) Turn(wait time.Duration, batch Batch) (count int, status int32) 
 func (h Handle) process(batch Batch) (count int, status int32) {
 	h.announceTurn()
 	status = h.status("redlock_process", h.handle)
+
 	events := h.Room(4 * BatchSize)
 	count = int(h.Size("redlock_next_events", h.handle, events, BatchSize))
 	for i := range count {
 		batch.events[i] = h.takeEvent(h.Load(events + uint64(4*i)))
 	}
+
 	if h.Err() != nil {
 		// An event that was read in part would look like a success.
 		return 0, h.unlessEnded(status)

@@ -42,6 +42,7 @@ func readFacts() *facts {
 	in.Enter()
 	defer in.Leave()
 	defer in.Close()
+
 	f := &facts{version: in.Text("redlock_version"), number: uint32(in.Call("redlock_version_number"))}
 	for i := range f.statuses {
 		f.statuses[i] = in.Text("redlock_status_text", uint64(uint32(-i)))
@@ -83,6 +84,7 @@ func ResetMemory(url *string) (failure *Failure) {
 		}
 		_, failure = (&library{Instance: nodes}).try("redlock_reset_memory", text)
 	}
+
 	bubble.Outside(func() {
 		if err := wasm.ChangeMemoryNodes(reset); err != nil {
 			failure = &Failure{Status: Internal, Message: err.Error()}

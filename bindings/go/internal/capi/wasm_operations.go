@@ -22,6 +22,7 @@ func (h Handle) lock(function string, r *Request) (int32, *Failure) {
 		h.request = 0
 		return Invalid, &Failure{Status: Invalid, Message: StatusText(Invalid) + ": " + whyInvalid}
 	}
+
 	h.settings = *r
 	h.settings.Resource, h.settings.More = "", nil
 	return h.try(function, h.handle, h.request)
@@ -34,6 +35,7 @@ func (h Handle) describe(r *Request) (whyInvalid string) {
 	if isNew {
 		h.request = h.Size("redlock_request_new")
 	}
+
 	refuses := func(setter string, value, before int64) bool {
 		return (isNew || value != before) && int32(h.Call(setter, h.request, uint64(value))) != OK
 	}
@@ -45,6 +47,7 @@ func (h Handle) describe(r *Request) (whyInvalid string) {
 		return int32(h.Call(setter, h.request, at, length)) != OK
 	}
 	setFlag := func(setter string, value, before bool) { refuses(setter, int64(flag(value)), int64(flag(before))) }
+
 	if refusesText("redlock_request_set_resource_bytes", r.Resource) {
 		return "the resource is empty or too long"
 	}
@@ -53,6 +56,7 @@ func (h Handle) describe(r *Request) (whyInvalid string) {
 			return "a resource is empty or too long, or there are too many"
 		}
 	}
+
 	switch {
 	case (isNew || r.Token != last.Token) && refusesText("redlock_request_set_token_bytes", r.Token):
 		return "WithToken is too long"
@@ -67,6 +71,7 @@ func (h Handle) describe(r *Request) (whyInvalid string) {
 	case refuses("redlock_request_set_limit", r.Limit, last.Limit):
 		return "WithLimit is out of range; it must be 1 to 64"
 	}
+
 	// These accept every value that the package passes.
 	refuses("redlock_request_set_wait_ms", r.WaitMs, last.WaitMs)
 	h.Call("redlock_request_set_tag", h.request, r.Tag)

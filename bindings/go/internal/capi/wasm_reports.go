@@ -31,6 +31,7 @@ func (l *library) takeEvent(p uint64) Event {
 		e.Lease, e.Token, e.Fence = Lease{l, lease}, l.Bytes("redlock_lease_token", lease), l.Call("redlock_lease_fence", lease)
 		return e
 	}
+
 	e.Failure = takeFailure(l.object(l.Size("redlock_event_take_error", p)))
 	e.Inspection = takeInspection(l.object(l.Size("redlock_event_take_inspection", p)))
 	if e.Tag&ForcedUnlockBit != 0 {

@@ -59,6 +59,7 @@ func checksum(path string) string {
 		return ""
 	}
 	defer func() { _ = file.Close() }()
+
 	sum := crc32.NewIEEE()
 	size, err := io.Copy(sum, io.LimitReader(file, codeBytesMax))
 	if err != nil || size == codeBytesMax {
@@ -98,6 +99,7 @@ func privateFolder(folder string) string {
 	for _, err := os.Stat(existing); err != nil && existing != filepath.Dir(existing); _, err = os.Stat(existing) {
 		existing = filepath.Dir(existing)
 	}
+
 	// Under sudo, nothing is made in the home of the other user.
 	if guarded(existing, true) == "" || os.MkdirAll(folder, 0o700) != nil {
 		return ""
@@ -111,6 +113,7 @@ func guarded(folder string, mayBeSticky bool) string {
 	if err != nil || !filepath.IsAbs(folder) {
 		return ""
 	}
+
 	for path := folder; ; path, mayBeSticky = filepath.Dir(path), true {
 		if info, err := os.Lstat(path); err != nil || !isOurs(info, mayBeSticky) {
 			return ""

@@ -29,6 +29,7 @@ func readPEM(source, option string) (text []byte, name string, err error) {
 	if len(contents) > pemBytesMax {
 		return nil, name, fmt.Errorf("it is larger than %d MiB", pemBytesMax>>20)
 	}
+
 	// PEM is ASCII. Without the other bytes, byte order marks are gone, and UTF-16 has become ASCII too.
 	ascii := slices.DeleteFunc(contents, func(b byte) bool { return b == 0 || b >= 0x80 })
 	text = make([]byte, 0, len(ascii)+1)
@@ -47,6 +48,7 @@ func authority(block *pem.Block) []byte {
 	if block.Type == "CERTIFICATE" {
 		return block.Bytes
 	}
+
 	// OpenSSL appends the permitted and the rejected uses. System bundles list distrusted authorities in this way.
 	var certificate asn1.RawValue
 	var uses struct {
@@ -57,6 +59,7 @@ func authority(block *pem.Block) []byte {
 	if err == nil && len(settings) > 0 {
 		_, err = asn1.Unmarshal(settings, &uses)
 	}
+
 	if block.Type != "TRUSTED CERTIFICATE" || err != nil || hasServers(uses.Rejected) || uses.Permitted != nil && !hasServers(uses.Permitted) {
 		return nil
 	}

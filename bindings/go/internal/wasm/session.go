@@ -47,6 +47,7 @@ func explainHandshake(err error) error {
 		}
 		return refusal("the port does not speak TLS, and is not a Redis server")
 	}
+
 	// crypto/tls has no types for these.
 	for _, sign := range []string{"unsupported", "unconfigured cipher", "failed to parse certificate"} {
 		if strings.HasPrefix(err.Error(), "tls: ") && strings.Contains(err.Error(), sign) {
@@ -65,6 +66,7 @@ func explain(err error) error {
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
 		return errors.New("TLS: " + words(err))
 	}
+
 	// The type of received alerts is private.
 	is := func(alert tls.AlertError) bool { return remote.Err.Error() == alert.Error() }
 	switch {

@@ -54,9 +54,11 @@ func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, er
 		}
 		t.digests[i] = sha256.Sum256(files[i])
 	}
+
 	if known := slices.IndexFunc(in.trusts, func(other *trust) bool { return other.origin == t.origin }); known >= 0 {
 		return known + 1, nil
 	}
+
 	if !isInsecure {
 		if err := t.loadRoots(names[0], files[0]); err != nil {
 			return 0, err
@@ -70,6 +72,7 @@ func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, er
 			return 0, refusal("%s with %s: %s", names[1], names[2], words(err))
 		}
 	}
+
 	in.trusts = append(in.trusts, t)
 	return len(in.trusts), nil
 }
@@ -81,6 +84,7 @@ func (t *trust) loadRoots(path string, file []byte) (err error) {
 		}
 		return nil
 	}
+
 	t.roots = x509.NewCertPool()
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
 		encoded := authority(block)
@@ -94,6 +98,7 @@ func (t *trust) loadRoots(path string, file []byte) (err error) {
 		t.roots.AddCert(certificate)
 		t.listed = append(t.listed, certificate)
 	}
+
 	if len(t.listed) == 0 {
 		return refusal("cannot read certificate %s: no certificate in it (PEM without encryption is expected)", path)
 	}
@@ -119,6 +124,7 @@ func (t *trust) verify(chain []*x509.Certificate, names []string) error {
 		options.Intermediates.AddCert(certificate)
 	}
 	paths, err := leaf.Verify(options)
+
 	isListed := slices.ContainsFunc(t.listed, leaf.Equal)
 	var invalid x509.CertificateInvalidError
 	switch now := time.Now(); {
@@ -152,6 +158,7 @@ func verifyName(leaf *x509.Certificate, names []string, isListed bool) error {
 	for _, address := range leaf.IPAddresses {
 		presented = append(presented, address.String())
 	}
+
 	// That is all that `openssl req -x509 -subj /CN=host` writes.
 	hasCommonName := isListed && len(presented)+len(leaf.URIs)+len(leaf.EmailAddresses) == 0 && leaf.Subject.CommonName != ""
 	for _, name := range names {
@@ -159,6 +166,7 @@ func verifyName(leaf *x509.Certificate, names []string, isListed bool) error {
 			return nil
 		}
 	}
+
 	if hasCommonName {
 		presented = []string{leaf.Subject.CommonName}
 	}
