@@ -103,7 +103,7 @@ impl Process {
     /// When the client begins to work regularly.
     fn start(&self) -> Time {
         match self.plan.start {
-            Start::AfterBegin(ms) | Start::AfterIdling(ms) => self.begin + ms * MS,
+            Start::AfterBegin(ms) | Start::IdleUntil(ms) => self.begin + ms * MS,
             Start::AfterEvent(ms) => ms * MS,
         }
     }
@@ -112,7 +112,7 @@ impl Process {
     fn first_call(&self) -> Time {
         let idles = match self.plan.start {
             Start::AfterBegin(_) => self.has_history && !self.plan.is_short_lived,
-            Start::AfterIdling(_) => true,
+            Start::IdleUntil(_) => true,
             Start::AfterEvent(_) => false,
         };
         self.start() - if idles { IDLE_MS * MS } else { 0 }

@@ -138,7 +138,8 @@ fn a_lock_of_every_type_is_inspected_and_removed() {
 
 #[test(without_moves)]
 fn a_release_whose_reply_is_lost_reports_no_loss_and_spares_the_successor() {
-    let releases: [fn(&Redlock, &Lease) -> Result<(), Error>; 2] =
+    type Release = fn(&Redlock, &Lease) -> Result<(), Error>;
+    let releases: [Release; 2] =
         [|_, lease| lease.unlock(), |handle, lease| handle.unlock_token(b"job", lease.token())];
     for setup in [1, 3].map(Setup::start) {
         for release in releases {
