@@ -21,7 +21,7 @@ func TestALackOfDescriptorsIsNamed(t *testing.T) {
 		}
 		return
 	}
-	// Go's own poller takes its descriptors with the first file.
+	// Go's netpoller takes its descriptors with the first file.
 	if _, err := os.ReadFile(os.DevNull); err != nil {
 		t.Fatal(err)
 	}

@@ -12,20 +12,20 @@ import (
 // reportInterval is how often the library is asked for its reports about long waits, failing extensions and lost locks.
 const reportInterval = 500 * time.Millisecond
 
-// watchReports makes sure that pollReports runs soon. It needs the mutex of the tables.
-func (e *engine) watchReports() {
-	if !e.isPollDue {
-		e.isPollDue = true
-		time.AfterFunc(reportInterval, e.pollReports)
+// scheduleReportCheck makes sure that checkReports runs soon. It needs the mutex of the tables.
+func (e *engine) scheduleReportCheck() {
+	if !e.isReportCheckDue {
+		e.isReportCheckDue = true
+		time.AfterFunc(reportInterval, e.checkReports)
 	}
 }
 
-func (e *engine) pollReports() {
+func (e *engine) checkReports() {
 	e.logReports()
 
 	// From here on, a lock call starts the timer itself.
 	e.tables.Lock()
-	e.isPollDue = false
+	e.isReportCheckDue = false
 	isNeeded := len(e.ops) > 0
 	e.tables.Unlock()
 
@@ -33,7 +33,7 @@ func (e *engine) pollReports() {
 	if isNeeded {
 		e.tables.Lock()
 		defer e.tables.Unlock()
-		e.watchReports()
+		e.scheduleReportCheck()
 	}
 }
 
@@ -74,7 +74,7 @@ func (e *engine) logLimited(topic string, level slog.Level, message string, attr
 		if e.use(func(h capi.Handle) { isAdmitted = h.AdmitReport(topic) }); !isAdmitted {
 			e.tables.Lock()
 			defer e.tables.Unlock()
-			e.watchReports()
+			e.scheduleReportCheck()
 		}
 	})
 	if isAdmitted {

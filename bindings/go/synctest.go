@@ -12,8 +12,8 @@ import (
 // In a bubble of testing/synctest, waits poll, so that the fake clock can advance for the goroutine that holds the lock. These are
 // the limits of the interval, in fake time.
 const (
-	pollMin = 100 * time.Millisecond
-	pollMax = 10 * time.Second
+	bubblePauseMin = 100 * time.Millisecond
+	bubblePauseMax = 10 * time.Second
 )
 
 // watchInterval is how often, in fake time, a lease in a bubble checks whether it has ended.
@@ -29,9 +29,9 @@ func (s *leaseState) unlockOutside() (err error) {
 	return err
 }
 
-// pollLock makes single attempts, and counts the wait of the request in fake time. The interval grows with the wait, so that a
+// lockInBubble makes single attempts, and counts the wait of the request in fake time. The interval grows with the wait, so that a
 // fake day takes seconds at most.
-func (e *engine) pollLock(ctx context.Context, r *request, s *leaseState) error {
+func (e *engine) lockInBubble(ctx context.Context, r *request, s *leaseState) error {
 	single, begun := *r, time.Now()
 	if r.WaitMs != 0 {
 		single.WaitMs, single.Retries = 0, 0
@@ -40,7 +40,7 @@ func (e *engine) pollLock(ctx context.Context, r *request, s *leaseState) error 
 	for retries := int64(0); ; retries++ {
 		err := e.lock(ctx, &single, s)
 		waited := time.Since(begun)
-		pause := min(max(waited/10, pollMin), pollMax)
+		pause := min(max(waited/10, bubblePauseMin), bubblePauseMax)
 		if r.WaitMs != noLimit {
 			pause = min(pause, duration(r.WaitMs)-waited)
 		}
@@ -53,15 +53,15 @@ func (e *engine) pollLock(ctx context.Context, r *request, s *leaseState) error 
 	}
 }
 
-// pollReady alternates between waiting in real time and in fake time, so that a deadline of ctx can pass.
-func (e *engine) pollReady(ctx context.Context) (r result) {
+// waitReadyInBubble alternates between waiting in real time and in fake time, so that a deadline of ctx can pass.
+func (e *engine) waitReadyInBubble(ctx context.Context) (r result) {
 	for {
 		bubble.Outside(func() {
-			limited, cancel := context.WithTimeout(context.Background(), pollMin)
+			limited, cancel := context.WithTimeout(context.Background(), bubblePauseMin)
 			defer cancel()
 			r = e.waitReady(limited)
 		})
-		if r.Status != capi.Cancelled || !bubble.Sleep(ctx, pollMin) {
+		if r.Status != capi.Cancelled || !bubble.Sleep(ctx, bubblePauseMin) {
 			return r
 		}
 	}

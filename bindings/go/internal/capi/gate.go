@@ -33,7 +33,7 @@ func (h Handle) NewGate() (Gate, int32, error) {
 	return gate, OK, err
 }
 
-// plainGate is always open: Go's poller watches a copy of the handle's descriptor.
+// plainGate is always open: Go's netpoller watches a copy of the handle's descriptor.
 type plainGate struct {
 	fd   int
 	file *os.File
@@ -48,7 +48,7 @@ func newPlainGate(fd int) (Gate, error) {
 	return adopt(int(copied))
 }
 
-// adopt gives a descriptor to Go's poller.
+// adopt gives a descriptor to Go's netpoller.
 func adopt(fd int) (*plainGate, error) {
 	if err := syscall.SetNonblock(fd, true); err != nil {
 		_ = syscall.Close(fd)
@@ -58,7 +58,7 @@ func adopt(fd int) (*plainGate, error) {
 	file := os.NewFile(uintptr(fd), "redlock")
 	raw, err := file.SyscallConn()
 	if err == nil {
-		// This fails if the poller has refused the descriptor.
+		// This fails if the netpoller has refused the descriptor.
 		err = file.SetReadDeadline(time.Time{})
 	}
 	if err != nil {
@@ -69,7 +69,7 @@ func adopt(fd int) (*plainGate, error) {
 }
 
 func (g *plainGate) Run(step func() bool) {
-	// Read waits in the poller whenever the function returns false. The poller reports only changes.
+	// Read waits in the netpoller whenever the function returns false. The netpoller reports only changes.
 	_ = g.raw.Read(func(fd uintptr) bool {
 		for !step() {
 			if C.gate_is_readable(C.int(fd)) == 0 {

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// epollGate gives Go's poller an epoll set that contains the handle's descriptor while the gate is open. The poller would
+// epollGate gives Go's netpoller an epoll set that contains the handle's descriptor while the gate is open. The netpoller would
 // otherwise wake a thread for every change, even if no goroutine waits for it.
 type epollGate struct {
 	*plainGate
@@ -25,7 +25,7 @@ func newGate(fd int) (Gate, error) {
 
 func (g epollGate) Run(step func() bool) { _ = g.raw.Read(func(uintptr) bool { return step() }) }
 
-// Open adds the descriptor instead of modifying an entry, because only that makes the poller see what is readable already.
+// Open adds the descriptor instead of modifying an entry, because only that makes the netpoller see what is readable already.
 func (g epollGate) Open() bool {
 	return syscall.EpollCtl(g.fd, syscall.EPOLL_CTL_ADD, g.watched, &syscall.EpollEvent{Events: syscall.EPOLLIN}) == nil
 }
