@@ -24,7 +24,7 @@ type Lease struct {
 func newLease(c *Client, s *leaseState) *Lease {
 	l := &Lease{client: c, state: s}
 	if !s.hasWork {
-		l.cleanup = runtime.AddCleanup(l, (*leaseState).leaked, s)
+		l.cleanup = runtime.AddCleanup(l, (*leaseState).handleLeak, s)
 	}
 	return l
 }
@@ -39,7 +39,7 @@ func (l *Lease) Context() context.Context { return l.state.context() }
 // WithContext returns a context that ends with the lease, like [Lease.Context], and also with parent. Call the returned
 // function when the work is done.
 func (l *Lease) WithContext(parent context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(underLease{parent, l.state})
+	ctx, cancel := context.WithCancelCause(leaseContext{parent, l.state})
 	over := l.Context()
 	end := func() { cancel(context.Cause(over)) }
 	if over.Err() != nil {
@@ -51,7 +51,7 @@ func (l *Lease) WithContext(parent context.Context) (context.Context, context.Ca
 
 // Err returns nil while the lease is held, and afterwards why it has ended: [ErrReleased], or an [Error] that says why the lock was
 // lost.
-func (l *Lease) Err() error { return l.state.why() }
+func (l *Lease) Err() error { return l.state.endError() }
 
 // Done returns a channel that is closed when [Lease.Context] ends.
 func (l *Lease) Done() <-chan struct{} { return l.Context().Done() }
@@ -97,29 +97,29 @@ func (l *Lease) release(ctx context.Context, grace time.Duration) error {
 
 	var err error
 	if bubble.Inside() {
-		err = s.unlockOutside()
+		err = s.unlockOutsideBubble()
 	} else {
 		err = s.unlock(ctx, grace)
 	}
 
-	s.report.released(err)
+	s.observation.released(err)
 	runtime.KeepAlive(l)
 	return err
 }
 
 // unlock releases the lock of a lease that has ended.
 func (s *leaseState) unlock(ctx context.Context, grace time.Duration) error {
-	handle, isFirst := s.take()
+	handle, isFirst := s.takeHandle()
 	if isFirst {
 		// Shutdown closes the handle after the last lease, so the release must have been submitted by then.
 		defer s.unregister()
 	}
 	if !handle.Valid() {
 		// In a test mode, a lease never has a handle.
-		if isFirst && s.ended == ErrReleased {
+		if isFirst && s.endCause == ErrReleased {
 			return nil
 		}
-		status, failure := s.endedAs()
+		status, failure := s.statusAfterEnd()
 		return newError("unlock", s.resource, status, failure)
 	}
 
@@ -132,7 +132,7 @@ func (s *leaseState) unlock(ctx context.Context, grace time.Duration) error {
 	})
 	if err != nil {
 		if !isSubmitted { // The client is being closed.
-			s.engine.releaseLate(handle)
+			s.engine.releaseDuringClose(handle)
 		}
 		return err
 	}
@@ -155,7 +155,7 @@ func (l *Lease) Detach() {
 	l.cleanup.Stop()
 	s.end(ErrReleased, nil)
 	s.free()
-	s.report.released(nil)
+	s.observation.released(nil)
 	runtime.KeepAlive(l)
 }
 
@@ -172,8 +172,8 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	_, err := l.client.call(ctx, "extend", s.resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.ended != nil {
-			return s.endedAs()
+		if s.endCause != nil {
+			return s.statusAfterEnd()
 		}
 		return s.handle.SubmitExtend(uint64(max(ttl.Milliseconds(), 0)), tag)
 	})
@@ -181,9 +181,9 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	return err
 }
 
-// endedAs tells what a call on a lease that has ended returns.
-func (s *leaseState) endedAs() (int32, *capi.Failure) {
-	if status, ok := s.ended.(code); ok {
+// statusAfterEnd tells what a call on a lease that has ended returns.
+func (s *leaseState) statusAfterEnd() (int32, *capi.Failure) {
+	if status, ok := s.endCause.(statusError); ok {
 		return int32(status), s.loss
 	}
 	if s.isTakenByClose.Load() {
@@ -199,7 +199,7 @@ func (r result) err(op, resource string) error {
 	return newError(op, resource, r.Status, r.Failure)
 }
 
-func (r result) errIn(ctx context.Context, op, resource string) error {
+func (r result) errWithContext(ctx context.Context, op, resource string) error {
 	if r.Status == capi.Cancelled && ctx.Err() != nil {
 		return contextError(ctx, op, resource, capi.Cancelled, r.Failure)
 	}

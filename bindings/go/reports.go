@@ -12,7 +12,7 @@ import (
 // reportInterval is how often the library is asked for its reports about long waits, failing extensions and lost locks.
 const reportInterval = 500 * time.Millisecond
 
-// scheduleReportCheck makes sure that checkReports runs soon. It needs the mutex of the tables.
+// scheduleReportCheck makes sure that checkReports runs soon. It needs tablesMu.
 func (e *engine) scheduleReportCheck() {
 	if !e.isReportCheckDue {
 		e.isReportCheckDue = true
@@ -24,15 +24,15 @@ func (e *engine) checkReports() {
 	e.logReports()
 
 	// From here on, a lock call starts the timer itself.
-	e.tables.Lock()
+	e.tablesMu.Lock()
 	e.isReportCheckDue = false
 	isNeeded := len(e.ops) > 0
-	e.tables.Unlock()
+	e.tablesMu.Unlock()
 
-	e.use(func(h capi.Handle) { isNeeded = isNeeded || h.ExpectsReports() })
+	e.withHandle(func(h capi.Handle) { isNeeded = isNeeded || h.ExpectsReports() })
 	if isNeeded {
-		e.tables.Lock()
-		defer e.tables.Unlock()
+		e.tablesMu.Lock()
+		defer e.tablesMu.Unlock()
 		e.scheduleReportCheck()
 	}
 }
@@ -41,9 +41,9 @@ func (e *engine) checkReports() {
 func (e *engine) logReports() {
 	for {
 		var report *capi.WaitReport
-		e.use(func(h capi.Handle) {
+		e.withHandle(func(h capi.Handle) {
 			if report = h.NextReport(); report != nil && report.Reason == capi.ReportLeftBehind {
-				e.unfinished.CompareAndSwap(nil, unknown(report.Message))
+				e.unfinished.CompareAndSwap(nil, unknownFailure(report.Message))
 			}
 		})
 		if report == nil {
@@ -71,9 +71,9 @@ func (e *engine) logReports() {
 func (e *engine) logLimited(topic string, level slog.Level, message string, attributes ...any) {
 	isAdmitted := true
 	bubble.Outside(func() {
-		if e.use(func(h capi.Handle) { isAdmitted = h.AdmitReport(topic) }); !isAdmitted {
-			e.tables.Lock()
-			defer e.tables.Unlock()
+		if e.withHandle(func(h capi.Handle) { isAdmitted = h.AdmitReport(topic) }); !isAdmitted {
+			e.tablesMu.Lock()
+			defer e.tablesMu.Unlock()
 			e.scheduleReportCheck()
 		}
 	})
@@ -85,16 +85,16 @@ func (e *engine) logLimited(topic string, level slog.Level, message string, attr
 // waitsForItself reports whether the context of the waiting call comes from a lease that is in its way. Other goroutines of this
 // client that hold the lock are ordinary competitors.
 func (e *engine) waitsForItself(report *capi.WaitReport) bool {
-	e.tables.Lock()
+	e.tablesMu.Lock()
 	op := e.ops[report.Tag]
-	e.tables.Unlock()
+	e.tablesMu.Unlock()
 	if op == nil || op.lease == nil {
 		return false
 	}
 
 	own := 0
 	for _, token := range report.OwnTokens {
-		if op.lease.values.Value(tokenKey(token)) != nil {
+		if op.lease.callerCtx.Value(tokenKey(token)) != nil {
 			own++
 		}
 	}

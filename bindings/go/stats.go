@@ -63,8 +63,8 @@ func (c *Client) Stats() (stats Stats, err error) {
 }
 
 func (e *engine) stats() (Stats, error) {
-	e.mu.RLock()
-	defer e.mu.RUnlock()
+	e.handleMu.RLock()
+	defer e.handleMu.RUnlock()
 	if e.freed {
 		return Stats{}, newError("stats", "", capi.Closed, nil)
 	}

@@ -19,12 +19,12 @@ const (
 // watchInterval is how often, in fake time, a lease in a bubble checks whether it has ended.
 const watchInterval = time.Second
 
-func (e *engine) performOutside(op, resource string, lease *leaseState, begin beginFunc) (r result, err error) {
+func (e *engine) performOutsideBubble(op, resource string, lease *leaseState, begin beginFunc) (r result, err error) {
 	bubble.Outside(func() { r, err = e.perform(context.Background(), op, resource, lease, begin) })
 	return r, err
 }
 
-func (s *leaseState) unlockOutside() (err error) {
+func (s *leaseState) unlockOutsideBubble() (err error) {
 	bubble.Outside(func() { err = s.unlock(context.Background(), 0) })
 	return err
 }

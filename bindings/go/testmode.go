@@ -29,8 +29,8 @@ const (
 // invalid arguments and calls its observer.
 func WithTestMode(mode TestMode) Option { return func(c *config) { c.testMode = mode } }
 
-// nowhere is the address of a handle that only checks requests.
-const nowhere = "unix:///dev/null"
+// placeholderURL is the address of a handle that only checks requests.
+const placeholderURL = "unix:///dev/null"
 
 // LoseLock ends the leases of this client on a resource, as if somebody had deleted the key. It works only in the mode
 // [TestBypass], and returns [ErrInvalid] in any other mode or if the lock is not held.
@@ -61,21 +61,21 @@ func (e *engine) pretendToken() string {
 // pretendLock gives the lease a token, but no handle of the library.
 func (e *engine) pretendLock(r *request, s *leaseState) error {
 	status, failure := int32(capi.Closed), (*capi.Failure)(nil)
-	bubble.Outside(func() { e.use(func(h capi.Handle) { status, failure = h.CheckLock(&r.Request) }) })
+	bubble.Outside(func() { e.withHandle(func(h capi.Handle) { status, failure = h.CheckLock(&r.Request) }) })
 
-	e.tables.Lock()
-	defer e.tables.Unlock()
-	if status = cmp.Or(e.ended, status); status != capi.OK {
+	e.tablesMu.Lock()
+	defer e.tablesMu.Unlock()
+	if status = cmp.Or(e.endStatus, status); status != capi.OK {
 		return newError("lock", r.Resource, status, failure)
 	}
 	if e.testMode == TestFail {
 		return newError("lock", r.Resource, capi.NotAcquired, &capi.Failure{Message: "not acquired: the test mode is TestFail"})
 	}
 
-	e.tag++
-	s.tag, s.token = e.tag, cmp.Or(r.Token, e.pretendToken())
+	e.lastTag++
+	s.tag, s.token = e.lastTag, cmp.Or(r.Token, e.pretendToken())
 	if r.Fence {
-		s.fence = e.tag
+		s.fence = e.lastTag
 	}
 	e.leases[s.tag] = s
 	return nil
@@ -85,29 +85,29 @@ func (s *leaseState) pretendExtension(ttl time.Duration) error {
 	if ttl < time.Millisecond {
 		return invalid("extend", s.resource, "the TTL is "+ttl.String())
 	}
-	if s.why() == nil {
+	if s.endError() == nil {
 		return nil
 	}
-	status, failure := s.endedAs()
+	status, failure := s.statusAfterEnd()
 	return newError("extend", s.resource, status, failure)
 }
 
 func (s *leaseState) pretendLoss(reason string) {
-	s.end(ErrLost, &capi.Failure{Message: fmt.Sprintf("%s: %q: %s", phrase(capi.Lost), s.resource, reason)})
+	s.end(ErrLost, &capi.Failure{Message: fmt.Sprintf("%s: %q: %s", statusText(capi.Lost), s.resource, reason)})
 }
 
 // pretendedHolders returns the leases that hold a lock, the newest one last.
 func (e *engine) pretendedHolders(resource string) (holders []*leaseState) {
-	e.tables.Lock()
+	e.tablesMu.Lock()
 	for _, s := range e.leases {
 		if s.covers(resource) {
 			holders = append(holders, s)
 		}
 	}
-	e.tables.Unlock()
+	e.tablesMu.Unlock()
 
 	slices.SortFunc(holders, func(a, b *leaseState) int { return cmp.Compare(a.tag, b.tag) })
-	return slices.DeleteFunc(holders, func(s *leaseState) bool { return s.why() != nil })
+	return slices.DeleteFunc(holders, func(s *leaseState) bool { return s.endError() != nil })
 }
 
 // pretendByToken answers an extension or a release by token. Nobody holds a lock that was detached, so every token is accepted.

@@ -13,14 +13,14 @@ const (
 	maxConnectTimeout = 2 * time.Second
 )
 
-// impatientURL matches a URL with Sentinels, with several addresses, or with a node timeout of its own.
-var impatientURL = regexp.MustCompile(`^[^:]*sentinel|,[^@]*$|[?&](addr|timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
+// shortConnectURL matches a URL with Sentinels, with several addresses, or with a node timeout of its own.
+var shortConnectURL = regexp.MustCompile(`^[^:]*sentinel|,[^@]*$|[?&](addr|timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
 
 // connectTimeoutOf returns how long connecting to a server may take, within the library's two defaults. Sentinels and the members of a
 // cluster get the shorter one, because one that hangs delays the attempt on the next.
 func connectTimeoutOf(given any) time.Duration {
 	if url, isURL := given.(string); isURL {
-		if impatientURL.MatchString(url) {
+		if shortConnectURL.MatchString(url) {
 			return minConnectTimeout
 		}
 		return maxConnectTimeout

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// idleMax is how long a goroutine outside the bubbles waits for another errand. It is short because tests look for leaked goroutines.
+// idleMax is how long a goroutine outside the bubbles waits for another task. It is short because tests look for leaked goroutines.
 const idleMax = 100 * time.Millisecond
 
-// errands belongs to no bubble, because it is created when the program starts.
-var errands = make(chan func())
+// tasks belongs to no bubble, because it is created when the program starts.
+var tasks = make(chan func())
 
 // Inside reports whether the calling goroutine is in a bubble. Only there does the time have no monotonic reading.
 func Inside() bool {
@@ -32,27 +32,27 @@ func Outside(f func()) {
 
 	var running sync.Mutex
 	running.Lock()
-	errand := func() { defer running.Unlock(); f() }
+	task := func() { defer running.Unlock(); f() }
 	for {
 		select {
-		case errands <- errand:
+		case tasks <- task:
 			running.Lock()
 			return
 		default:
 		}
 
 		// A goroutine inherits the bubble of its creator, but synctest documents that cleanups run outside of all bubbles.
-		runtime.AddCleanup(new(*byte), func(struct{}) { go runErrands() }, struct{}{})
+		runtime.AddCleanup(new(*byte), func(struct{}) { go runTasks() }, struct{}{})
 		runtime.GC()
 		runtime.Gosched()
 	}
 }
 
-func runErrands() {
+func runTasks() {
 	for {
 		select {
-		case errand := <-errands:
-			errand()
+		case task := <-tasks:
+			task()
 		case <-time.After(idleMax):
 			return
 		}

@@ -45,11 +45,11 @@ func newPlainGate(fd int) (Gate, error) {
 	if copied < 0 {
 		return nil, os.NewSyscallError("fcntl", err)
 	}
-	return adopt(int(copied))
+	return addToNetpoller(int(copied))
 }
 
-// adopt gives a descriptor to Go's netpoller.
-func adopt(fd int) (*plainGate, error) {
+// addToNetpoller gives a descriptor to Go's netpoller.
+func addToNetpoller(fd int) (*plainGate, error) {
 	if err := syscall.SetNonblock(fd, true); err != nil {
 		_ = syscall.Close(fd)
 		return nil, os.NewSyscallError("fcntl", err)

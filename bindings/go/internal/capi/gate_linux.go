@@ -19,7 +19,7 @@ func newGate(fd int) (Gate, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
-	plain, err := adopt(epoll)
+	plain, err := addToNetpoller(epoll)
 	return epollGate{plain, fd}, err
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/libredlock/libredlock/bindings/go/internal/wasm"
 )
 
-// closingNap is how often a handle that is being closed is driven while nothing arrives.
-const closingNap = 5 * time.Millisecond
+// closingInterval is how often a handle that is being closed is driven while nothing arrives.
+const closingInterval = 5 * time.Millisecond
 
 type (
 	// Handle is a redlock_t.
@@ -58,14 +58,14 @@ func (o Options) Free() {
 func (o Options) SetString(name, value string) int32 {
 	o.Enter()
 	defer o.Leave()
-	at, length := o.Pass(value)
+	at, length := o.CopyIn(value)
 	switch {
 	case name == "key_prefix":
-		return o.status("redlock_options_set_key_prefix_bytes", o.p, at, length)
+		return o.callForStatus("redlock_options_set_key_prefix_bytes", o.p, at, length)
 	case strings.Contains(value, "\x00") || int(length) < len(value):
 		return Invalid
 	}
-	return o.status("redlock_options_set_"+name, o.p, at)
+	return o.callForStatus("redlock_options_set_"+name, o.p, at)
 }
 
 // SetNumber sets a numeric option.
@@ -76,7 +76,7 @@ func (o Options) SetNumber(name string, value int64) int32 {
 	}
 	o.Enter()
 	defer o.Leave()
-	return o.status("redlock_options_set_"+name, o.p, uint64(value))
+	return o.callForStatus("redlock_options_set_"+name, o.p, uint64(value))
 }
 
 // KeepHandshakes says that the connect timeout is not the program's own choice.
@@ -97,8 +97,8 @@ func (o Options) UseBase64Tokens() {
 func (o Options) SplitServers(list string) []string {
 	o.Enter()
 	defer o.Leave()
-	text, length := o.Pass(list)
-	lines := o.Room(int(length) + 1)
+	text, length := o.CopyIn(list)
+	lines := o.Reserve(int(length) + 1)
 	o.Call("redlock_split_servers", text, lines, length+1)
 	return splitLines(o.TextAt(lines))
 }
@@ -107,10 +107,10 @@ func (o Options) SplitServers(list string) []string {
 func (o Options) ParseDefaults(minReplicas, ttl string) (Defaults, *Failure) {
 	o.Enter()
 	defer o.Leave()
-	first, _ := o.Pass(minReplicas)
-	second, _ := o.Pass(ttl)
-	place := o.Room(4)
-	_, failure := o.try("redlock_defaults_parse", first, second, place)
+	first, _ := o.CopyIn(minReplicas)
+	second, _ := o.CopyIn(ttl)
+	place := o.Reserve(4)
+	_, failure := o.callWithError("redlock_defaults_parse", first, second, place)
 	return takeDefaults(o.object(o.Load(place))), failure
 }
 
@@ -118,8 +118,8 @@ func (o Options) ParseDefaults(minReplicas, ttl string) (Defaults, *Failure) {
 func (o Options) DefaultRestartGuard(value string) *Failure {
 	o.Enter()
 	defer o.Leave()
-	text, _ := o.Pass(value)
-	_, failure := o.try("redlock_options_default_restart_guard", o.p, text)
+	text, _ := o.CopyIn(value)
+	_, failure := o.callWithError("redlock_options_default_restart_guard", o.p, text)
 	return failure
 }
 
@@ -130,14 +130,14 @@ func New(urls []string, o Options) (Handle, int32, *Failure) {
 	}
 
 	o.Enter()
-	defer o.leave()
-	list, place := o.Room(4*len(urls)), o.Room(4)
+	defer o.scheduleAndLeave()
+	list, place := o.Reserve(4*len(urls)), o.Reserve(4)
 	for i, url := range urls {
-		at, _ := o.Pass(url)
+		at, _ := o.CopyIn(url)
 		o.Store(list+uint64(4*i), at)
 	}
 
-	status, failure := o.try("redlock_new", list, uint64(len(urls)), o.p, place)
+	status, failure := o.callWithError("redlock_new", list, uint64(len(urls)), o.p, place)
 	o.handle = o.Load(place)
 	return Handle{o.library}, status, failure
 }
@@ -153,15 +153,15 @@ func (h Handle) Close(release bool, timeoutMs int64) (int32, *Failure) {
 	h.announceTurn()
 
 	for {
-		h.GiveBack()
-		if status, failure := h.try("redlock_close", h.handle, flag(release), uint64(timeoutMs)); status != Interrupted {
+		h.ReturnSocket()
+		if status, failure := h.callWithError("redlock_close", h.handle, flag(release), uint64(timeoutMs)); status != Interrupted {
 			return status, failure
 		}
 
 		h.Leave()
 		select {
 		case <-h.Due:
-		case <-time.After(closingNap):
+		case <-time.After(closingInterval):
 		}
 		h.Enter()
 	}
@@ -179,12 +179,12 @@ func (h Handle) Free() {
 func (h Handle) WaitReady(canceller Canceller) (int32, *Failure) {
 	for {
 		h.Enter()
-		status, failure := h.try("redlock_wait_ready", h.handle, math.MaxUint64) // -1: no limit
+		status, failure := h.callWithError("redlock_wait_ready", h.handle, math.MaxUint64) // -1: no limit
 		if h.turned == nil {
 			h.turned = make(chan struct{})
 		}
 		turned := h.turned
-		h.leave()
+		h.scheduleAndLeave()
 		if status != Interrupted {
 			return status, failure
 		}
@@ -201,7 +201,7 @@ func (h Handle) WaitReady(canceller Canceller) (int32, *Failure) {
 // WantsCredentials reports whether any node waits for SetCredentials or FailCredentials.
 func (h Handle) WantsCredentials() bool {
 	h.Enter()
-	defer h.leave()
+	defer h.scheduleAndLeave()
 	return h.Size("redlock_credentials_wanted", h.handle) != 0
 }
 
@@ -212,22 +212,22 @@ func (h Handle) SetCredentials(username, password string, lifetimeMs int64) (int
 	}
 
 	h.Enter()
-	defer h.leave()
+	defer h.scheduleAndLeave()
 	var texts [2]uint64
 	for i, text := range []string{username, password} {
 		if text != "" {
-			texts[i], _ = h.Pass(text)
+			texts[i], _ = h.CopyIn(text)
 		}
 	}
-	return h.try("redlock_set_credentials", h.handle, i32(AllNodes), texts[0], texts[1], uint64(lifetimeMs))
+	return h.callWithError("redlock_set_credentials", h.handle, i32(AllNodes), texts[0], texts[1], uint64(lifetimeMs))
 }
 
 // FailCredentials tells the library why there are no new credentials.
 func (h Handle) FailCredentials(reason string) {
 	h.Enter()
-	defer h.leave()
-	text, _ := h.Pass(reason)
-	h.try("redlock_fail_credentials", h.handle, i32(AllNodes), text)
+	defer h.scheduleAndLeave()
+	text, _ := h.CopyIn(reason)
+	h.callWithError("redlock_fail_credentials", h.handle, i32(AllNodes), text)
 }
 
 func i32(number int32) uint64 { return uint64(uint32(number)) }
@@ -256,14 +256,14 @@ func (b Batch) Take(i int) (event Event) {
 // Turn calls redlock_process until there are events, at most for about wait, and returns their number in the batch.
 func (h Handle) Turn(wait time.Duration, batch Batch) (count int, status int32) {
 	h.Enter()
-	defer h.leave()
+	defer h.scheduleAndLeave()
 	if wait == 0 {
 		h.CatchUp()
 		return h.process(batch)
 	}
 
 	for until := time.Now().Add(wait); ; h.Sleep() {
-		h.Attend()
+		h.ClearWakeup()
 		count, status = h.process(batch)
 		leftMs := time.Until(until).Milliseconds()
 		if count > 0 || status != OK || leftMs <= 0 {
@@ -276,9 +276,9 @@ func (h Handle) Turn(wait time.Duration, batch Batch) (count int, status int32) 
 
 func (h Handle) process(batch Batch) (count int, status int32) {
 	h.announceTurn()
-	status = h.status("redlock_process", h.handle)
+	status = h.callForStatus("redlock_process", h.handle)
 
-	events := h.Room(4 * BatchSize)
+	events := h.Reserve(4 * BatchSize)
 	count = int(h.Size("redlock_next_events", h.handle, events, BatchSize))
 	for i := range count {
 		batch.events[i] = h.takeEvent(h.Load(events + uint64(4*i)))
@@ -286,7 +286,7 @@ func (h Handle) process(batch Batch) (count int, status int32) {
 
 	if h.Err() != nil {
 		// An event that was read in part would look like a success.
-		return 0, h.unlessEnded(status)
+		return 0, h.statusUnlessEnded(status)
 	}
 	return count, status
 }
@@ -315,14 +315,14 @@ func (g channelGate) Run(step func() bool) {
 func (g channelGate) Open() bool {
 	g.Enter()
 	defer g.Leave()
-	g.GiveBack()
+	g.ReturnSocket()
 	return true
 }
 
 func (g channelGate) Shut() {
 	g.Enter()
 	defer g.Leave()
-	g.Borrow()
+	g.BorrowSocket()
 }
 
 func (g channelGate) Free() { close(g.closed) }
@@ -330,6 +330,6 @@ func (g channelGate) Free() { close(g.closed) }
 // ReleaseGraceMs returns how long a cancelled caller should wait for a release, or -1 if it needs no limit.
 func (h Handle) ReleaseGraceMs() int64 {
 	h.Enter()
-	defer h.leave()
+	defer h.scheduleAndLeave()
 	return int64(h.Call("redlock_release_grace_ms", h.handle))
 }

@@ -21,29 +21,29 @@ const HeaderNumber = 0
 // BatchSize is the maximum number of events per call.
 const BatchSize = 64
 
-// facts are what the library says without a handle.
-type facts struct {
+// libraryFacts are what the library says without a handle.
+type libraryFacts struct {
 	version            string
 	number             uint32
 	statuses, outcomes [32]string
 	err                error
 }
 
-var known = sync.OnceValue(func() (f *facts) {
+var cachedFacts = sync.OnceValue(func() (f *libraryFacts) {
 	bubble.Outside(func() { f = readFacts() })
 	return f
 })
 
-func readFacts() *facts {
+func readFacts() *libraryFacts {
 	in, err := wasm.New()
 	if err != nil {
-		return &facts{err: err}
+		return &libraryFacts{err: err}
 	}
 	in.Enter()
 	defer in.Leave()
 	defer in.Close()
 
-	f := &facts{version: in.Text("redlock_version"), number: uint32(in.Call("redlock_version_number"))}
+	f := &libraryFacts{version: in.Text("redlock_version"), number: uint32(in.Call("redlock_version_number"))}
 	for i := range f.statuses {
 		f.statuses[i] = in.Text("redlock_status_text", uint64(uint32(-i)))
 		f.outcomes[i] = in.Text("redlock_node_outcome_text", uint64(i))
@@ -56,20 +56,20 @@ func readFacts() *facts {
 func Precompile() error { return wasm.Precompile() }
 
 // VersionNumber returns the version of the library.
-func VersionNumber() uint32 { return known().number }
+func VersionNumber() uint32 { return cachedFacts().number }
 
 // Version returns the version of the library.
-func Version() string { return known().version }
+func Version() string { return cachedFacts().version }
 
 // StatusText returns an English phrase for a status.
-func StatusText(status int32) string { return phrase(known().statuses[:], -status) }
+func StatusText(status int32) string { return phrase(cachedFacts().statuses[:], -status) }
 
 // OutcomeText returns an English phrase for the outcome on a node.
-func OutcomeText(outcome int32) string { return phrase(known().outcomes[:], outcome) }
+func OutcomeText(outcome int32) string { return phrase(cachedFacts().outcomes[:], outcome) }
 
 // phrase returns the last one, which is that for unknown numbers, if there is no other.
 func phrase(phrases []string, i int32) string {
-	if known().err != nil {
+	if cachedFacts().err != nil {
 		return "not supported"
 	}
 	return phrases[min(uint32(i), uint32(len(phrases)-1))]
@@ -80,9 +80,9 @@ func ResetMemory(url *string) (failure *Failure) {
 	reset := func(nodes *wasm.Instance) {
 		var text uint64
 		if url != nil {
-			text, _ = nodes.Pass(*url)
+			text, _ = nodes.CopyIn(*url)
 		}
-		_, failure = (&library{Instance: nodes}).try("redlock_reset_memory", text)
+		_, failure = (&library{Instance: nodes}).callWithError("redlock_reset_memory", text)
 	}
 
 	bubble.Outside(func() {
@@ -97,16 +97,16 @@ func ResetMemory(url *string) (failure *Failure) {
 type library struct {
 	*wasm.Instance
 	handle uint64
-	// request is the redlock_request_t of the last lock, or 0. settings are what it contains, without the names.
-	request  uint64
-	settings Request
+	// request is the redlock_request_t of the last lock, or 0. lastRequest is what it contains, without the names.
+	request     uint64
+	lastRequest Request
 	// turned is closed when the library has been driven. nil: nobody waits for that.
 	turned    chan struct{}
 	isClosing bool
 }
 
-// leave ends calls that may have given the handle something to do.
-func (l *library) leave() {
+// scheduleAndLeave ends calls that may have given the handle something to do.
+func (l *library) scheduleAndLeave() {
 	l.Schedule(int64(l.Call("redlock_timeout_ms", l.handle)))
 	l.Leave()
 }
@@ -115,7 +115,7 @@ func (l *library) leave() {
 func (l *library) leaveAfterSubmit(send bool) {
 	if send {
 		l.Call("redlock_process", l.handle)
-		l.leave()
+		l.scheduleAndLeave()
 	} else {
 		l.Schedule(0)
 		l.Leave()
@@ -129,12 +129,12 @@ func (l *library) announceTurn() {
 	}
 }
 
-// status calls a function that returns one.
-func (l *library) status(name string, arguments ...uint64) int32 {
-	return l.unlessEnded(int32(l.Call(name, arguments...)))
+// callForStatus calls a function that returns one.
+func (l *library) callForStatus(name string, arguments ...uint64) int32 {
+	return l.statusUnlessEnded(int32(l.Call(name, arguments...)))
 }
 
-func (l *library) unlessEnded(status int32) int32 {
+func (l *library) statusUnlessEnded(status int32) int32 {
 	switch err := l.Err(); {
 	case err == nil:
 		return status
@@ -144,11 +144,11 @@ func (l *library) unlessEnded(status int32) int32 {
 	return Internal
 }
 
-// try calls a function that has one more parameter, for an error.
-func (l *library) try(name string, arguments ...uint64) (int32, *Failure) {
-	place := l.Room(4)
+// callWithError calls a function that has one more parameter, for an error.
+func (l *library) callWithError(name string, arguments ...uint64) (int32, *Failure) {
+	place := l.Reserve(4)
 	var all [8]uint64
-	status := l.status(name, append(append(all[:0], arguments...), place)...)
+	status := l.callForStatus(name, append(append(all[:0], arguments...), place)...)
 	if status == Internal && l.Err() != nil {
 		line, _, _ := strings.Cut(l.Err().Error(), "\n")
 		return status, &Failure{Status: status, Message: fmt.Sprintf("%s: %s", StatusText(status), line)}

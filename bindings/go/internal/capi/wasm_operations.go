@@ -17,21 +17,21 @@ func (h Handle) CheckLock(r *Request) (int32, *Failure) { return h.lock("redlock
 func (h Handle) lock(function string, r *Request) (int32, *Failure) {
 	h.Enter()
 	defer h.leaveAfterSubmit(r.Send)
-	if whyInvalid := h.describe(r); whyInvalid != "" {
+	if whyInvalid := h.fillRequest(r); whyInvalid != "" {
 		h.Call("redlock_request_free", h.request)
 		h.request = 0
 		return Invalid, &Failure{Status: Invalid, Message: StatusText(Invalid) + ": " + whyInvalid}
 	}
 
-	h.settings = *r
-	h.settings.Resource, h.settings.More = "", nil
-	return h.try(function, h.handle, h.request)
+	h.lastRequest = *r
+	h.lastRequest.Resource, h.lastRequest.More = "", nil
+	return h.callWithError(function, h.handle, h.request)
 }
 
-// describe fills the redlock_request_t. Calls of the module are expensive, so it sets only what differs from the last lock. If an
+// fillRequest fills the redlock_request_t. Calls of the module are expensive, so it sets only what differs from the last lock. If an
 // argument is invalid, it says which one.
-func (h Handle) describe(r *Request) (whyInvalid string) {
-	last, isNew := &h.settings, h.request == 0
+func (h Handle) fillRequest(r *Request) (whyInvalid string) {
+	last, isNew := &h.lastRequest, h.request == 0
 	if isNew {
 		h.request = h.Size("redlock_request_new")
 	}
@@ -42,7 +42,7 @@ func (h Handle) describe(r *Request) (whyInvalid string) {
 	refusesText := func(setter, text string) bool {
 		var at, length uint64
 		if text != "" {
-			at, length = h.Pass(text)
+			at, length = h.CopyIn(text)
 		}
 		return int32(h.Call(setter, h.request, at, length)) != OK
 	}
@@ -86,41 +86,41 @@ func (h Handle) describe(r *Request) (whyInvalid string) {
 // SubmitUnlockToken submits a release by token.
 func (h Handle) SubmitUnlockToken(resource, token string, tag uint64) (int32, *Failure) {
 	h.Enter()
-	defer h.leave()
-	r, rn := h.Pass(resource)
-	t, tn := h.Pass(token)
-	return h.try("redlock_submit_unlock_token_bytes", h.handle, r, rn, t, tn, tag)
+	defer h.scheduleAndLeave()
+	r, rn := h.CopyIn(resource)
+	t, tn := h.CopyIn(token)
+	return h.callWithError("redlock_submit_unlock_token_bytes", h.handle, r, rn, t, tn, tag)
 }
 
 // SubmitExtendToken submits an extension by token.
 func (h Handle) SubmitExtendToken(resource, token string, ttlMs, tag uint64) (int32, *Failure) {
 	h.Enter()
-	defer h.leave()
-	r, rn := h.Pass(resource)
-	t, tn := h.Pass(token)
-	return h.try("redlock_submit_extend_token_bytes", h.handle, r, rn, t, tn, ttlMs, tag)
+	defer h.scheduleAndLeave()
+	r, rn := h.CopyIn(resource)
+	t, tn := h.CopyIn(token)
+	return h.callWithError("redlock_submit_extend_token_bytes", h.handle, r, rn, t, tn, ttlMs, tag)
 }
 
 // SubmitForceUnlock submits a forced unlock.
 func (h Handle) SubmitForceUnlock(resource string, tag uint64) (int32, *Failure) {
 	h.Enter()
-	defer h.leave()
-	r, rn := h.Pass(resource)
-	return h.try("redlock_submit_force_unlock_bytes", h.handle, r, rn, tag)
+	defer h.scheduleAndLeave()
+	r, rn := h.CopyIn(resource)
+	return h.callWithError("redlock_submit_force_unlock_bytes", h.handle, r, rn, tag)
 }
 
 // SubmitInspect submits an inspection.
 func (h Handle) SubmitInspect(resource string, tag uint64) (int32, *Failure) {
 	h.Enter()
-	defer h.leave()
-	r, rn := h.Pass(resource)
-	return h.try("redlock_submit_inspect_bytes", h.handle, r, rn, tag)
+	defer h.scheduleAndLeave()
+	r, rn := h.CopyIn(resource)
+	return h.callWithError("redlock_submit_inspect_bytes", h.handle, r, rn, tag)
 }
 
 // Cancel ends the operations with this tag.
 func (h Handle) Cancel(tag uint64) {
 	h.Enter()
-	defer h.leave()
+	defer h.scheduleAndLeave()
 	h.Call("redlock_cancel", h.handle, tag)
 }
 
@@ -132,7 +132,7 @@ func (l Lease) SubmitUnlock(h Handle, tag uint64, send bool) (int32, *Failure) {
 	h.Enter()
 	defer h.leaveAfterSubmit(send)
 	defer h.Call("redlock_lease_free", l.p)
-	return h.try("redlock_submit_unlock", l.p, tag)
+	return h.callWithError("redlock_submit_unlock", l.p, tag)
 }
 
 // SubmitExtend submits an extension.
@@ -141,8 +141,8 @@ func (l Lease) SubmitExtend(ttlMs, tag uint64) (int32, *Failure) {
 		return Invalid, nil
 	}
 	l.Enter()
-	defer l.leave()
-	return l.try("redlock_submit_extend", l.p, ttlMs, tag)
+	defer l.scheduleAndLeave()
+	return l.callWithError("redlock_submit_extend", l.p, ttlMs, tag)
 }
 
 // DropMinHold lets others get the lock as soon as it is released, in spite of its minimum.
@@ -172,6 +172,6 @@ func (l Lease) call(name string, arguments ...uint64) uint64 {
 		return 0
 	}
 	l.Enter()
-	defer l.leave()
+	defer l.scheduleAndLeave()
 	return l.Call(name, append([]uint64{l.p}, arguments...)...)
 }

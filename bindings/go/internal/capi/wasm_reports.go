@@ -26,7 +26,8 @@ func (o object) free(function string)       { o.library.Call(function, o.argumen
 
 func (l *library) takeEvent(p uint64) Event {
 	defer l.Call("redlock_event_free", p)
-	e := Event{Tag: l.Call("redlock_event_tag", p), Kind: int32(l.Call("redlock_event_kind", p)), Status: l.status("redlock_event_status", p)}
+	e := Event{Tag: l.Call("redlock_event_tag", p), Kind: int32(l.Call("redlock_event_kind", p)),
+		Status: l.callForStatus("redlock_event_status", p)}
 	if lease := l.Size("redlock_event_take_lease", p); lease != 0 {
 		e.Lease, e.Token, e.Fence = Lease{l, lease}, l.Bytes("redlock_lease_token", lease), l.Call("redlock_lease_fence", lease)
 		return e
@@ -43,12 +44,12 @@ func (l *library) takeEvent(p uint64) Event {
 // Stats copies the counters.
 func (h Handle) Stats() (Stats, int32, *Failure) {
 	h.Enter()
-	defer h.leave()
-	place := h.Room(4)
-	if status, failure := h.try("redlock_stats", h.handle, place); status != OK {
+	defer h.scheduleAndLeave()
+	place := h.Reserve(4)
+	if status, failure := h.callWithError("redlock_stats", h.handle, place); status != OK {
 		return Stats{}, status, failure
 	}
-	return takeStats(h.object(h.Load(place))), h.unlessEnded(OK), nil
+	return takeStats(h.object(h.Load(place))), h.statusUnlessEnded(OK), nil
 }
 
 // hasWarnedOfMemory is for the whole process. Each client has its own instance of the library, and each of those warns once.
@@ -57,7 +58,7 @@ var hasWarnedOfMemory atomic.Bool
 // NextReport returns the next line for the log, or nil.
 func (h Handle) NextReport() *WaitReport {
 	h.Enter()
-	defer h.leave()
+	defer h.scheduleAndLeave()
 	for {
 		report := takeWaitReport(h.object(h.Size("redlock_next_report", h.handle)))
 		if report == nil || report.Reason != ReportInMemory || !hasWarnedOfMemory.Swap(true) {
@@ -69,14 +70,14 @@ func (h Handle) NextReport() *WaitReport {
 // ExpectsReports reports whether NextReport may have something to say although no further lock is requested.
 func (h Handle) ExpectsReports() bool {
 	h.Enter()
-	defer h.leave()
+	defer h.scheduleAndLeave()
 	return h.Size("redlock_expects_reports", h.handle) != 0
 }
 
 // AdmitReport reports whether another warning on this topic may be logged. If not, a later summary counts it.
 func (h Handle) AdmitReport(topic string) bool {
 	h.Enter()
-	defer h.leave()
-	text, _ := h.Pass(topic)
+	defer h.scheduleAndLeave()
+	text, _ := h.CopyIn(topic)
 	return h.Size("redlock_admit_report", h.handle, text) != 0 || h.Err() != nil
 }

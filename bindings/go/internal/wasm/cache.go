@@ -21,7 +21,7 @@ func cacheFolder() string {
 		return ""
 	}
 	// One for each build of the module, so that its contents tell whether that was compiled.
-	return privateFolder(filepath.Join(caches, "libredlock", "wasm", fmt.Sprintf("%08x", crc32.ChecksumIEEE(code))))
+	return privateFolder(filepath.Join(caches, "libredlock", "wasm", fmt.Sprintf("%08x", crc32.ChecksumIEEE(moduleBytes))))
 }
 
 // isWritable is asked first, because wazero would find it out after compiling, and drop the result.
@@ -68,7 +68,7 @@ func checksum(path string) string {
 	return fmt.Sprintf("%08x-%d", sum.Sum32(), size)
 }
 
-// seal vouches for the files in the folder. Call it only after inspect and the compiler have both succeeded.
+// seal vouches for the files in the folder. Call it only after pruneCache and the compiler have both succeeded.
 func seal(folder string) (err error) {
 	for _, path := range seals(folder) {
 		if _, missing := os.Stat(path); missing != nil && !strings.HasSuffix(path, "sealed-") {
@@ -78,8 +78,8 @@ func seal(folder string) (err error) {
 	return err
 }
 
-// inspect removes damaged files. It reports whether code is left, and whether wazero may read the folder.
-func inspect(folder string) (hasCode, isSound bool) {
+// pruneCache removes damaged files. It reports whether code is left, and whether wazero may read the folder.
+func pruneCache(folder string) (hasCode, isSound bool) {
 	if folder == "" {
 		return false, false
 	}
@@ -101,14 +101,14 @@ func privateFolder(folder string) string {
 	}
 
 	// Under sudo, nothing is made in the home of the other user.
-	if guarded(existing, true) == "" || os.MkdirAll(folder, 0o700) != nil {
+	if resolveIfPrivate(existing, true) == "" || os.MkdirAll(folder, 0o700) != nil {
 		return ""
 	}
-	return guarded(folder, false)
+	return resolveIfPrivate(folder, false)
 }
 
-// guarded is like privateFolder for one that exists. mayBeSticky: others may add entries to it, as to /tmp.
-func guarded(folder string, mayBeSticky bool) string {
+// resolveIfPrivate is like privateFolder for one that exists. mayBeSticky: others may add entries to it, as to /tmp.
+func resolveIfPrivate(folder string, mayBeSticky bool) string {
 	folder, err := filepath.EvalSymlinks(folder)
 	if err != nil || !filepath.IsAbs(folder) {
 		return ""

@@ -25,8 +25,8 @@ func TestTheInterpreterStaysWhereMemoryMayNotBecomeExecutable(t *testing.T) {
 		t.Skip("this kernel has no PR_SET_MDWE: ", err)
 	}
 	var provided atomic.Pointer[module]
-	var later deferred
-	if err := provide(&provided, t.TempDir(), &later); err != nil {
+	var later deferredWork
+	if err := provideModule(&provided, t.TempDir(), &later); err != nil {
 		t.Fatal(err)
 	}
 	if later.work(); isCompiled(provided.Load()) {
@@ -47,8 +47,8 @@ func TestPrecompileFillsTheCacheOrSaysWhyNot(t *testing.T) {
 		t.Fatal(err)
 	}
 	var provided atomic.Pointer[module]
-	var later deferred
-	if err := provide(&provided, cacheFolder(), &later); err != nil || hasCompiler && later.work != nil {
+	var later deferredWork
+	if err := provideModule(&provided, cacheFolder(), &later); err != nil || hasCompiler && later.work != nil {
 		t.Error("the next start does not use the cache: ", err)
 	}
 }

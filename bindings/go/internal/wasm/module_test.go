@@ -32,7 +32,7 @@ func TestTheInterpreterRunsUntilTheCacheHasCode(t *testing.T) {
 	folder := t.TempDir()
 	waitsForCompiler := func() bool {
 		var provided atomic.Pointer[module]
-		if err := provide(&provided, folder, &deferred{users: 1}); err != nil {
+		if err := provideModule(&provided, folder, &deferredWork{users: 1}); err != nil {
 			t.Fatal(err)
 		}
 		first := provided.Load()
@@ -55,19 +55,19 @@ func TestTheInterpreterRunsUntilTheCacheHasCode(t *testing.T) {
 		t.Error("a damaged cache was used, or is not made again")
 	}
 	os.Rename(files[0], files[0]+".1.tmp")
-	if hasCode, _ := inspect(folder); hasCode {
+	if hasCode, _ := pruneCache(folder); hasCode {
 		t.Error("a program that ended while it wrote has left no code")
 	}
 }
 
 func TestTheCompilerStartsOnlyWhileAnInstanceIsOpen(t *testing.T) {
-	var later deferred
+	var later deferredWork
 	started := make(chan struct{})
-	later.plan(0, func() { close(started) })
-	if later.use(0); later.work == nil {
+	later.schedule(0, func() { close(started) })
+	if later.addUsers(0); later.work == nil {
 		t.Fatal("it has started without an instance")
 	}
-	later.use(1)
+	later.addUsers(1)
 	<-started
 }
 
@@ -75,7 +75,7 @@ func TestTheCompilerStartsOnlyWhileAnInstanceIsOpen(t *testing.T) {
 func TestTheStackPointerIsTheOnlyVariableOutsideTheMemory(t *testing.T) {
 	const globalSection, mutableI32, end = 6, "\x7f\x01\x41", 0x0b
 	var globals []byte
-	for rest := code[8:]; globals == nil; {
+	for rest := moduleBytes[8:]; globals == nil; {
 		size, n := binary.Uvarint(rest[1:])
 		if rest[0] == globalSection {
 			globals = rest[1+n:][:size]

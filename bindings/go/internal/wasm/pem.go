@@ -43,8 +43,8 @@ func isEncrypted(key []byte) bool {
 	return bytes.Contains(key, []byte("-BEGIN ENCRYPTED")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED"))
 }
 
-// authority returns the certificate in a block of a CA file, or nil if it has none that may vouch for servers.
-func authority(block *pem.Block) []byte {
+// trustedCertificate returns the certificate in a block of a CA file, or nil if it has none that may vouch for servers.
+func trustedCertificate(block *pem.Block) []byte {
 	if block.Type == "CERTIFICATE" {
 		return block.Bytes
 	}
@@ -60,14 +60,15 @@ func authority(block *pem.Block) []byte {
 		_, err = asn1.Unmarshal(settings, &uses)
 	}
 
-	if block.Type != "TRUSTED CERTIFICATE" || err != nil || hasServers(uses.Rejected) || uses.Permitted != nil && !hasServers(uses.Permitted) {
+	excludesServers := includesServerAuth(uses.Rejected) || uses.Permitted != nil && !includesServerAuth(uses.Permitted)
+	if block.Type != "TRUSTED CERTIFICATE" || err != nil || excludesServers {
 		return nil
 	}
 	return certificate.FullBytes
 }
 
-// hasServers looks for serverAuth and anyExtendedKeyUsage of RFC 5280 §4.2.1.12.
-func hasServers(uses []asn1.ObjectIdentifier) bool {
+// includesServerAuth looks for serverAuth and anyExtendedKeyUsage of RFC 5280 §4.2.1.12.
+func includesServerAuth(uses []asn1.ObjectIdentifier) bool {
 	return slices.ContainsFunc(uses, func(use asn1.ObjectIdentifier) bool {
 		return use.String() == "1.3.6.1.5.5.7.3.1" || use.String() == "2.5.29.37.0"
 	})

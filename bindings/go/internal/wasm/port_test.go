@@ -18,7 +18,7 @@ func connected(t *testing.T) (*port, net.Conn) {
 	}
 	defer listener.Close()
 	p := connect("127.0.0.1", listener.Addr().(*net.TCPAddr).AddrPort().Port(), func() {})
-	if p.finish(<-p.step.done); p.failure != nil {
+	if p.finishStep(<-p.step.done); p.failure != nil {
 		t.Fatal(p.failure)
 	}
 	peer, err := listener.Accept()
@@ -72,7 +72,7 @@ func TestWhatWasTakenForAFullKernelIsDeliveredAfterTheEnd(t *testing.T) {
 
 func TestAfterAPauseAConnectionGetsAMoment(t *testing.T) {
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); { // On a busy machine the moment can be too short.
-		p := (&port{wake: func() {}}).begin(func(context.Context) outcome { time.Sleep(grace / 10); return outcome{} })
+		p := (&port{wake: func() {}}).beginStep(func(context.Context) stepResult { time.Sleep(pauseGrace / 10); return stepResult{} })
 		p.step.begun = time.Now().Add(-time.Hour)
 		if p.progress(time.Time{}) == errAgain && p.progress(time.Now().Add(-time.Minute)) == nil {
 			return

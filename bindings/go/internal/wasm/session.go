@@ -16,13 +16,13 @@ const (
 	certificateRequired tls.AlertError = 116
 )
 
-// lastingAlerts are about the client's certificate (42 to 49) and the version of the protocol (70).
-var lastingAlerts = []tls.AlertError{42, 43, 44, 45, 46, 48, 49, 70}
+// permanentAlerts are about the client's certificate (42 to 49) and the version of the protocol (70).
+var permanentAlerts = []tls.AlertError{42, 43, 44, 45, 46, 48, 49, 70}
 
-// session is a TLS connection whose errors say whether another attempt can succeed.
-type session struct{ *tls.Conn }
+// tlsSession is a TLS connection whose errors say whether another attempt can succeed.
+type tlsSession struct{ *tls.Conn }
 
-func (s session) Read(to []byte) (int, error) {
+func (s tlsSession) Read(to []byte) (int, error) {
 	n, err := s.Conn.Read(to)
 	switch err {
 	case nil, errAgain:
@@ -31,10 +31,10 @@ func (s session) Read(to []byte) (int, error) {
 		return n, io.EOF
 	}
 	// With TLS 1.3, a server refuses a client's certificate after the handshake.
-	return n, explain(err)
+	return n, classifyTLSError(err)
 }
 
-func explainHandshake(err error) error {
+func classifyHandshakeError(err error) error {
 	var header tls.RecordHeaderError
 	switch {
 	case err == nil:
@@ -43,45 +43,45 @@ func explainHandshake(err error) error {
 		return errors.New("TLS: the server closed the connection during the handshake")
 	case errors.As(err, &header) && header.Conn != nil: // The very first bytes.
 		if strings.IndexByte("-+:$*%>_", header.RecordHeader[0]) >= 0 {
-			return refusal("the port does not speak TLS: use redis:// instead of rediss://")
+			return tlsRefusal("the port does not speak TLS: use redis:// instead of rediss://")
 		}
-		return refusal("the port does not speak TLS, and is not a Redis server")
+		return tlsRefusal("the port does not speak TLS, and is not a Redis server")
 	}
 
 	// crypto/tls has no types for these.
 	for _, sign := range []string{"unsupported", "unconfigured cipher", "failed to parse certificate"} {
 		if strings.HasPrefix(err.Error(), "tls: ") && strings.Contains(err.Error(), sign) {
-			return refusal("the server's TLS configuration is not compatible: %s", words(err))
+			return tlsRefusal("the server's TLS configuration is not compatible: %s", withoutPackageNames(err))
 		}
 	}
-	return explain(err)
+	return classifyTLSError(err)
 }
 
-// explain makes problems of trust and compatibility permanent.
-func explain(err error) error {
-	if errors.As(err, new(permanent)) || errors.As(err, new(syscall.Errno)) {
+// classifyTLSError makes problems of trust and compatibility permanent.
+func classifyTLSError(err error) error {
+	if errors.As(err, new(permanentError)) || errors.As(err, new(syscall.Errno)) {
 		return err
 	}
 	var remote *net.OpError
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
-		return errors.New("TLS: " + words(err))
+		return errors.New("TLS: " + withoutPackageNames(err))
 	}
 
 	// The type of received alerts is private.
 	is := func(alert tls.AlertError) bool { return remote.Err.Error() == alert.Error() }
 	switch {
 	case is(handshakeFailure):
-		return refusal("the server refuses the connection: handshake failure. It requires a client certificate (tls_cert_file), or " +
+		return tlsRefusal("the server refuses the connection: handshake failure. It requires a client certificate (tls_cert_file), or " +
 			"allows only ciphers that are not supported: allow TLS 1.3, or ECDHE with AES-GCM or CHACHA20")
 	case is(certificateRequired):
-		return refusal("the server requires a client certificate: set tls_cert_file and tls_key_file")
-	case slices.ContainsFunc(lastingAlerts, is):
-		return refusal("the server refuses the connection: %s", words(remote.Err))
+		return tlsRefusal("the server requires a client certificate: set tls_cert_file and tls_key_file")
+	case slices.ContainsFunc(permanentAlerts, is):
+		return tlsRefusal("the server refuses the connection: %s", withoutPackageNames(remote.Err))
 	}
-	return errors.New("TLS: the server refuses the connection: " + words(remote.Err))
+	return errors.New("TLS: the server refuses the connection: " + withoutPackageNames(remote.Err))
 }
 
-// words returns a message without the names of Go's packages.
-func words(err error) string {
+// withoutPackageNames returns a message without the names of Go's packages.
+func withoutPackageNames(err error) string {
 	return strings.NewReplacer("tls: ", "", "x509: ", "").Replace(err.Error())
 }

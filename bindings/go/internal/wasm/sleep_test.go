@@ -7,8 +7,8 @@ func TestAnIdleSecondConnectionDoesNotPreventALoan(t *testing.T) {
 	busy, _ := connected(t)
 	in := &Instance{ports: map[int32]*port{1: idle, 2: busy}, lastSender: 2}
 
-	in.Borrow()
-	defer in.GiveBack()
+	in.BorrowSocket()
+	defer in.ReturnSocket()
 
 	if busy.wire.loan.Load() == nil || idle.wire.loan.Load() != nil {
 		t.Error("only the connection that has sent last should be borrowed")

@@ -24,24 +24,26 @@ var ciphers = []uint16{
 
 // trust says which servers are accepted, and who the client is.
 type trust struct {
-	origin
+	trustSource
 	roots *x509.CertPool
-	// listed are the certificates of the CA file.
-	listed []*x509.Certificate
-	own    tls.Certificate
+	// caCertificates are the certificates of the CA file.
+	caCertificates    []*x509.Certificate
+	clientCertificate tls.Certificate
 }
 
-// origin is what a trust was made from.
-type origin struct {
+// trustSource is what a trust was made from.
+type trustSource struct {
 	digests    [3][sha256.Size]byte
 	isInsecure bool
 }
 
-func refusal(format string, a ...any) error { return permanent("TLS: " + fmt.Sprintf(format, a...)) }
+func tlsRefusal(format string, a ...any) error {
+	return permanentError("TLS: " + fmt.Sprintf(format, a...))
+}
 
 // loadTrust reads the CA certificates, the client's certificate and its key. It returns a place in trusts, counted from 1.
 func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, err error) {
-	t := &trust{origin: origin{isInsecure: isInsecure}}
+	t := &trust{trustSource: trustSource{isInsecure: isInsecure}}
 	var files [3][]byte
 	var names [3]string
 	defer func() { clear(files[2]) }()
@@ -50,12 +52,12 @@ func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, er
 			continue
 		}
 		if files[i], names[i], err = readPEM(sources[i], []string{"tls_ca_pem", "tls_cert_pem", "tls_key_pem"}[i]); err != nil {
-			return 0, refusal("cannot read %s %s: %s", what, names[i], reason(err))
+			return 0, tlsRefusal("cannot read %s %s: %s", what, names[i], systemMessage(err))
 		}
 		t.digests[i] = sha256.Sum256(files[i])
 	}
 
-	if known := slices.IndexFunc(in.trusts, func(other *trust) bool { return other.origin == t.origin }); known >= 0 {
+	if known := slices.IndexFunc(in.trusts, func(other *trust) bool { return other.trustSource == t.trustSource }); known >= 0 {
 		return known + 1, nil
 	}
 
@@ -66,10 +68,10 @@ func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, er
 	}
 	if names[1] != "" {
 		if isEncrypted(files[2]) {
-			return 0, refusal("cannot read private key %s: it is encrypted; decrypt it with `openssl pkey`", names[2])
+			return 0, tlsRefusal("cannot read private key %s: it is encrypted; decrypt it with `openssl pkey`", names[2])
 		}
-		if t.own, err = tls.X509KeyPair(files[1], files[2]); err != nil {
-			return 0, refusal("%s with %s: %s", names[1], names[2], words(err))
+		if t.clientCertificate, err = tls.X509KeyPair(files[1], files[2]); err != nil {
+			return 0, tlsRefusal("%s with %s: %s", names[1], names[2], withoutPackageNames(err))
 		}
 	}
 
@@ -80,27 +82,27 @@ func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, er
 func (t *trust) loadRoots(path string, file []byte) (err error) {
 	if path == "" {
 		if t.roots, err = x509.SystemCertPool(); err != nil || t.roots.Equal(x509.NewCertPool()) {
-			return refusal("no CA certificates found on this system; set tls_ca_file")
+			return tlsRefusal("no CA certificates found on this system; set tls_ca_file")
 		}
 		return nil
 	}
 
 	t.roots = x509.NewCertPool()
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
-		encoded := authority(block)
+		encoded := trustedCertificate(block)
 		if encoded == nil {
 			continue
 		}
 		certificate, err := x509.ParseCertificate(encoded)
 		if err != nil {
-			return refusal("unusable certificate in %s: %s", path, words(err))
+			return tlsRefusal("unusable certificate in %s: %s", path, withoutPackageNames(err))
 		}
 		t.roots.AddCert(certificate)
-		t.listed = append(t.listed, certificate)
+		t.caCertificates = append(t.caCertificates, certificate)
 	}
 
-	if len(t.listed) == 0 {
-		return refusal("cannot read certificate %s: no certificate in it (PEM without encryption is expected)", path)
+	if len(t.caCertificates) == 0 {
+		return tlsRefusal("cannot read certificate %s: no certificate in it (PEM without encryption is expected)", path)
 	}
 	return nil
 }
@@ -110,7 +112,7 @@ func (t *trust) config(names []string) *tls.Config {
 	config := &tls.Config{ServerName: names[0], MinVersion: tls.VersionTLS12, CipherSuites: ciphers,
 		// The usual check knows only one name. VerifyConnection replaces it.
 		InsecureSkipVerify:   true,
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &t.own, nil }}
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &t.clientCertificate, nil }}
 	if !t.isInsecure {
 		config.VerifyConnection = func(state tls.ConnectionState) error { return t.verify(state.PeerCertificates, names) }
 	}
@@ -125,23 +127,23 @@ func (t *trust) verify(chain []*x509.Certificate, names []string) error {
 	}
 	paths, err := leaf.Verify(options)
 
-	isListed := slices.ContainsFunc(t.listed, leaf.Equal)
+	isListed := slices.ContainsFunc(t.caCertificates, leaf.Equal)
 	var invalid x509.CertificateInvalidError
 	switch now := time.Now(); {
 	case now.After(leaf.NotAfter):
-		return refusal("the server's certificate has expired: renew it")
+		return tlsRefusal("the server's certificate has expired: renew it")
 	case now.Before(leaf.NotBefore):
-		return refusal("the server's certificate is not valid yet: compare the clocks")
+		return tlsRefusal("the server's certificate is not valid yet: compare the clocks")
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return refusal("the server's certificate is not signed by a trusted CA: set tls_ca_file to that CA's certificate")
+		return tlsRefusal("the server's certificate is not signed by a trusted CA: set tls_ca_file to that CA's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
-		return refusal("the server's certificate is not valid for servers: add extendedKeyUsage serverAuth")
+		return tlsRefusal("the server's certificate is not valid for servers: add extendedKeyUsage serverAuth")
 	case err != nil:
-		return refusal("the server's certificate is not accepted: %s", words(err))
+		return tlsRefusal("the server's certificate is not accepted: %s", withoutPackageNames(err))
 	case leaf.IsCA && !isListed:
-		return refusal("the server's certificate is a CA certificate: put it into tls_ca_file, or let the CA sign one for the server")
+		return tlsRefusal("the server's certificate is a CA certificate: put it into tls_ca_file, or let the CA sign one for the server")
 	case !slices.ContainsFunc(paths, isStrong):
-		return refusal("the server's certificate rests on a short key: use RSA with at least %d bits", rsaBitsMin)
+		return tlsRefusal("the server's certificate rests on a short key: use RSA with at least %d bits", rsaBitsMin)
 	}
 	return verifyName(leaf, names, isListed)
 }
@@ -171,7 +173,7 @@ func verifyName(leaf *x509.Certificate, names []string, isListed bool) error {
 		presented = []string{leaf.Subject.CommonName}
 	}
 	if len(presented) == 0 {
-		return refusal("the server's certificate contains no host name: create one with subjectAltName %s", names[0])
+		return tlsRefusal("the server's certificate contains no host name: create one with subjectAltName %s", names[0])
 	}
-	return refusal("the server's certificate is for %s, not for %s", strings.Join(presented[:min(len(presented), 4)], ", "), names[0])
+	return tlsRefusal("the server's certificate is for %s, not for %s", strings.Join(presented[:min(len(presented), 4)], ", "), names[0])
 }
