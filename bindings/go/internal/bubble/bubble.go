@@ -30,6 +30,7 @@ func Outside(f func()) {
 		return
 	}
 
+	// running is locked until f has returned. A channel would belong to the bubble, so the task could not use it.
 	var running sync.Mutex
 	running.Lock()
 	task := func() { defer running.Unlock(); f() }

@@ -7,6 +7,7 @@ import (
 
 // deferredWork is work that is worth doing only while an instance is open. It starts once, when its time has come and one is.
 type deferredWork struct {
+	// mu guards the following fields.
 	mu    sync.Mutex
 	users int
 	work  func() // nil: there is none, or it has started
