@@ -66,7 +66,7 @@ impl Member {
 }
 
 /// A thread in `poll`.
-struct Poller {
+struct PollingThread {
     number: u64,
     waker: Waker,
     files: Vec<(Rc<File>, Interest)>,
@@ -76,7 +76,7 @@ struct Poller {
 struct Table {
     /// By descriptor.
     files: Vec<Option<Rc<File>>>,
-    pollers: Vec<Poller>,
+    polling_threads: Vec<PollingThread>,
     polls: u64,
 }
 
@@ -141,10 +141,10 @@ pub(super) fn happened(is_meant: impl Fn(&File) -> bool) {
             (is_meant(file) || matches!(**file, File::Epoll(_))) && file.readiness().and(*interest).is_any()
         };
         table
-            .pollers
+            .polling_threads
             .iter()
-            .filter(|poller| poller.files.iter().any(ends_wait))
-            .map(|poller| poller.waker.clone())
+            .filter(|thread| thread.files.iter().any(ends_wait))
+            .map(|thread| thread.waker.clone())
             .collect()
     });
     ready.into_iter().for_each(Waker::wake);
@@ -177,14 +177,14 @@ fn next_poll() -> u64 {
 
 fn register(number: u64, waker: &Waker, files: impl FnOnce() -> Vec<(Rc<File>, Interest)>) {
     TABLE.with_borrow_mut(|table| {
-        if table.pollers.iter().all(|poller| poller.number != number) {
-            table.pollers.push(Poller { number, waker: waker.clone(), files: files() });
+        if table.polling_threads.iter().all(|thread| thread.number != number) {
+            table.polling_threads.push(PollingThread { number, waker: waker.clone(), files: files() });
         }
     });
 }
 
 fn unregister(number: u64) {
-    TABLE.with_borrow_mut(|table| table.pollers.retain(|poller| poller.number != number));
+    TABLE.with_borrow_mut(|table| table.polling_threads.retain(|thread| thread.number != number));
 }
 
 #[derive(Debug, Clone, Copy)]
