@@ -9,8 +9,8 @@ use crate::net::sys::Notifier;
 /// Wakes the threads that are blocked while they wait on one handle.
 #[derive(Debug, Default)]
 pub(crate) struct Notifiers {
-    /// Wakes the leader: the thread in a blocking call that polls the connections for all waiting threads.
-    pub(crate) leader: Notifier,
+    /// Wakes the poller: the thread in a blocking call that polls the connections for all waiting threads.
+    pub(crate) poller: Notifier,
     /// Wakes the program's event loop.
     pub(crate) event_loop: Notifier,
     /// Wakes the application's thread that waits until a node needs credentials from the credential provider.
@@ -56,7 +56,7 @@ impl Canceller {
 
         let mut next = &self.0.first;
         while let Some(subscriber) = next.get() {
-            subscriber.notifiers.leader.notify();
+            subscriber.notifiers.poller.notify();
             subscriber.notifiers.event_loop.notify();
             subscriber.notifiers.provider.notify();
             next = &subscriber.next;
@@ -110,7 +110,7 @@ mod tests {
         }
         canceller.clone().cancel();
         assert!(canceller.is_cancelled());
-        assert!(handles.iter().all(|notifiers| notifiers.leader.take() && notifiers.event_loop.take()));
+        assert!(handles.iter().all(|notifiers| notifiers.poller.take() && notifiers.event_loop.take()));
         assert!(handles.iter().all(|notifiers| Arc::strong_count(notifiers) == 2));
         drop(canceller);
         assert!(handles.iter().all(|notifiers| Arc::strong_count(notifiers) == 1));
@@ -127,7 +127,7 @@ mod tests {
                 canceller.subscribe(&notifiers);
                 canceller.is_cancelled()
             });
-            assert!(has_seen_it || notifiers.leader.take());
+            assert!(has_seen_it || notifiers.poller.take());
         }
     }
 

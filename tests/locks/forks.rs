@@ -32,7 +32,7 @@ fn a_fork_leaves_the_driver_to_the_parent() {
     let handle = connect_with(&urls, &options());
     handle.fd().expect("a descriptor of the other face, too");
     let lease = handle.lock(&loss::auto("forked", 6_000)).expect("free");
-    // One for the leader, one for the driver, and three for the event loop; without eventfds five pairs.
+    // One for the poller, one for the driver, and three for the event loop; without eventfds five pairs.
     let ours = handle.node_count() + if cfg!(posix_only) { 10 } else { 5 };
     assert!(wait_for(SOON, || sockets() == others + ours), "{} instead of {ours}", sockets() - others);
     let before = sockets();

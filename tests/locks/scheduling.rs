@@ -9,7 +9,7 @@ use redlock::core::report::Status;
 use redlock::engine::{LockRequest, Options};
 use support::{Cluster, SOON, wait_for};
 
-/// A leader must name a successor, even if the successor's own wait is cancelled at that moment.
+/// A poller must name a successor, even if the successor's own wait is cancelled at that moment.
 #[test]
 fn cancellations_never_leave_the_others_without_a_reader() {
     let cluster = Cluster::start(3);

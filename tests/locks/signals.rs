@@ -86,7 +86,7 @@ fn signals_end_no_wait_of_a_handle_that_is_not_interruptible() {
     }
 }
 
-/// The leader of a busy handle rarely sleeps, and followers sleep only briefly: a signal arrives between two sleeps.
+/// The poller of a busy handle rarely sleeps, and followers sleep only briefly: a signal arrives between two sleeps.
 #[test]
 fn one_signal_is_enough_while_others_keep_the_handle_busy() {
     install_handlers();

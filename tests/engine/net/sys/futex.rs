@@ -27,8 +27,8 @@ pub fn wake_spuriously() {
     SLEEPERS.take().into_iter().for_each(|sleeper| sleeper.waker.wake());
 }
 
-/// The value with which the engine tells a follower that it is the next leader.
-const LEAD: u32 = 2;
+/// The value with which the engine tells a follower that it is the next poller.
+const POLL: u32 = 2;
 
 #[derive(Debug, Default)]
 pub struct Futex(AtomicU32);
@@ -74,7 +74,7 @@ impl Futex {
 
     pub fn wake(&self) {
         let word = &self.0;
-        let is_successor = word.load(Ordering::SeqCst) == LEAD;
+        let is_successor = word.load(Ordering::SeqCst) == POLL;
         if has(Defect::NoWake) || (has(Defect::NoSuccessor) && is_successor) {
             return;
         }
