@@ -29,12 +29,12 @@ module Redlock
       end
 
       # Several threads may notice the end. One of them tells it.
-      def released = tell(finish, :released, (Seconds.now - @since_ms.to_i) / 1000.0)
-      def lost(why) = tell(finish, :lost, why)
+      def released = tell(take_observer, :released, (Seconds.now - @since_ms.to_i) / 1000.0)
+      def lost(why) = tell(take_observer, :lost, why)
 
       private
 
-      def finish
+      def take_observer
         Thread.handle_interrupt(Object => :never) { @observer.tap { @observer = nil } }
       end
 
