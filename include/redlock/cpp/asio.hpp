@@ -64,25 +64,25 @@ public:
     {
         lease taken;
         call running(*this, store([&] { return loop_.lock(std::move(what)); }, taken));
-        co_await running.end();
+        co_await running.wait();
         co_return taken;
     }
     awaitable<void> unlock(const lease &held)
     {
         call running(*this, perform([&] { return loop_.unlock(held); }), on_cancel::fetch_result);
-        co_await running.end();
+        co_await running.wait();
     }
     awaitable<void> extend(const lease &held, milliseconds ttl)
     {
         call running(*this, perform([&] { return loop_.extend(held, ttl); }));
-        co_await running.end();
+        co_await running.wait();
     }
     /// See event_loop::lost().
     awaitable<bool> lost(const lease &held)
     {
         bool is_lost = false;
         call running(*this, store([&] { return loop_.lost(held); }, is_lost));
-        co_await running.end();
+        co_await running.wait();
         co_return is_lost;
     }
 
@@ -140,7 +140,7 @@ private:
             owner->watch();
         }
 
-        awaitable<void> end()
+        awaitable<void> wait()
         {
             detail::io_code ignored;
             if (!result_)
@@ -178,7 +178,7 @@ private:
         asio_loop *owner_;
         bridge work_;
         on_cancel reaction_;
-        detail::io::steady_timer wakeup_; // never expires, and is cancelled to resume end()
+        detail::io::steady_timer wakeup_; // never expires, and is cancelled to resume wait()
         std::optional<std::exception_ptr> result_;
     };
 

@@ -35,7 +35,7 @@ struct observer {
 namespace detail {
 
 template <class Function, class... Values>
-void tell(const Function &function, const std::string &name, Values... values) noexcept
+void call_observer(const Function &function, const std::string &name, Values... values) noexcept
 {
     if (!function)
         return;

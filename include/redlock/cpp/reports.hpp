@@ -37,13 +37,13 @@ public:
     std::size_t holder_count() const noexcept { return redlock_inspection_holder_count(get()); }
     holder_report holder(std::size_t index) const noexcept
     {
-        const redlock_inspection_t *said = get();
+        const redlock_inspection_t *inspected = get();
         std::size_t size = 0;
-        const char *const token = redlock_inspection_holder_token(said, index, &size);
-        return holder_report{ bytes(token, size), redlock_inspection_holder_label(said, index),
-                              milliseconds(redlock_inspection_holder_remaining_ms(said, index)),
-                              redlock_inspection_holder_node_count(said, index),
-                              redlock_inspection_holder_is_own(said, index) != 0 };
+        const char *const token = redlock_inspection_holder_token(inspected, index, &size);
+        return holder_report{ bytes(token, size), redlock_inspection_holder_label(inspected, index),
+                              milliseconds(redlock_inspection_holder_remaining_ms(inspected, index)),
+                              redlock_inspection_holder_node_count(inspected, index),
+                              redlock_inspection_holder_is_own(inspected, index) != 0 };
     }
     /// Negative: the key has no expiry, and was not set by this library.
     milliseconds remaining() const noexcept { return milliseconds(redlock_inspection_remaining_ms(get())); }
@@ -51,10 +51,10 @@ public:
     std::size_t node_count() const noexcept { return redlock_inspection_node_count(get()); }
     node_report node(std::size_t index) const noexcept
     {
-        const redlock_inspection_t *said = get();
-        return node_report{ redlock_inspection_node_url(said, index), redlock_inspection_node_outcome(said, index),
-                            redlock_inspection_node_text(said, index), milliseconds::zero(),
-                            milliseconds(redlock_inspection_node_remaining_ms(said, index)), nullptr };
+        const redlock_inspection_t *inspected = get();
+        return node_report{ redlock_inspection_node_url(inspected, index), redlock_inspection_node_outcome(inspected, index),
+                            redlock_inspection_node_text(inspected, index), milliseconds::zero(),
+                            milliseconds(redlock_inspection_node_remaining_ms(inspected, index)), nullptr };
     }
     redlock_inspection_t *get() const noexcept { return raw_.get(); }
 
