@@ -128,6 +128,17 @@ fn everybody_who_holds_a_lock_is_named_and_can_be_released() {
 }
 
 #[test]
+fn a_refusal_names_the_readers_whatever_words_the_lock_name_has() {
+    let cluster = Cluster::start(1);
+    let name = resource("orders by date");
+    let token = stdout(&redlock(&cluster, &["lock", "-t", "60s", "--shared", &name]).output().unwrap());
+    let (_, reader) = token.trim().split_once('@').expect("a label");
+
+    let refused = redlock(&cluster, &["run", "-n", &name, "true"]).output().unwrap();
+    assert!(code(&refused) == 1 && stderr(&refused).contains(&format!("shared by {reader}")), "{refused:?}");
+}
+
+#[test]
 fn a_job_runs_once_per_interval_however_short_it_is() {
     let cluster = Cluster::start(3);
     let name = resource("report");
