@@ -2,8 +2,7 @@ package redlock
 
 import (
 	"context"
-
-	"github.com/libredlock/libredlock/bindings/go/internal/capi"
+	"runtime"
 )
 
 // opForceUnlock names a forced unlock, in errors and for the engine.
@@ -15,11 +14,6 @@ const opForceUnlock = "force unlock"
 //
 // Do not call it in a loop, because each call looks anew and would find the next holder.
 func (c *Client) ForceUnlock(ctx context.Context, resource string) (int, error) {
-	if c.engine.testMode != TestOff {
-		return c.engine.pretendForceUnlock(resource)
-	}
-	r, err := c.call(ctx, opForceUnlock, resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
-		return c.engine.handle.SubmitForceUnlock(resource, tag)
-	})
-	return r.Removed, err
+	defer runtime.KeepAlive(c)
+	return c.engine.service.forceUnlock(ctx, resource)
 }

@@ -110,33 +110,13 @@ func (l *Lease) release(ctx context.Context, grace time.Duration) error {
 // unlock releases the lock of a lease that has ended.
 func (s *leaseState) unlock(ctx context.Context, grace time.Duration) error {
 	handle, isFirst := s.takeHandle()
-	if isFirst {
-		// Shutdown closes the handle after the last lease, so the release must have been submitted by then.
-		defer s.unregister()
-	}
-	if !handle.Valid() {
-		// In a test mode, a lease never has a handle.
-		if isFirst && s.endCause == ErrReleased {
-			return nil
-		}
-		status, failure := s.statusAfterEnd()
-		return newError("unlock", s.resource, status, failure)
+	if !isFirst {
+		return s.errorAfterEnd("unlock")
 	}
 
-	// Only a call that may stop waiting needs to know this.
-	isLate := ctx.Done() != nil && (handle.IsOverdue() || handle.RemainingMs() <= 0)
-	isSubmitted := false
-	o, err := s.engine.submit("unlock", s.resource, nil, func(tag uint64, send bool) (int32, *capi.Failure) {
-		isSubmitted = true
-		return handle.SubmitUnlock(s.engine.handle, tag, send)
-	})
-	if err != nil {
-		if !isSubmitted { // The client is being closed.
-			s.engine.releaseDuringClose(handle)
-		}
-		return err
-	}
-	return s.engine.awaitRelease(ctx, o, s.resource, grace, isLate)
+	// Shutdown closes the handle after the last lease, so the release must have been submitted by then.
+	defer s.unregister()
+	return s.engine.service.unlock(ctx, s, handle, grace)
 }
 
 // DropMinHold gives up the minimum hold time ([WithMinHold]), so that others can get the lock as soon as it is released. Call it
@@ -166,19 +146,14 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if ttl == 0 {
 		ttl = s.ttl
 	}
-	if s.engine.testMode != TestOff {
-		return s.pretendExtension(ttl)
-	}
-	_, err := l.client.call(ctx, "extend", s.resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.endCause != nil {
-			return s.statusAfterEnd()
-		}
-		return s.handle.SubmitExtend(uint64(max(ttl.Milliseconds(), 0)), tag)
-	})
-	runtime.KeepAlive(l)
-	return err
+	defer runtime.KeepAlive(l)
+	return s.engine.service.extend(ctx, s, ttl)
+}
+
+// errorAfterEnd returns the error of a call on a lease that has ended.
+func (s *leaseState) errorAfterEnd(op string) error {
+	status, failure := s.statusAfterEnd()
+	return newError(op, s.resource, status, failure)
 }
 
 // statusAfterEnd tells what a call on a lease that has ended returns.

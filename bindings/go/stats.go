@@ -68,18 +68,14 @@ func (e *engine) stats() (Stats, error) {
 	if e.freed {
 		return Stats{}, newError("stats", "", capi.Closed, nil)
 	}
-	if e.testMode != TestOff {
-		return Stats{}, nil
-	}
-	read, status, failure := e.handle.Stats()
-	if status != capi.OK {
-		return Stats{}, newError("stats", "", status, failure)
-	}
+	return e.service.stats()
+}
 
+func newStats(read capi.Stats) Stats {
 	stats := Stats{Attempts: read.Attempts, Acquired: read.Acquired, Contended: read.Contended, NoQuorum: read.NoQuorum,
 		Released: read.Released, Extended: read.Extended, Lost: read.Lost, AcquireTime: read.AcquireTime}
 	for _, node := range read.Nodes {
 		stats.Nodes = append(stats.Nodes, NodeStats(node))
 	}
-	return stats, nil
+	return stats
 }

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
@@ -35,31 +36,33 @@ const placeholderURL = "unix:///dev/null"
 // LoseLock ends the leases of this client on a resource, as if somebody had deleted the key. It works only in the mode
 // [TestBypass], and returns [ErrInvalid] in any other mode or if the lock is not held.
 func (c *Client) LoseLock(resource string) error {
-	if c.engine.testMode != TestBypass {
+	fake, isFake := c.engine.service.(*fakeService)
+	if !isFake || fake.mode != TestBypass {
 		return invalid("lose", resource, "LoseLock needs WithTestMode(TestBypass); to lose a lock in memory, use ResetMemory or UnlockToken")
 	}
 
-	holders := c.engine.pretendedHolders(resource)
+	holders := fake.holders(resource)
 	if len(holders) == 0 {
 		return invalid("lose", resource, "nobody holds the lock")
 	}
 	for _, s := range holders {
-		s.pretendLoss("LoseLock was called")
+		fakeLoss(s, "LoseLock was called")
 	}
 	return nil
 }
 
-func (e *engine) pretendToken() string {
-	if !e.base64Tokens {
-		return rand.Text()
-	}
-	var random [16]byte
-	rand.Read(random[:])
-	return base64.StdEncoding.EncodeToString(random[:])
+// fakeService is the lockService of a client in a test mode. It uses the library only to check requests.
+type fakeService struct {
+	engine *engine
+	mode   TestMode
+	label  string
+	// base64Tokens means that generated tokens look like those of redsync.
+	base64Tokens bool
 }
 
-// pretendLock gives the lease a token, but no handle of the library.
-func (e *engine) pretendLock(r *request, s *leaseState) error {
+// lock gives the lease a token, but no handle of the library.
+func (f *fakeService) lock(_ context.Context, r *request, s *leaseState) error {
+	e := f.engine
 	status, failure := int32(capi.Closed), (*capi.Failure)(nil)
 	bubble.Outside(func() { e.withHandle(func(h capi.Handle) { status, failure = h.CheckLock(&r.Request) }) })
 
@@ -68,12 +71,12 @@ func (e *engine) pretendLock(r *request, s *leaseState) error {
 	if status = cmp.Or(e.endStatus, status); status != capi.OK {
 		return newError("lock", r.Resource, status, failure)
 	}
-	if e.testMode == TestFail {
+	if f.mode == TestFail {
 		return newError("lock", r.Resource, capi.NotAcquired, &capi.Failure{Message: "not acquired: the test mode is TestFail"})
 	}
 
 	e.lastTag++
-	s.tag, s.token = e.lastTag, cmp.Or(r.Token, e.pretendToken())
+	s.tag, s.token = e.lastTag, cmp.Or(r.Token, f.newToken())
 	if r.Fence {
 		s.fence = e.lastTag
 	}
@@ -81,71 +84,111 @@ func (e *engine) pretendLock(r *request, s *leaseState) error {
 	return nil
 }
 
-func (s *leaseState) pretendExtension(ttl time.Duration) error {
+func (*fakeService) extend(_ context.Context, s *leaseState, ttl time.Duration) error {
 	if ttl < time.Millisecond {
 		return invalid("extend", s.resource, "the TTL is "+ttl.String())
 	}
-	if s.endError() == nil {
-		return nil
+	if s.endError() != nil {
+		return s.errorAfterEnd("extend")
 	}
-	status, failure := s.statusAfterEnd()
-	return newError("extend", s.resource, status, failure)
+	return nil
 }
 
-func (s *leaseState) pretendLoss(reason string) {
-	s.end(ErrLost, &capi.Failure{Message: fmt.Sprintf("%s: %q: %s", statusText(capi.Lost), s.resource, reason)})
+func (*fakeService) unlock(_ context.Context, s *leaseState, _ capi.Lease, _ time.Duration) error {
+	if s.endCause != ErrReleased {
+		return s.errorAfterEnd("unlock")
+	}
+	return nil
 }
 
-// pretendedHolders returns the leases that hold a lock, the newest one last.
-func (e *engine) pretendedHolders(resource string) (holders []*leaseState) {
-	e.tablesMu.Lock()
-	for _, s := range e.leases {
-		if s.covers(resource) {
-			holders = append(holders, s)
-		}
-	}
-	e.tablesMu.Unlock()
+func (*fakeService) remaining(s *leaseState) time.Duration { return s.ttl }
 
-	slices.SortFunc(holders, func(a, b *leaseState) int { return cmp.Compare(a.tag, b.tag) })
-	return slices.DeleteFunc(holders, func(s *leaseState) bool { return s.endError() != nil })
+// marginCheckInterval is long, because no deadline moves, and frequent checks would slow down a test that lets days pass on a fake
+// clock.
+func (*fakeService) marginCheckInterval(s *leaseState, _ time.Duration) time.Duration { return s.ttl }
+
+func (f *fakeService) extendToken(_ context.Context, resource, _ string, _ time.Duration) error {
+	return f.checkByToken("extend", resource)
 }
 
-// pretendByToken answers an extension or a release by token. Nobody holds a lock that was detached, so every token is accepted.
-func (e *engine) pretendByToken(op, resource, token string) error {
-	switch {
-	case e.isClosing.Load():
-		return newError(op, resource, capi.Closed, nil)
-	case e.testMode == TestFail:
-		return newError(op, resource, capi.Lost, nil)
+func (f *fakeService) unlockToken(_ context.Context, resource, token string) error {
+	if err := f.checkByToken("unlock", resource); err != nil {
+		return err
 	}
 
-	for _, s := range e.pretendedHolders(resource) {
-		if op == "unlock" && s.token == token {
-			s.pretendLoss("it was released by its token")
+	for _, s := range f.holders(resource) {
+		if s.token == token {
+			fakeLoss(s, "it was released by its token")
 		}
 	}
 	return nil
 }
 
-func (e *engine) pretendForceUnlock(resource string) (int, error) {
-	if e.isClosing.Load() {
-		return 0, newError("force unlock", resource, capi.Closed, nil)
+func (f *fakeService) forceUnlock(_ context.Context, resource string) (removed int, err error) {
+	if f.engine.isClosing.Load() {
+		return 0, newError(opForceUnlock, resource, capi.Closed, nil)
 	}
-	holders := e.pretendedHolders(resource)
+
+	holders := f.holders(resource)
 	for _, s := range holders {
-		s.pretendLoss("ForceUnlock was called")
+		fakeLoss(s, "ForceUnlock was called")
 	}
 	return len(holders), nil
 }
 
-func (e *engine) pretendInspection(resource string) (*Inspection, error) {
-	if e.isClosing.Load() {
+func (f *fakeService) inspect(_ context.Context, resource string) (*Inspection, error) {
+	if f.engine.isClosing.Load() {
 		return nil, newError("inspect", resource, capi.Closed, nil)
 	}
-	in := &Inspection{Held: e.testMode == TestFail}
-	for _, s := range e.pretendedHolders(resource) {
-		in.Held, in.Token, in.Holder, in.Remaining = true, s.token, e.label, s.ttl
-		in.Holders = append(in.Holders, Holder{Token: s.token, Label: e.label, Remaining: s.ttl, Own: true})
+
+	in := &Inspection{Held: f.mode == TestFail}
+	for _, s := range f.holders(resource) {
+		in.Held, in.Token, in.Holder, in.Remaining = true, s.token, f.label, s.ttl
+		in.Holders = append(in.Holders, Holder{Token: s.token, Label: f.label, Remaining: s.ttl, Own: true})
 	}
 	return in, nil
+}
+
+func (*fakeService) waitReady(capi.Canceller) result { return result{} }
+
+func (*fakeService) stats() (Stats, error) { return Stats{}, nil }
+
+func (f *fakeService) newToken() string {
+	if !f.base64Tokens {
+		return rand.Text()
+	}
+	var random [16]byte
+	rand.Read(random[:])
+	return base64.StdEncoding.EncodeToString(random[:])
+}
+
+// checkByToken returns the result of an extension or a release by token. Nobody holds a lock that was detached, so TestBypass accepts
+// every token.
+func (f *fakeService) checkByToken(op, resource string) error {
+	switch {
+	case f.engine.isClosing.Load():
+		return newError(op, resource, capi.Closed, nil)
+	case f.mode == TestFail:
+		return newError(op, resource, capi.Lost, nil)
+	}
+	return nil
+}
+
+// holders returns the leases that hold a lock, the newest one last.
+func (f *fakeService) holders(resource string) (holders []*leaseState) {
+	f.engine.tablesMu.Lock()
+	for _, s := range f.engine.leases {
+		if s.covers(resource) {
+			holders = append(holders, s)
+		}
+	}
+	f.engine.tablesMu.Unlock()
+
+	slices.SortFunc(holders, func(a, b *leaseState) int { return cmp.Compare(a.tag, b.tag) })
+	return slices.DeleteFunc(holders, func(s *leaseState) bool { return s.endError() != nil })
+}
+
+// fakeLoss ends a lease as if the library had reported its loss.
+func fakeLoss(s *leaseState, reason string) {
+	s.end(ErrLost, &capi.Failure{Message: fmt.Sprintf("%s: %q: %s", statusText(capi.Lost), s.resource, reason)})
 }
