@@ -10,8 +10,8 @@
 //!   handle's *turn* therefore goes on after it has got a permit from the queue, for as long as the queue needs to hand
 //!   out all permits. Its calls try at once during that time.
 //! - The first waiter may be unable to take a free permit, because it has died, or has a smaller limit. A call therefore
-//!   yields only until it first renews its place. If it then gets a permit while the queue stands still, its handle has
-//!   a longer turn.
+//!   yields only until it first renews its place, or for as long behind other calls of its handle. If it then gets a
+//!   permit while the queue stands still, its handle has a longer turn.
 
 use super::queue::{NEXT_RENEWAL_MS, RENEWAL_MS};
 use super::{Next, Waiting};
@@ -20,7 +20,8 @@ use crate::core::state::ops::LockOp;
 use crate::core::state::others::PermitUse;
 use crate::core::time::NS_PER_MS;
 
-/// For this long after a handle has released a permit, its calls yield. By then, a waiter has had time to take it.
+/// For this long after a handle has released a permit, its calls yield. By then, a waiter has had time to take it. This
+/// is also the longest that a call yields behind other calls of its handle.
 const YIELD_NS: u64 = RENEWAL_MS * NS_PER_MS;
 
 /// The minimum length of a turn that a handle has taken while the queue stood still.
@@ -45,22 +46,34 @@ impl Waiting<'_> {
     /// Whether the operation is in this handle's local queue only to yield, and no longer has to. All such operations
     /// then try together, because there may be a permit for each.
     pub(super) fn may_stop_queueing_for_permit(&self, lock: &LockOp) -> bool {
-        lock.is_yielding_permit() && !self.must_queue_for_permit(lock)
+        lock.yield_end_mono_ns().is_some_and(|end| end <= self.now.mono_ns || !self.must_queue_for_permit(lock))
     }
 
-    /// Begins the handle's turn at the semaphore, if the operation has got its permit from a place in the queue.
-    pub fn on_permit_acquired(&mut self, lock: &LockOp) -> Next {
-        let Some(place) = lock.tickets.last() else { return Next::Sleep };
+    /// Begins the handle's turn at the semaphore, if the operation has waited behind other clients for its permit.
+    pub fn on_permit_acquired(&mut self, lock: &mut LockOp) -> Next {
+        let waited_ns = self.now.mono_ns.saturating_sub(lock.submitted.mono_ns);
+        let unmoved_ns = match lock.tickets.last() {
+            Some(place) if place.ahead == 0 => None,
+            Some(place) => Some(self.now.mono_ns.saturating_sub(place.moved_mono_ns)),
+            // The operation has yielded behind other calls of this handle until its time for that was up.
+            None if !lock.is_queued && waited_ns >= YIELD_NS => Some(waited_ns),
+            None => return Next::Sleep,
+        };
         let mut turn_ns = self.settling_ns().saturating_mul(u64::from(lock.params.claim.limit()));
-        let unmoved_ns = self.now.mono_ns.saturating_sub(place.moved_mono_ns);
-        if place.ahead > 0 && unmoved_ns >= NEXT_RENEWAL_MS * NS_PER_MS {
+        let Some(used) = self.others.permit_use_mut(lock.params.claim.key()) else { return Next::Sleep };
+
+        // The times of successive calls add up, because each may have only a short wait. The main threads of Python and
+        // Ruby begin every acquisition with such a call.
+        used.standstill_ns = unmoved_ns.map_or(0, |unmoved_ns| used.standstill_ns.saturating_add(unmoved_ns));
+        let is_stuck = used.standstill_ns >= NEXT_RENEWAL_MS * NS_PER_MS;
+        if is_stuck {
+            used.standstill_ns = 0;
             turn_ns = turn_ns.max(STANDSTILL_TURN_NS);
         }
+        used.turn_end_mono_ns = self.now.mono_ns.saturating_add(turn_ns);
 
-        if let Some(used) = self.others.permit_use_mut(&place.key) {
-            used.turn_end_mono_ns = self.now.mono_ns.saturating_add(turn_ns);
-        }
-        Next::Sleep
+        // Only a renewal removes a dead waiter from the front of the queue, and short waits end before their first.
+        if is_stuck { self.renew_places(lock, 1) } else { Next::Sleep }
     }
 
     pub(super) fn on_permit_released(&mut self, key: &Bytes) {
@@ -74,5 +87,10 @@ impl LockOp {
     /// Whether this waiting operation wants a permit, and has not tried to get one yet.
     pub(super) fn is_yielding_permit(&self) -> bool {
         self.params.claim.limit() > 1 && !self.has_failed_attempt()
+    }
+
+    /// When this operation stops yielding behind other calls of its handle. `None` if it does not yield.
+    pub(super) fn yield_end_mono_ns(&self) -> Option<u64> {
+        self.is_yielding_permit().then(|| self.submitted.mono_ns.saturating_add(YIELD_NS))
     }
 }
