@@ -10,8 +10,8 @@
 //!   handle's *turn* therefore goes on after it has got a permit from the queue, for as long as the queue needs to hand
 //!   out all permits. Its calls try at once during that time.
 //! - The first waiter may be unable to take a free permit, because it has died, or has a smaller limit. A call therefore
-//!   yields only until it first renews its place, or for as long behind other calls of its handle. If it then gets a
-//!   permit while the queue stands still, its handle has a longer turn.
+//!   yields only until it first renews its place. Behind other calls of its handle, it yields only while the handle
+//!   keeps getting turns. If it then gets a permit while the queue stands still, its handle has a longer turn.
 
 use super::queue::{NEXT_RENEWAL_MS, RENEWAL_MS};
 use super::{Next, Waiting};
@@ -21,7 +21,7 @@ use crate::core::state::others::PermitUse;
 use crate::core::time::NS_PER_MS;
 
 /// For this long after a handle has released a permit, its calls yield. By then, a waiter has had time to take it. This
-/// is also the longest that a call yields behind other calls of its handle.
+/// is also the longest that a call yields behind other calls of a handle that gets no turn.
 const YIELD_NS: u64 = RENEWAL_MS * NS_PER_MS;
 
 /// The minimum length of a turn that a handle has taken while the queue stood still.
@@ -46,17 +46,26 @@ impl Waiting<'_> {
     /// Whether the operation is in this handle's local queue only to yield, and no longer has to. All such operations
     /// then try together, because there may be a permit for each.
     pub(super) fn may_stop_queueing_for_permit(&self, lock: &LockOp) -> bool {
-        lock.yield_end_mono_ns().is_some_and(|end| end <= self.now.mono_ns || !self.must_queue_for_permit(lock))
+        lock.is_yielding_permit() && (self.has_yielded_enough(lock) || !self.must_queue_for_permit(lock))
+    }
+
+    /// When the operation stops yielding behind other calls of its handle, unless the handle gets a turn before.
+    pub(super) fn yield_end_mono_ns(&self, lock: &LockOp) -> u64 {
+        let turn_end_mono_ns = self.others.permit_use(lock.params.claim.key()).map_or(0, |used| used.turn_end_mono_ns);
+        lock.submitted.mono_ns.max(turn_end_mono_ns).saturating_add(YIELD_NS)
+    }
+
+    fn has_yielded_enough(&self, lock: &LockOp) -> bool {
+        self.yield_end_mono_ns(lock) <= self.now.mono_ns
     }
 
     /// Begins the handle's turn at the semaphore, if the operation has waited behind other clients for its permit.
     pub fn on_permit_acquired(&mut self, lock: &mut LockOp) -> Next {
-        let waited_ns = self.now.mono_ns.saturating_sub(lock.submitted.mono_ns);
         let unmoved_ns = match lock.tickets.last() {
             Some(place) if place.ahead == 0 => None,
             Some(place) => Some(self.now.mono_ns.saturating_sub(place.moved_mono_ns)),
             // The operation has yielded behind other calls of this handle until its time for that was up.
-            None if !lock.is_queued && waited_ns >= YIELD_NS => Some(waited_ns),
+            None if !lock.is_queued && self.has_yielded_enough(lock) => Some(YIELD_NS),
             None => return Next::Sleep,
         };
         let mut turn_ns = self.settling_ns().saturating_mul(u64::from(lock.params.claim.limit()));
@@ -87,10 +96,5 @@ impl LockOp {
     /// Whether this waiting operation wants a permit, and has not tried to get one yet.
     pub(super) fn is_yielding_permit(&self) -> bool {
         self.params.claim.limit() > 1 && !self.has_failed_attempt()
-    }
-
-    /// When this operation stops yielding behind other calls of its handle. `None` if it does not yield.
-    pub(super) fn yield_end_mono_ns(&self) -> Option<u64> {
-        self.is_yielding_permit().then(|| self.submitted.mono_ns.saturating_add(YIELD_NS))
     }
 }
