@@ -158,7 +158,7 @@ func (s *leaseState) errorAfterEnd(op string) error {
 
 // statusAfterEnd tells what a call on a lease that has ended returns.
 func (s *leaseState) statusAfterEnd() (int32, *capi.Failure) {
-	if status, ok := s.endCause.(statusError); ok {
+	if status, ok := s.endCause.(code); ok {
 		return int32(status), s.loss
 	}
 	if s.isTakenByClose.Load() {
