@@ -42,7 +42,8 @@ func (e *engine) logReports() {
 	for {
 		var report *capi.WaitReport
 		e.withHandle(func(h capi.Handle) {
-			if report = h.NextReport(); report != nil && report.Reason == capi.ReportLeftBehind {
+			// Releases that only the replicas lack deserve a warning, but are no error.
+			if report = h.NextReport(); report != nil && report.Reason == capi.ReportLeftBehind && !report.IsOnlyAboutReplicas {
 				e.unfinished.CompareAndSwap(nil, unknownFailure(report.Message))
 			}
 		})

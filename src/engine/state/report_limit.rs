@@ -58,7 +58,13 @@ impl ReportLimit {
         let topic = self.0.iter_mut().find(|topic| topic.suppressed > 0 && topic.summary_due_mono_ns <= mono_ns)?;
         let count = std::mem::take(&mut topic.suppressed);
         let message = format!("{count} more {} in the last {PERIOD_S} s", topic.text);
-        Some(Report { level: Some(topic.level), message, resource: Vec::new(), subject: Subject::Summary })
+        Some(Report {
+            level: Some(topic.level),
+            message,
+            resource: Vec::new(),
+            subject: Subject::Summary,
+            is_only_about_replicas: false,
+        })
     }
 }
 

@@ -73,6 +73,8 @@ type WaitReport struct {
 	Level, Reason     int32
 	Message, Resource string
 	OwnTokens         []string
+	// IsOnlyAboutReplicas says that the nodes have confirmed the releases of a ReportLeftBehind, and only their replicas lack them.
+	IsOnlyAboutReplicas bool
 }
 
 // ForcedUnlockBit must be set in the tag of a forced unlock, and in no other. Only such events are asked for Removed. glue.h has
