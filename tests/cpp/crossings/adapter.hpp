@@ -13,7 +13,7 @@
 
 namespace crossings {
 
-constexpr std::chrono::seconds extension(600);
+inline std::chrono::seconds extension() { return std::chrono::seconds(600); }
 
 inline void say(const std::string &line)
 {

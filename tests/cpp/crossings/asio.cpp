@@ -40,7 +40,7 @@ private:
         } else if (order == "acquire") {
             report(acquire());
         } else if (order == "extend") {
-            report(locks_.extend(lease_, extension));
+            report(locks_.extend(lease_, extension()));
         } else if (!check_or_close(order, client_, [this] { return lease_.held(); })) {
             report(locks_.unlock(lease_));
             if (order == "cancel") {

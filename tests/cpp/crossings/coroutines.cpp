@@ -74,7 +74,7 @@ private:
         if (order == "acquire")
             lease_ = co_await loop_.lock(one_attempt(name_), code);
         else if (order == "extend")
-            co_await loop_.extend(lease_, extension, code);
+            co_await loop_.extend(lease_, extension(), code);
         else
             co_await loop_.unlock(lease_, code);
         is_calling_ = false;

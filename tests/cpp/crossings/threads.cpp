@@ -19,7 +19,7 @@ void make_calls(const redlock::client &client, const std::string &name)
         else if (order == "release")
             lease.unlock(code);
         else if (order == "extend-token")
-            client.extend_token(name, lease.token(), extension, code);
+            client.extend_token(name, lease.token(), extension(), code);
         else if (order == "unlock-token")
             client.unlock_token(name, lease.token(), code);
         else if (order == "force-unlock")
