@@ -22,14 +22,14 @@ module Redlock
       end
 
       # Returns a message of the C library about an argument with the names and the unit of this gem.
-      def self.in_message(text)
+      def self.translate_message(text)
         text.gsub(/\b([a-z_]+)_ms\b(?: of this handle)?(?:( is (?:out of range: )?)(\d+)(?:; it must be \d+ to \d+)?)?/) do
           $3 ? "#{$1}#{$2}#{format('%g', $3.to_i / 1000.0)}" : $1
         end
       end
 
       # Warns, once, if a number of seconds was probably meant as milliseconds.
-      def self.check_unit(what, value)
+      def self.warn_if_milliseconds(what, value)
         return unless value.is_a?(Integer) && value >= 5_000 && (value % 1_000).zero? && !(value % 3_600).zero?
         return if @has_warned
 
@@ -50,13 +50,13 @@ module Redlock
       end
 
       # Returns the remaining part of a wait that began at +start+.
-      def self.left(wait_ms, start)
+      def self.left_ms(wait_ms, start)
         return wait_ms if wait_ms <= 0
 
-        [wait_ms - now + start, 0].max
+        [wait_ms - now_ms + start, 0].max
       end
 
-      def self.now
+      def self.now_ms
         CLOCK.call(Process::CLOCK_MONOTONIC, :millisecond)
       end
     end
@@ -65,7 +65,7 @@ module Redlock
     # Converts strings to pointer and length.
     module Bytes
       # Returns a frozen String for a String or a Symbol.
-      def self.text(text)
+      def self.frozen_string(text)
         return -text if text.instance_of?(String)
         raise TypeError, "no implicit conversion of #{text.class} into String" unless text.respond_to?(:to_str) || text.is_a?(Symbol)
 
@@ -73,8 +73,8 @@ module Redlock
         text.frozen? ? text : text.dup.freeze
       end
 
-      def self.pair(text)
-        text = text(text)
+      def self.pointer_and_size(text)
+        text = frozen_string(text)
         pointer = ::FFI::MemoryPointer.new(:char, [text.bytesize, 1].max)
         pointer.put_bytes(0, text)
         [pointer, text.bytesize]

@@ -49,10 +49,10 @@ module Redlock
       end
 
       # The exception of a provider that has not succeeded since, or nil.
-      def error = @errors.values.last
+      def provider_error = @errors.values.last
 
       def start
-        @thread ||= Background.start("redlock credentials") { serve }
+        @thread ||= Background.start("redlock credentials") { serve_requests }
       end
 
       # The finalizer of the handle.
@@ -62,18 +62,18 @@ module Redlock
 
       private
 
-      def serve
+      def serve_requests
         wanted = ::FFI::MemoryPointer.new(:uint32)
         until @stopped
-          status = Handle.uninterrupted { C.wait_credentials_wanted(@pointer, RECHECK_MS, nil, wanted, nil) }
+          status = Handle.retry_if_interrupted { C.wait_credentials_wanted(@pointer, RECHECK_MS, nil, wanted, nil) }
           break unless status == C::OK
 
           nodes = @providers.each_index.select { |node| wanted.read_uint32[node] == 1 }
-          nodes.group_by { |node| @providers[node] }.each { |provider, group| answer(provider, group) }
+          nodes.group_by { |node| @providers[node] }.each { |provider, group| fetch_and_set_login(provider, group) }
         end
       end
 
-      def answer(provider, nodes)
+      def fetch_and_set_login(provider, nodes)
         # A node without a provider keeps the login of its URL, which never expires.
         return nodes.each { |node| C.set_credentials(@pointer, node, nil, nil, C::NO_LIMIT, nil) } unless provider
 

@@ -8,7 +8,7 @@ module Redlock
       class << self
         # Clears the caches of the calling thread or fiber in all pools. It neither loads Active Record nor opens a connection.
         def clear
-          base = loaded_base or return
+          base = active_record_base or return
           base.clear_query_caches_for_current_thread if base.respond_to?(:clear_query_caches_for_current_thread)
           handler = base.connection_handler
           return if handler.respond_to?(:each_connection_pool)
@@ -22,13 +22,13 @@ module Redlock
 
         private
 
-        def loaded_base
-          return unless loaded?(Object, :ActiveRecord) && loaded?(::ActiveRecord, :Base)
+        def active_record_base
+          return unless constant_loaded?(Object, :ActiveRecord) && constant_loaded?(::ActiveRecord, :Base)
 
           ::ActiveRecord::Base if ::ActiveRecord::Base.respond_to?(:connection_handler)
         end
 
-        def loaded?(scope, name) = scope.const_defined?(name, false) && !scope.autoload?(name)
+        def constant_loaded?(scope, name) = scope.const_defined?(name, false) && !scope.autoload?(name)
       end
     end
     private_constant :QueryCache

@@ -14,14 +14,14 @@ module Redlock
       # The largest sigset_t, that of Linux.
       SET_BYTES = 128
       # Ruby interrupts a thread with the first, and the others report faults.
-      NEEDED = Signal.list.values_at("VTALRM", "SEGV", "BUS", "FPE", "ILL").freeze
+      UNBLOCKED_SIGNALS = Signal.list.values_at("VTALRM", "SEGV", "BUS", "FPE", "ILL").freeze
 
       # The block must contain nothing but a call of the library. A thread that it started would inherit the mask, and Ruby would later
       # reuse that native thread for the application. For the same reason, the mask is restored after the block.
       def self.blocked
         mask, before = Array.new(2) { ::FFI::MemoryPointer.new(SET_BYTES) }
         sigfillset(mask)
-        NEEDED.each { |number| sigdelset(mask, number) }
+        UNBLOCKED_SIGNALS.each { |number| sigdelset(mask, number) }
         Thread.handle_interrupt(Object => :never) do
           pthread_sigmask(SIG_SETMASK, mask, before)
           Thread.handle_interrupt(Object => :immediate) { yield }

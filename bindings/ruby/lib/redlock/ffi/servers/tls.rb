@@ -27,12 +27,12 @@ module Redlock
           when :key then path(value) ? [:tls_key_file, path(value)] : [:tls_key_pem, pem(:key, value)]
           when :verify_mode then [:tls_insecure, value == VERIFY_NONE]
           when :ca_path, :cert_store then refuse("#{name} is not supported: pass the CA certificates as tls_ca_file: or tls_ca_pem:")
-          else refuse("#{name} is not supported") unless met?(name, value, params)
+          else refuse("#{name} is not supported") unless already_satisfied?(name, value, params)
           end
         end
 
         # Whether the library behaves as the parameter asks without an option.
-        def met?(name, value, params)
+        def already_satisfied?(name, value, params)
           case name
           when :extra_chain_cert then params.key?(:cert)
           when :verify_hostname then value || params[:verify_mode] == VERIFY_NONE
