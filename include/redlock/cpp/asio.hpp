@@ -20,10 +20,10 @@ namespace redlock {
 namespace detail {
 #if defined(ASIO_HAS_CO_AWAIT)
 namespace io = ::asio;
-using io_code = ::asio::error_code;
+using io_error_code = ::asio::error_code;
 #else
 namespace io = ::boost::asio;
-using io_code = ::boost::system::error_code;
+using io_error_code = ::boost::system::error_code;
 #endif
 } // namespace detail
 
@@ -41,53 +41,53 @@ public:
     template <class Result>
     using awaitable = detail::io::awaitable<Result>;
 
-    asio_loop(const detail::io::any_io_executor &executor, const client &nodes) : loop_(nodes), readable_(executor)
+    asio_loop(const detail::io::any_io_executor &executor, const client &nodes) : loop_(nodes), descriptor_(executor)
     {
         const int fd = loop_.fd();
         if (fd < 0)
             throw error(detail::why_no_descriptor(nodes.get(), fd));
-        attach(fd, nodes);
+        attach_descriptor(fd, nodes);
     }
     asio_loop(const detail::io::any_io_executor &, client &&) = delete;
     ~asio_loop()
     {
         for (auto next = calls_.begin(); next != calls_.end();)
-            (*next++)->stop();
+            (*next++)->cancel_or_withdraw();
         (void)loop_.dispatch();
 
         while (!calls_.empty())
             (*calls_.begin())->withdraw();
-        detach();
+        detach_descriptor();
     }
 
     awaitable<lease> lock(request what)
     {
         lease taken;
-        call running(*this, store([&] { return loop_.lock(std::move(what)); }, taken));
+        pending_call running(*this, await_and_store([&] { return loop_.lock(std::move(what)); }, taken));
         co_await running.wait();
         co_return taken;
     }
     awaitable<void> unlock(const lease &held)
     {
-        call running(*this, perform([&] { return loop_.unlock(held); }), on_cancel::fetch_result);
+        pending_call running(*this, await_operation([&] { return loop_.unlock(held); }), on_cancel::fetch_result);
         co_await running.wait();
     }
     awaitable<void> extend(const lease &held, milliseconds ttl)
     {
-        call running(*this, perform([&] { return loop_.extend(held, ttl); }));
+        pending_call running(*this, await_operation([&] { return loop_.extend(held, ttl); }));
         co_await running.wait();
     }
     /// See event_loop::lost().
     awaitable<bool> lost(const lease &held)
     {
         bool is_lost = false;
-        call running(*this, store([&] { return loop_.lost(held); }, is_lost));
+        pending_call running(*this, await_and_store([&] { return loop_.lost(held); }, is_lost));
         co_await running.wait();
         co_return is_lost;
     }
 
 private:
-    class call;
+    class pending_call;
 
     /// A cancelled release needs the library's result, which says whether the lease had expired.
     enum class on_cancel { withdraw, fetch_result };
@@ -100,35 +100,35 @@ private:
             std::suspend_always final_suspend() noexcept { return {}; }
             void return_void() { caller->finish(nullptr); }
             void unhandled_exception() { caller->finish(std::current_exception()); }
-            call *caller = nullptr;
+            pending_call *caller = nullptr;
         };
         std::coroutine_handle<promise_type> frame;
     };
     template <class Start>
-    static bridge perform(Start start)
+    static bridge await_operation(Start start)
     {
         co_await start();
     }
     template <class Start, class Result>
-    static bridge store(Start start, Result &result)
+    static bridge await_and_store(Start start, Result &result)
     {
         result = co_await start();
     }
 
     /// An operation in progress. It may outlive the loop: a stopped io_context destroys its coroutines last.
-    class call {
+    class pending_call {
     public:
-        call(asio_loop &owner, bridge work, on_cancel reaction = on_cancel::withdraw)
-            : owner_(&owner), work_(work), reaction_(reaction), wakeup_(owner.readable_.get_executor(), detail::instant::max())
+        pending_call(asio_loop &owner, bridge work, on_cancel reaction = on_cancel::withdraw)
+            : owner_(&owner), bridge_(work), on_cancel_(reaction), wakeup_timer_(owner.descriptor_.get_executor(), detail::instant::max())
         {
             owner.calls_.insert(this);
-            work_.frame.promise().caller = this;
-            work_.frame.resume();
-            owner.watch();
+            bridge_.frame.promise().caller = this;
+            bridge_.frame.resume();
+            owner.update_watch();
         }
-        call(const call &) = delete;
-        call &operator=(const call &) = delete;
-        ~call()
+        pending_call(const pending_call &) = delete;
+        pending_call &operator=(const pending_call &) = delete;
+        ~pending_call()
         {
             asio_loop *const owner = owner_;
             if (owner == nullptr)
@@ -137,16 +137,16 @@ private:
             // The nodes may have granted a lock that nobody waits for any more.
             if (!result_)
                 (void)owner->loop_.dispatch();
-            owner->watch();
+            owner->update_watch();
         }
 
         awaitable<void> wait()
         {
-            detail::io_code ignored;
+            detail::io_error_code ignored;
             if (!result_)
-                co_await wakeup_.async_wait(detail::io::redirect_error(detail::io::use_awaitable, ignored));
-            if (!result_ && owner_ != nullptr && reaction_ == on_cancel::fetch_result) {
-                stop();
+                co_await wakeup_timer_.async_wait(detail::io::redirect_error(detail::io::use_awaitable, ignored));
+            if (!result_ && owner_ != nullptr && on_cancel_ == on_cancel::fetch_result) {
+                cancel_or_withdraw();
                 (void)owner_->loop_.dispatch();
             }
 
@@ -158,76 +158,76 @@ private:
         void finish(std::exception_ptr failed)
         {
             result_ = std::move(failed);
-            wakeup_.cancel();
+            wakeup_timer_.cancel();
         }
-        void stop()
+        void cancel_or_withdraw()
         {
-            if (reaction_ == on_cancel::fetch_result)
-                owner_->loop_.cancel(work_.frame);
+            if (on_cancel_ == on_cancel::fetch_result)
+                owner_->loop_.cancel(bridge_.frame);
             else
                 withdraw();
         }
         void withdraw()
         {
             std::exchange(owner_, nullptr)->calls_.erase(this);
-            work_.frame.destroy();
-            wakeup_.cancel();
+            bridge_.frame.destroy();
+            wakeup_timer_.cancel();
         }
 
     private:
         asio_loop *owner_;
-        bridge work_;
-        on_cancel reaction_;
-        detail::io::steady_timer wakeup_; // never expires, and is cancelled to resume wait()
+        bridge bridge_;
+        on_cancel on_cancel_;
+        detail::io::steady_timer wakeup_timer_; // never expires, and is cancelled to resume wait()
         std::optional<std::exception_ptr> result_;
     };
 
 #if defined(__linux__)
-    void attach(int fd, const client &) { readable_.assign(fd); }
-    void detach() { (void)readable_.release(); } // the descriptor belongs to loop_
+    void attach_descriptor(int fd, const client &) { descriptor_.assign(fd); }
+    void detach_descriptor() { (void)descriptor_.release(); } // the descriptor belongs to loop_
 #else
     /// Gives Asio a copy of the loop's kqueue. Older versions of Asio wait only for a descriptor that they have made
     /// non-blocking, which a kqueue refuses. So Asio does that to a copy of the client's descriptor, and the kqueue then
     /// takes the place of that copy.
-    void attach(int kqueue_fd, const client &nodes)
+    void attach_descriptor(int kqueue_fd, const client &nodes)
     {
         const int copy = ::fcntl(redlock_fd(nodes.get()), F_DUPFD_CLOEXEC, 0);
         if (copy < 0)
             throw error(detail::why_no_descriptor(nodes.get(), REDLOCK_E_INTERNAL));
-        readable_.assign(copy);
-        readable_.native_non_blocking(true);
+        descriptor_.assign(copy);
+        descriptor_.native_non_blocking(true);
 
         if (::dup2(kqueue_fd, copy) < 0 || ::fcntl(copy, F_SETFD, FD_CLOEXEC) < 0)
             throw error(detail::why_no_descriptor(nodes.get(), REDLOCK_E_INTERNAL));
     }
     /// Asio closes its copy, except in a forked child. A child inherits no kqueue, so the number may belong to another file.
-    void detach()
+    void detach_descriptor()
     {
         if (loop_.fd() == REDLOCK_E_FORKED)
-            (void)readable_.release();
+            (void)descriptor_.release();
     }
 #endif
 
     /// Watches the descriptor as long as somebody waits.
-    void watch()
+    void update_watch()
     {
         if (loop_.is_idle()) {
-            readable_.cancel();
+            descriptor_.cancel();
         } else if (!std::exchange(*is_watching_, true)) {
-            readable_.async_wait(readable_.wait_read, [this, alive = std::weak_ptr<bool>(is_watching_)](detail::io_code) {
+            descriptor_.async_wait(descriptor_.wait_read, [this, alive = std::weak_ptr<bool>(is_watching_)](detail::io_error_code) {
                 if (alive.expired())
                     return;
                 *is_watching_ = false;
                 (void)loop_.dispatch(); // a failure ends all operations
-                watch();
+                update_watch();
             });
         }
     }
 
     event_loop loop_;
-    detail::io::posix::stream_descriptor readable_;
+    detail::io::posix::stream_descriptor descriptor_;
     const std::shared_ptr<bool> is_watching_ = std::make_shared<bool>(false);
-    std::unordered_set<call *> calls_;
+    std::unordered_set<pending_call *> calls_;
 };
 
 } // namespace redlock

@@ -31,7 +31,7 @@ inline void reset_memory(bytes url, std::error_code &code)
 {
     failure why;
     reset_memory(url, why);
-    detail::store(code, why.status());
+    detail::set_code(code, why.status());
 }
 
 #if REDLOCK_HPP_EXCEPTIONS
