@@ -102,7 +102,7 @@ func (l *Lease) release(ctx context.Context, grace time.Duration) error {
 		err = s.unlock(ctx, grace)
 	}
 
-	s.observation.released(err)
+	s.observation.ended(err)
 	runtime.KeepAlive(l)
 	return err
 }
@@ -135,7 +135,7 @@ func (l *Lease) Detach() {
 	l.cleanup.Stop()
 	s.end(ErrReleased, nil)
 	s.free()
-	s.observation.released(nil)
+	s.observation.ended(nil)
 	runtime.KeepAlive(l)
 }
 

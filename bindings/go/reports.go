@@ -44,7 +44,7 @@ func (e *engine) logReports() {
 		e.withHandle(func(h capi.Handle) {
 			// Releases that only the replicas lack deserve a warning, but are no error.
 			if report = h.NextReport(); report != nil && report.Reason == capi.ReportLeftBehind && !report.IsOnlyAboutReplicas {
-				e.unfinished.CompareAndSwap(nil, unknownFailure(report.Message))
+				e.closeFailure.CompareAndSwap(nil, unknownFailure(report.Message))
 			}
 		})
 		if report == nil {

@@ -43,7 +43,7 @@ func (service realService) lock(ctx context.Context, r *request, s *leaseState) 
 }
 
 func (service realService) extend(ctx context.Context, s *leaseState, ttl time.Duration) error {
-	_, err := service.engine.performUnlessCancelled(ctx, "extend", s.resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
+	_, err := service.engine.runUnlessCancelled(ctx, "extend", s.resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.endCause != nil {
@@ -85,7 +85,7 @@ func (realService) marginCheckInterval(_ *leaseState, margin time.Duration) time
 
 func (service realService) extendToken(ctx context.Context, resource, token string, ttl time.Duration) error {
 	e := service.engine
-	_, err := e.performUnlessCancelled(ctx, "extend", resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
+	_, err := e.runUnlessCancelled(ctx, "extend", resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
 		return e.handle.SubmitExtendToken(resource, token, uint64(max(ttl.Milliseconds(), 0)), tag)
 	})
 	return err
@@ -97,7 +97,7 @@ func (service realService) unlockToken(ctx context.Context, resource, token stri
 		return e.handle.SubmitUnlockToken(resource, token, tag)
 	}
 	if bubble.Inside() {
-		_, err := e.performOutsideBubble("unlock", resource, nil, begin)
+		_, err := e.runOutsideBubble("unlock", resource, nil, begin)
 		return err
 	}
 
@@ -110,7 +110,7 @@ func (service realService) unlockToken(ctx context.Context, resource, token stri
 
 func (service realService) forceUnlock(ctx context.Context, resource string) (removed int, err error) {
 	e := service.engine
-	r, err := e.performUnlessCancelled(ctx, opForceUnlock, resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
+	r, err := e.runUnlessCancelled(ctx, opForceUnlock, resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
 		return e.handle.SubmitForceUnlock(resource, tag)
 	})
 	return r.Removed, err
@@ -118,7 +118,7 @@ func (service realService) forceUnlock(ctx context.Context, resource string) (re
 
 func (service realService) inspect(ctx context.Context, resource string) (*Inspection, error) {
 	e := service.engine
-	r, err := e.performUnlessCancelled(ctx, "inspect", resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
+	r, err := e.runUnlessCancelled(ctx, "inspect", resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
 		return e.handle.SubmitInspect(resource, tag)
 	})
 	if err != nil {

@@ -65,7 +65,7 @@ func (c *Client) Stats() (stats Stats, err error) {
 func (e *engine) stats() (Stats, error) {
 	e.handleMu.RLock()
 	defer e.handleMu.RUnlock()
-	if e.freed {
+	if e.isHandleFreed {
 		return Stats{}, newError("stats", "", capi.Closed, nil)
 	}
 	return e.service.stats()

@@ -16,11 +16,11 @@ const (
 	bubblePauseMax = 10 * time.Second
 )
 
-// watchInterval is how often, in fake time, a lease in a bubble checks whether it has ended.
-const watchInterval = time.Second
+// bubbleWatchInterval is how often, in fake time, a lease in a bubble checks whether it has ended.
+const bubbleWatchInterval = time.Second
 
-func (e *engine) performOutsideBubble(op, resource string, lease *leaseState, begin beginFunc) (r result, err error) {
-	bubble.Outside(func() { r, err = e.perform(context.Background(), op, resource, lease, begin) })
+func (e *engine) runOutsideBubble(op, resource string, lease *leaseState, begin beginFunc) (r result, err error) {
+	bubble.Outside(func() { r, err = e.runOperation(context.Background(), op, resource, lease, begin) })
 	return r, err
 }
 
@@ -72,5 +72,5 @@ func (s *leaseState) watchInBubble() {
 	if s.announceEnd() {
 		return
 	}
-	time.AfterFunc(watchInterval, s.watchInBubble)
+	time.AfterFunc(bubbleWatchInterval, s.watchInBubble)
 }

@@ -108,11 +108,11 @@ func (*fakeService) remaining(s *leaseState) time.Duration { return s.ttl }
 func (*fakeService) marginCheckInterval(s *leaseState, _ time.Duration) time.Duration { return s.ttl }
 
 func (f *fakeService) extendToken(_ context.Context, resource, _ string, _ time.Duration) error {
-	return f.checkByToken("extend", resource)
+	return f.byTokenResult("extend", resource)
 }
 
 func (f *fakeService) unlockToken(_ context.Context, resource, token string) error {
-	if err := f.checkByToken("unlock", resource); err != nil {
+	if err := f.byTokenResult("unlock", resource); err != nil {
 		return err
 	}
 
@@ -162,9 +162,9 @@ func (f *fakeService) newToken() string {
 	return base64.StdEncoding.EncodeToString(random[:])
 }
 
-// checkByToken returns the result of an extension or a release by token. Nobody holds a lock that was detached, so TestBypass accepts
+// byTokenResult returns the result of an extension or a release by token. Nobody holds a lock that was detached, so TestBypass accepts
 // every token.
-func (f *fakeService) checkByToken(op, resource string) error {
+func (f *fakeService) byTokenResult(op, resource string) error {
 	switch {
 	case f.engine.isClosing.Load():
 		return newError(op, resource, capi.Closed, nil)
@@ -178,7 +178,7 @@ func (f *fakeService) checkByToken(op, resource string) error {
 func (f *fakeService) holders(resource string) (holders []*leaseState) {
 	f.engine.tablesMu.Lock()
 	for _, s := range f.engine.leases {
-		if s.covers(resource) {
+		if s.locksResource(resource) {
 			holders = append(holders, s)
 		}
 	}

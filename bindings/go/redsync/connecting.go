@@ -13,14 +13,15 @@ const (
 	maxConnectTimeout = 2 * time.Second
 )
 
-// shortConnectURL matches a URL with Sentinels, with several addresses, or with a node timeout of its own.
-var shortConnectURL = regexp.MustCompile(`^[^:]*sentinel|,[^@]*$|[?&](addr|timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
+// shortConnectTimeoutURL matches a URL with Sentinels, with several addresses, or with a node timeout of its own.
+var shortConnectTimeoutURL = regexp.MustCompile(
+	`^[^:]*sentinel|,[^@]*$|[?&](addr|timeout|read_timeout|socket_timeout|commandTimeout|socketTimeout)=`)
 
 // connectTimeoutOf returns how long connecting to a server may take, within the library's two defaults. Sentinels and the members of a
 // cluster get the shorter one, because one that hangs delays the attempt on the next.
 func connectTimeoutOf(given any) time.Duration {
 	if url, isURL := given.(string); isURL {
-		if shortConnectURL.MatchString(url) {
+		if shortConnectTimeoutURL.MatchString(url) {
 			return minConnectTimeout
 		}
 		return maxConnectTimeout

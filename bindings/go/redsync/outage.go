@@ -27,8 +27,8 @@ func isDown(node redlock.NodeError) bool {
 	return node.Outcome == redlock.OutcomeTimeout || node.Outcome == redlock.OutcomeUnreachable
 }
 
-// causeOf returns the error of a node that has failed. Beside a busy lock, a minority of failed nodes is no outage.
-func causeOf(failed *redlock.Error, index int, isBusy bool) error {
+// nodeError returns the error of a node that has failed. Beside a busy lock, a minority of failed nodes is no outage.
+func nodeError(failed *redlock.Error, index int, isBusy bool) error {
 	node := failed.Nodes[index]
 	if isBusy || !isDown(node) {
 		return errors.New(node.Text)

@@ -37,11 +37,11 @@ func isWritable(folder string) bool {
 	return os.Remove(probe.Name()) == nil
 }
 
-// seals returns the files that wazero has finished in the folder, each with the path of its seal.
+// sealPaths returns the files that wazero has finished in the folder, each with the path of its seal.
 //
 // wazero's own checksum covers only the machine code, not the tables that say where to jump. So each file has a seal: an empty
 // file that is named after the checksum of all its contents.
-func seals(folder string) map[string]string {
+func sealPaths(folder string) map[string]string {
 	found := map[string]string{}
 	files, _ := fs.Glob(os.DirFS(folder), "*/*")
 	for _, file := range files {
@@ -68,9 +68,9 @@ func checksum(path string) string {
 	return fmt.Sprintf("%08x-%d", sum.Sum32(), size)
 }
 
-// seal vouches for the files in the folder. Call it only after pruneCache and the compiler have both succeeded.
-func seal(folder string) (err error) {
-	for _, path := range seals(folder) {
+// sealFiles vouches for the files in the folder. Call it only after pruneCache and the compiler have both succeeded.
+func sealFiles(folder string) (err error) {
+	for _, path := range sealPaths(folder) {
 		if _, missing := os.Stat(path); missing != nil && !strings.HasSuffix(path, "sealed-") {
 			err = errors.Join(err, os.WriteFile(path, nil, 0o600))
 		}
@@ -83,7 +83,7 @@ func pruneCache(folder string) (hasCode, isSound bool) {
 	if folder == "" {
 		return false, false
 	}
-	for file, path := range seals(folder) {
+	for file, path := range sealPaths(folder) {
 		if _, err := os.Stat(path); err == nil {
 			hasCode = true
 		} else if os.RemoveAll(file) != nil {

@@ -8,24 +8,24 @@ import (
 // deferredWork is work that is worth doing only while an instance is open. It starts once, when its time has come and one is.
 type deferredWork struct {
 	// mu guards the following fields.
-	mu    sync.Mutex
-	users int
-	work  func() // nil: there is none, or it has started
-	due   time.Time
+	mu            sync.Mutex
+	openInstances int
+	work          func() // nil: there is none, or it has started
+	due           time.Time
 }
 
 func (d *deferredWork) schedule(delay time.Duration, work func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.work, d.due = work, time.Now().Add(delay)
-	time.AfterFunc(delay, func() { d.addUsers(0) })
+	time.AfterFunc(delay, func() { d.addOpenInstances(0) })
 }
 
-// addUsers changes the number of open instances.
-func (d *deferredWork) addUsers(change int) {
+// addOpenInstances changes the number of open instances.
+func (d *deferredWork) addOpenInstances(change int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.users += change; d.work != nil && d.users > 0 && !time.Now().Before(d.due) {
+	if d.openInstances += change; d.work != nil && d.openInstances > 0 && !time.Now().Before(d.due) {
 		go d.work()
 		d.work = nil
 	}

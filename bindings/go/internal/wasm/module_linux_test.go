@@ -26,7 +26,7 @@ func TestTheInterpreterStaysWhereMemoryMayNotBecomeExecutable(t *testing.T) {
 	}
 	var provided atomic.Pointer[module]
 	var later deferredWork
-	if err := provideModule(&provided, t.TempDir(), &later); err != nil {
+	if err := loadFastestModule(&provided, t.TempDir(), &later); err != nil {
 		t.Fatal(err)
 	}
 	if later.work(); isCompiled(provided.Load()) {
@@ -48,7 +48,7 @@ func TestPrecompileFillsTheCacheOrSaysWhyNot(t *testing.T) {
 	}
 	var provided atomic.Pointer[module]
 	var later deferredWork
-	if err := provideModule(&provided, cacheFolder(), &later); err != nil || hasCompiler && later.work != nil {
+	if err := loadFastestModule(&provided, cacheFolder(), &later); err != nil || hasCompiler && later.work != nil {
 		t.Error("the next start does not use the cache: ", err)
 	}
 }

@@ -32,7 +32,7 @@ func TestTheInterpreterRunsUntilTheCacheHasCode(t *testing.T) {
 	folder := t.TempDir()
 	waitsForCompiler := func() bool {
 		var provided atomic.Pointer[module]
-		if err := provideModule(&provided, folder, &deferredWork{users: 1}); err != nil {
+		if err := loadFastestModule(&provided, folder, &deferredWork{openInstances: 1}); err != nil {
 			t.Fatal(err)
 		}
 		first := provided.Load()
@@ -64,10 +64,10 @@ func TestTheCompilerStartsOnlyWhileAnInstanceIsOpen(t *testing.T) {
 	var later deferredWork
 	started := make(chan struct{})
 	later.schedule(0, func() { close(started) })
-	if later.addUsers(0); later.work == nil {
+	if later.addOpenInstances(0); later.work == nil {
 		t.Fatal("it has started without an instance")
 	}
-	later.addUsers(1)
+	later.addOpenInstances(1)
 	<-started
 }
 

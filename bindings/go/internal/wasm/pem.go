@@ -12,14 +12,14 @@ import (
 // pemBytesMax limits certificates and keys.
 const pemBytesMax = 4 << 20
 
-// textMark begins a source that is PEM text and not a path.
-const textMark = "\x01"
+// pemTextPrefix begins a source that is PEM text and not a path.
+const pemTextPrefix = "\x01"
 
 // readPEM returns the text of a source in the strict form that the parser requires, and a name for messages that does not
 // reveal it.
 func readPEM(source, option string) (text []byte, name string, err error) {
 	var contents []byte
-	if given, isText := strings.CutPrefix(source, textMark); isText {
+	if given, isText := strings.CutPrefix(source, pemTextPrefix); isText {
 		contents, name = []byte(given), option
 	} else {
 		name = source

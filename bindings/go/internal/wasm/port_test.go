@@ -17,9 +17,9 @@ func connected(t *testing.T) (*port, net.Conn) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	p := connect("127.0.0.1", listener.Addr().(*net.TCPAddr).AddrPort().Port(), func() {})
-	if p.finishStep(<-p.step.done); p.failure != nil {
-		t.Fatal(p.failure)
+	p := beginConnect("127.0.0.1", listener.Addr().(*net.TCPAddr).AddrPort().Port(), func() {})
+	if p.finishStep(<-p.pendingStep.done); p.stepErr != nil {
+		t.Fatal(p.stepErr)
 	}
 	peer, err := listener.Accept()
 	if err != nil {
@@ -57,7 +57,7 @@ func TestAFloodWaitsInTheKernelAndArrivesInOrder(t *testing.T) {
 func TestWhatWasTakenForAFullKernelIsDeliveredAfterTheEnd(t *testing.T) {
 	p, peer := connected(t)
 	var sent []byte
-	for part := make([]byte, sendBytesMax); p.ready()&writable != 0; {
+	for part := make([]byte, sendBytesMax); p.readyFlags()&writable != 0; {
 		rand.Read(part)
 		n, err := p.send(part)
 		if sent = append(sent, part[:n]...); err != nil || len(sent) > 256<<20 {
@@ -73,8 +73,8 @@ func TestWhatWasTakenForAFullKernelIsDeliveredAfterTheEnd(t *testing.T) {
 func TestAfterAPauseAConnectionGetsAMoment(t *testing.T) {
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); { // On a busy machine the moment can be too short.
 		p := (&port{wake: func() {}}).beginStep(func(context.Context) stepResult { time.Sleep(pauseGrace / 10); return stepResult{} })
-		p.step.begun = time.Now().Add(-time.Hour)
-		if p.progress(time.Time{}) == errAgain && p.progress(time.Now().Add(-time.Minute)) == nil {
+		p.pendingStep.begun = time.Now().Add(-time.Hour)
+		if p.pollStep(time.Time{}) == errAgain && p.pollStep(time.Now().Add(-time.Minute)) == nil {
 			return
 		}
 	}

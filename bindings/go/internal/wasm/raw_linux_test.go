@@ -42,7 +42,7 @@ func receiveAll(p *port) (all []byte, err error) {
 func TestABorrowedSocketFillsTheKernelAndReceivesToTheEnd(t *testing.T) {
 	p, peer := borrowed(t)
 	var sent []byte
-	for part := make([]byte, sendBytesMax); p.ready()&writable != 0; {
+	for part := make([]byte, sendBytesMax); p.readyFlags()&writable != 0; {
 		rand.Read(part)
 		n, err := p.send(part)
 		if sent = append(sent, part[:n]...); err != nil || len(sent) > 256<<20 {

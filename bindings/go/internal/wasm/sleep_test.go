@@ -5,7 +5,7 @@ import "testing"
 func TestAnIdleSecondConnectionDoesNotPreventALoan(t *testing.T) {
 	idle, _ := connected(t)
 	busy, _ := connected(t)
-	in := &Instance{ports: map[int32]*port{1: idle, 2: busy}, lastSender: 2}
+	in := &Instance{ports: map[int32]*port{1: idle, 2: busy}, lastSendingDescriptor: 2}
 
 	in.BorrowSocket()
 	defer in.ReturnSocket()

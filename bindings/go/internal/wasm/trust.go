@@ -41,7 +41,7 @@ func tlsRefusal(format string, a ...any) error {
 	return permanentError("TLS: " + fmt.Sprintf(format, a...))
 }
 
-// loadTrust reads the CA certificates, the client's certificate and its key. It returns a place in trusts, counted from 1.
+// loadTrust reads the CA certificates, the client's certificate and its key. It returns a place in tlsTrusts, counted from 1.
 func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, err error) {
 	t := &trust{trustSource: trustSource{isInsecure: isInsecure}}
 	var files [3][]byte
@@ -57,7 +57,7 @@ func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, er
 		t.digests[i] = sha256.Sum256(files[i])
 	}
 
-	if known := slices.IndexFunc(in.trusts, func(other *trust) bool { return other.trustSource == t.trustSource }); known >= 0 {
+	if known := slices.IndexFunc(in.tlsTrusts, func(other *trust) bool { return other.trustSource == t.trustSource }); known >= 0 {
 		return known + 1, nil
 	}
 
@@ -75,8 +75,8 @@ func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, er
 		}
 	}
 
-	in.trusts = append(in.trusts, t)
-	return len(in.trusts), nil
+	in.tlsTrusts = append(in.tlsTrusts, t)
+	return len(in.tlsTrusts), nil
 }
 
 func (t *trust) loadRoots(path string, file []byte) (err error) {
@@ -142,13 +142,13 @@ func (t *trust) verify(chain []*x509.Certificate, names []string) error {
 		return tlsRefusal("the server's certificate is not accepted: %s", withoutPackageNames(err))
 	case leaf.IsCA && !isListed:
 		return tlsRefusal("the server's certificate is a CA certificate: put it into tls_ca_file, or let the CA sign one for the server")
-	case !slices.ContainsFunc(paths, isStrong):
+	case !slices.ContainsFunc(paths, hasStrongKeys):
 		return tlsRefusal("the server's certificate rests on a short key: use RSA with at least %d bits", rsaBitsMin)
 	}
 	return verifyName(leaf, names, isListed)
 }
 
-func isStrong(path []*x509.Certificate) bool {
+func hasStrongKeys(path []*x509.Certificate) bool {
 	return !slices.ContainsFunc(path, func(certificate *x509.Certificate) bool {
 		key, isRSA := certificate.PublicKey.(*rsa.PublicKey)
 		return isRSA && key.N.BitLen() < rsaBitsMin
