@@ -141,7 +141,7 @@ impl Machine {
     /// Reports for each node whether it still has the lease's key, and if not, why. Used in the error for a lease that
     /// has lost its quorum.
     fn key_status_reports(&self, now: Now, lease: &Lease) -> Vec<NodeReport> {
-        let held_ns = now.mono_ns.saturating_sub(lease.votes.asked.mono_ns);
+        let since_request_ns = now.mono_ns.saturating_sub(lease.votes.asked.mono_ns);
         let missing = lease.trouble.as_ref().map_or(NodeSet::EMPTY, |trouble| trouble.missing);
         let mut reports = lease.votes.node_reports(self.nodes.len());
 
@@ -149,6 +149,9 @@ impl Machine {
             let node = report.node;
             let process = &self.nodes[node].process;
             let known_ns = process.age_ns(now, false);
+            // The request may have waited for the connection to this process, which has then granted the lock itself.
+            let granted_after_ns = if report.outcome == Outcome::Done { report.elapsed_ns } else { 0 };
+            let held_ns = since_request_ns.saturating_sub(granted_after_ns);
             if lease.bounds.holds(node) {
                 report.outcome = Outcome::Done;
             } else if matches!(process.past, Past::Replaced { .. }) && known_ns < held_ns {
