@@ -224,7 +224,11 @@ impl World {
         let is_in_time = (self.now - pending.submitted_ns) * 11 / 10 < self.clients[client].connect_timeout_ns();
         // The answer to a release may have been waiting for the replicas.
         let is_repeatable = !self.knobs.confirms || matches!(pending.asked, Asked::Extend { .. });
-        if is_in_time && is_repeatable && failure.status != Status::Lost && has(|fault| fault.cause == Cause::Moved) {
+        // The error for another node's fault also says why a node is disconnected, which may be an earlier redirection.
+        let is_only_quoted = has(|fault| fault.cause != Cause::Moved)
+            && self.clients[client].links.iter().all(|link| link.redirected_ns < pending.submitted_ns);
+        let is_redirected = has(|fault| fault.cause == Cause::Moved) && !is_only_quoted;
+        if is_in_time && is_repeatable && failure.status != Status::Lost && is_redirected {
             self.fail(REDIRECTION, format!("{:?} failed with {failure}", pending.asked));
         }
         // A client cannot tell whether a server that was a replica for a moment, or that announced a flush, is the same.
