@@ -15,7 +15,7 @@ void make_calls(const redlock::client &client, const std::string &name)
         if (order == "acquire")
             lease = client.lock(one_attempt(name), code);
         else if (order == "extend")
-            lease.extend(extension, code);
+            lease.extend(extension(), code);
         else if (order == "release")
             lease.unlock(code);
         else if (order == "extend-token")
