@@ -54,8 +54,9 @@ func TestAFloodWaitsInTheKernelAndArrivesInOrder(t *testing.T) {
 	}
 }
 
-func TestWhatWasTakenForAFullKernelIsDeliveredAfterTheEnd(t *testing.T) {
-	p, peer := connected(t)
+// fillKernel sends random bytes until the port takes no more, and returns them.
+func fillKernel(t *testing.T, p *port) []byte {
+	t.Helper()
 	var sent []byte
 	for part := make([]byte, sendBytesMax); p.readyFlags()&writable != 0; {
 		rand.Read(part)
@@ -64,6 +65,12 @@ func TestWhatWasTakenForAFullKernelIsDeliveredAfterTheEnd(t *testing.T) {
 			t.Fatal(len(sent), err)
 		}
 	}
+	return sent
+}
+
+func TestWhatWasTakenForAFullKernelIsDeliveredAfterTheEnd(t *testing.T) {
+	p, peer := connected(t)
+	sent := fillKernel(t, p)
 	p.close(false)
 	if all, err := io.ReadAll(peer); err != nil || !bytes.Equal(all, sent) {
 		t.Error(len(all), "of", len(sent), err)

@@ -2,7 +2,6 @@ package wasm
 
 import (
 	"bytes"
-	"crypto/rand"
 	"errors"
 	"io"
 	"net"
@@ -41,14 +40,7 @@ func receiveAll(p *port) (all []byte, err error) {
 
 func TestABorrowedSocketFillsTheKernelAndReceivesToTheEnd(t *testing.T) {
 	p, peer := borrowed(t)
-	var sent []byte
-	for part := make([]byte, sendBytesMax); p.readyFlags()&writable != 0; {
-		rand.Read(part)
-		n, err := p.send(part)
-		if sent = append(sent, part[:n]...); err != nil || len(sent) > 256<<20 {
-			t.Fatal(len(sent), err)
-		}
-	}
+	sent := fillKernel(t, p)
 
 	go func() { io.CopyN(peer, peer, int64(len(sent))); peer.Close() }()
 	if echo, err := receiveAll(p); err != nil || !bytes.Equal(echo, sent) {
