@@ -1,4 +1,5 @@
 /* Preloaded into a program: its wall clock is CLOCK_AHEAD_MS milliseconds ahead and runs CLOCK_PPM millionths too fast.
+ * If CLOCK_WRONG_AFTER names a file, the clock is right until that file exists.
  * (libfaketime does the same, but not in programs that use jemalloc, as Redis does.) */
 #define _GNU_SOURCE
 #include <stdint.h>
@@ -11,6 +12,7 @@
 #define SECOND_NS INT64_C(1000000000)
 
 static int64_t start_ns, ahead_ns, ppm;
+static const char *trigger_file;
 
 static int64_t real_ns(void)
 {
@@ -32,6 +34,7 @@ __attribute__((constructor)) static void begin(void)
     start_ns = real_ns();
     ahead_ns = number("CLOCK_AHEAD_MS") * 1000000;
     ppm = number("CLOCK_PPM");
+    trigger_file = getenv("CLOCK_WRONG_AFTER");
 }
 
 /* Lets the program set its own clock forward. */
@@ -44,6 +47,8 @@ static int64_t wrong_ns(void)
 {
     int64_t now_ns = real_ns();
 
+    if (trigger_file != NULL && access(trigger_file, F_OK) != 0)
+        return now_ns;
     return now_ns + ahead_ns + (now_ns - start_ns) / 1000000 * ppm;
 }
 

@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::{DEAF, OBEDIENT, PATIENT, Running, SOON, await_extension, bare, beats, code, redlock, signal, stderr};
+use support::clock::wrong_clock;
 use support::proxy::Proxy;
 use support::{Cluster, TempDir, is_stopped, resource, wait_for};
 
@@ -106,6 +107,25 @@ fn a_job_gets_sigterm_before_the_end_of_a_lock_whose_deadline_has_moved_back() {
     let left = expiry.saturating_duration_since(Instant::now());
     assert!(left > Duration::from_secs(1), "SIGTERM came {left:?} before the expiry");
     assert_lost(&job.finish(), "the lock expires in");
+}
+
+/// The step leaves about 4 s of the lock, which is less than the grace period. The next extension is due a third of that
+/// time later.
+#[test]
+fn a_step_of_the_clock_into_the_grace_period_does_not_stop_a_job() {
+    let (cluster, directory) = (Cluster::start(1), TempDir::new());
+    let (name, step) = (resource("job"), directory.path().join("step"));
+    let mut command = redlock(&cluster, &["run", "-t", "30s", &name, "sh", "-c", PATIENT]);
+    command.envs(wrong_clock(25_200, 0)).env("CLOCK_WRONG_AFTER", &step);
+    let job = Running::begin(command);
+    assert!(wait_for(SOON, || cluster[0].cli(&["INFO", "stats"]).contains("tracking_total_keys:1")));
+
+    fs::write(&step, "").expect("a folder of ours");
+    // The change of the key wakes the command, as the regular look at its Sentinels does.
+    cluster[0].cli(&["PEXPIRE", &name, "25000"]);
+    await_extension(&cluster[0], &name);
+    let output = job.end();
+    assert_eq!(code(&output), 7, "{output:?}");
 }
 
 /// Packets vanish in both directions, connections stay: neither side is told.
