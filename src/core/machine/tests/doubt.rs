@@ -75,6 +75,18 @@ fn an_extension_waits_only_if_its_lease_outlasts_the_doubt() {
 }
 
 #[test]
+fn an_automatic_extension_does_not_wait_for_the_end_of_a_doubt() {
+    let mut script = Scripted::connected(Config::new(1));
+    let op = script.submit(Operation::Lock(LockParams { auto_extend: true, ..one_attempt(TTL_MS) }));
+    script.reply(0, Reply::Done);
+    script.lease(op);
+    set_doubt(&mut script, true);
+
+    script.pass_ms(TTL_MS / 3);
+    assert!(matches!(script.asked[0].front(), Some(Request::Grant { .. })), "{:?}", script.asked[0]);
+}
+
+#[test]
 fn a_waiter_watches_its_key_and_joins_the_queue_during_a_doubt() {
     let mut script = Scripted::new(Config::new(1));
     script.up_with(0, ServerInfo { can_track: true, ..ServerInfo::default() });
