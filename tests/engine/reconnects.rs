@@ -73,6 +73,17 @@ fn only_a_client_that_holds_or_releases_a_lock_gives_up_a_hanging_connection_ear
     let (proxy, handle) = behind_proxy(&Cluster::start(1));
     let lease = lock(&handle, "job");
     assert_fails_after(500, interrupt(&proxy, || lease.unlock(), || {}));
+
+    // The lock is held by its token alone.
+    let (proxy, handle) = behind_proxy(&Cluster::start(1));
+    drop(lock(&handle, "job"));
+    assert_fails_after(500, interrupt(&proxy, || handle.inspect(b"job").map(drop), || {}));
+
+    let (proxy, handle) = behind_proxy(&Cluster::start(1));
+    assert_fails_after(500, interrupt(&proxy, || handle.extend_token(b"job", b"token", TTL_MS), || {}));
+
+    let (proxy, handle) = behind_proxy(&Cluster::start(1));
+    assert_fails_after(500, interrupt(&proxy, || handle.unlock_token(b"job", b"token"), || {}));
 }
 
 #[test(without_moves)]
