@@ -88,12 +88,14 @@ impl Machine {
 
     /// Returns the value above which a node should treat its fencing counter or clock as implausible. It is sent with
     /// the request. It is the median of the nodes' clocks (`median_us`), plus twice the tolerance that
-    /// [`Machine::check_fencing_counter`] allows for votes, plus the stall timeout for the time in transit. If the
-    /// median is unknown, it is `COUNTER_MAX`.
+    /// [`Machine::check_fencing_counter`] allows for votes, plus the stall timeout for the time in transit, plus the
+    /// most by which a clock may be ahead of its estimate. If the median is unknown, it is `COUNTER_MAX`.
     pub(super) fn fencing_counter_limit(&self, median_us: Option<u64>) -> u64 {
         median_us.map_or(COUNTER_MAX, |median_us| {
             let under_way_us = self.timeouts.stall_ms.saturating_mul(US_PER_MS);
-            median_us.saturating_add(self.max_clock_lead_us().saturating_mul(2)).saturating_add(under_way_us)
+            let lag_us = self.nodes.iter().map(|node| node.time.max_lag_us()).max().unwrap_or(0);
+            let latest_us = median_us.saturating_add(lag_us);
+            latest_us.saturating_add(self.max_clock_lead_us().saturating_mul(2)).saturating_add(under_way_us)
         })
     }
 

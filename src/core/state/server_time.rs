@@ -17,13 +17,27 @@ pub struct ServerTime {
     time_us: u64,
     /// When the clock was read, on the wait clock.
     read_mono_ns: u64,
+    /// How far the node's clock may be ahead of the estimate, because the reply with the reading was late.
+    max_lag_us: u64,
 }
 
 impl ServerTime {
     /// Creates a reading of `time_us` taken at `read_mono_ns` on the wait clock.
     #[must_use]
     pub fn new(time_us: u64, read_mono_ns: u64) -> ServerTime {
-        ServerTime { time_us, read_mono_ns }
+        ServerTime { time_us, read_mono_ns, max_lag_us: 0 }
+    }
+
+    /// Returns this reading for a clock that may be ahead of it by up to `max_lag_us`.
+    #[must_use]
+    pub(crate) fn with_max_lag_us(self, max_lag_us: u64) -> ServerTime {
+        ServerTime { max_lag_us, ..self }
+    }
+
+    /// How far the node's clock may be ahead of the estimate.
+    #[must_use]
+    pub(crate) fn max_lag_us(self) -> u64 {
+        self.max_lag_us
     }
 
     /// The estimated current time of the node, in microseconds since 1970. `None` if its clock was never read.
