@@ -240,3 +240,14 @@ fn a_loop_notices_a_closed_connection_before_its_release_and_so_reports_a_loss()
     lease.submit_unlock(1).expect("an open handle");
     assert_eq!(end_of(&setup.handle, 1).expect_err("the key is gone").status, Status::Lost);
 }
+
+#[test(without_moves)]
+fn a_loop_that_is_busy_after_submitting_a_short_wait_gets_a_free_lock_on_a_new_connection() {
+    let setup = Setup::start(1);
+    setup.proxies[0].hang_up();
+    thread::sleep(UNDER_WAY);
+
+    setup.handle.submit_lock(&LockRequest { tag: 1, ..request("job", 500) }).expect("an open handle");
+    thread::sleep(Duration::from_secs(1));
+    end_of(&setup.handle, 1).expect("a free lock");
+}
