@@ -642,6 +642,11 @@ task keep(redlock::event_loop &loop, std::string name, redlock::lease &held)
     held = co_await loop.lock(what);
 }
 
+task await_loss(redlock::event_loop &loop, const redlock::lease &held)
+{
+    (void)co_await loop.lost(held);
+}
+
 task hold(redlock::event_loop &loop, std::string name, redlock::lease &held)
 {
     held = co_await loop.lock(redlock::request(name));
@@ -836,6 +841,28 @@ TEST_CASE("a lease extends itself while its loop is busy, but not when that has 
     loop.reset();
     await([&] { return !held.held(); });
     locking.frame.destroy();
+}
+
+TEST_CASE("a busy loop gets no further lock, although it has just begun to wait for a loss")
+{
+    const redlock::client c = patient(), rival = patient();
+    const std::string name = fresh("wanted");
+    const redlock::lease other = rival.lock(name, seconds(600));
+    redlock::event_loop loop(c);
+    redlock::lease wanted, held;
+    const task waiting = hold(loop, name, wanted), locking = keep(loop, fresh("busy"), held);
+    run(loop, [&] { return held.held(); });
+    const task watching = await_loss(loop, held);
+
+    // The library's thread has taken over from the loop when it extends the lease.
+    await_extension(held);
+    other.unlock();
+    await_extension(held);
+    CHECK(!rival.inspect(name).is_held());
+
+    run(loop, [&] { return wanted.held(); });
+    for (const task &t : { waiting, locking, watching })
+        t.frame.destroy();
 }
 
 TEST_CASE("closing the client ends the wait for a loss")
