@@ -47,8 +47,7 @@ const CURES: [(&[&str], &str); 21] = [
     (&[UPSTREAM_FAILURE], "start the servers behind the proxy, including those of Envoy's catch-all route"),
     (
         &[NO_UPSTREAM_HOST],
-        "set the option key_prefix (--prefix) to a prefix for which Envoy has a route with endpoints; a database other \
-         than 0 needs a catch-all route",
+        "set the option key_prefix (--prefix) to a prefix for which Envoy has a route with endpoints, and use database 0",
     ),
     (&["LOADING"], "wait until the server has read its data"),
     (&["tls_ca_file"], "name the CA's certificate in the option tls_ca_file (--tls-ca FILE)"),
