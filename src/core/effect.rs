@@ -1,7 +1,8 @@
 //! Everything that the state machine puts out. [`Output`] and [`Completion`] are released and cannot grow, so newer
 //! results have a variant here. Not a stable interface.
 
-use super::operation::{Completion, OpId, Output};
+use super::causes::FailureWithCauses;
+use super::operation::{Completion, LeaseId, OpId, Output};
 use super::request::Bytes;
 
 /// An output of the state machine.
@@ -16,6 +17,20 @@ pub enum Effect {
         /// Its result.
         removal: Removal,
     },
+    /// An operation has failed. This takes the place of its [`Output::Completed`].
+    Failed {
+        /// The operation.
+        op: OpId,
+        /// Why it has failed.
+        failure: FailureWithCauses,
+    },
+    /// An automatic extension has failed. This takes the place of its [`Output::Extended`].
+    NotExtended {
+        /// The lease that was to be extended.
+        lease: LeaseId,
+        /// Why the extension has failed.
+        failure: FailureWithCauses,
+    },
 }
 
 /// The result of a forced unlock.
@@ -26,12 +41,14 @@ pub struct Removal {
 }
 
 impl Effect {
-    /// Converts to the released type, which cannot say whom a forced unlock has removed.
+    /// Converts to the released type, which has neither causes nor the holders that a forced unlock has removed.
     #[must_use]
     pub fn into_output(self) -> Output {
         match self {
             Effect::Output(output) => output,
             Effect::Removed { op, .. } => Output::Completed { op, result: Ok(Completion::Done) },
+            Effect::Failed { op, failure } => Output::Completed { op, result: Err(failure.failure) },
+            Effect::NotExtended { lease, failure } => Output::Extended { lease, result: Err(failure.failure) },
         }
     }
 }

@@ -10,7 +10,7 @@ use super::failure::catch_panic_or;
 use super::outcome::{self, REDLOCK_NODE_NONE};
 use super::pointer::{NulTerminated, Object, borrow_optional, give_to_c, take_from_c};
 use super::status::{self, REDLOCK_OK, redlock_status_t};
-use crate::core::refusal::Refusal;
+use crate::core::causes::Causes;
 use crate::core::report::{HeldBy, Outcome};
 use crate::engine::{Error, NodeDetail};
 
@@ -20,6 +20,12 @@ pub const REDLOCK_CAUSE_LOADING: i32 = 1;
 pub const REDLOCK_CAUSE_CLUSTER: i32 = 2;
 /// The connection, or the attempt to make one, has timed out in the library or in the kernel.
 pub const REDLOCK_CAUSE_CONNECTION_TIMEOUT: i32 = 4;
+
+const CAUSE_FLAGS: [(Causes, i32); 3] = [
+    (Causes::LOADING, REDLOCK_CAUSE_LOADING),
+    (Causes::CLUSTER, REDLOCK_CAUSE_CLUSTER),
+    (Causes::CONNECTION_TIMEOUT, REDLOCK_CAUSE_CONNECTION_TIMEOUT),
+];
 
 /// Details of a failed call.
 ///
@@ -39,7 +45,7 @@ impl Object for redlock_error_t {
 struct Node {
     url: NulTerminated,
     outcome: i32,
-    causes: i32,
+    causes: Causes,
     text: NulTerminated,
     elapsed_ms: u64,
     remaining_ms: i64,
@@ -102,7 +108,7 @@ pub unsafe extern "C" fn redlock_error_node_outcome(error: *const redlock_error_
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_error_node_causes(error: *const redlock_error_t, node: usize) -> i32 {
     // SAFETY: `error` is NULL or a live error object.
-    catch_panic_or(0, || unsafe { node_of(error, node) }.map_or(0, |node| node.causes))
+    catch_panic_or(0, || unsafe { node_of(error, node) }.map_or(0, |node| to_flags(node.causes, &CAUSE_FLAGS)))
 }
 
 /// Returns the message of the server or the operating system about a node, escaped and cut at 256
@@ -161,17 +167,22 @@ impl From<Error> for redlock_error_t {
         redlock_error_t {
             code: status::to_c_code(error.status),
             message: NulTerminated::new(&error.message),
-            nodes: error.nodes.iter().map(Node::from).collect(),
+            nodes: error
+                .nodes
+                .iter()
+                .enumerate()
+                .map(|(at, detail)| Node::new(detail, error.causes_of_node(at)))
+                .collect(),
         }
     }
 }
 
-impl From<&NodeDetail> for Node {
-    fn from(detail: &NodeDetail) -> Node {
+impl Node {
+    fn new(detail: &NodeDetail, causes: Causes) -> Node {
         Node {
             url: NulTerminated::new(detail.url.as_bytes()),
             outcome: outcome::to_c_code(&detail.outcome),
-            causes: causes_of(detail),
+            causes,
             text: NulTerminated::new(outcome::text(&detail.outcome)),
             elapsed_ms: detail.elapsed_ms,
             holder: match &detail.outcome {
@@ -188,13 +199,8 @@ impl From<&NodeDetail> for Node {
     }
 }
 
-fn causes_of(detail: &NodeDetail) -> i32 {
-    let causes = [
-        (REDLOCK_CAUSE_LOADING, detail.has_refused(Refusal::Loading)),
-        (REDLOCK_CAUSE_CLUSTER, detail.has_refused(Refusal::ClusterDown) || detail.has_refused(Refusal::SlotMigrating)),
-        (REDLOCK_CAUSE_CONNECTION_TIMEOUT, detail.has_connection_timed_out()),
-    ];
-    causes.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).sum()
+fn to_flags(causes: Causes, flags: &[(Causes, i32)]) -> i32 {
+    flags.iter().filter(|(cause, _)| causes.contains(*cause)).map(|(_, flag)| flag).sum()
 }
 
 /// The `error` parameter of functions that can fail.

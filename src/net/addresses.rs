@@ -3,9 +3,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use crate::core::request::Fault;
-
-use super::{os_error_text, unreachable_fault};
+use super::{os_error_causes, os_error_text, unreachable_fault};
+use crate::core::causes::FaultWithCauses;
 
 /// Maximum number of addresses tried for one name.
 pub(super) const ADDRESSES_MAX: usize = 16;
@@ -13,14 +12,15 @@ pub(super) const ADDRESSES_MAX: usize = 16;
 /// Why a host name could not be resolved.
 #[derive(Debug, Clone)]
 pub(super) struct Unresolved {
-    pub(super) fault: Fault,
+    pub(super) fault: FaultWithCauses,
     /// Whether the name service has answered that the host has no address. False if the lookup itself failed, for
     /// example with a timeout.
     pub(super) is_certain: bool,
 }
 
-pub(super) fn resolution_fault(host: &str, error: &io::Error) -> Fault {
+pub(super) fn resolution_fault(host: &str, error: &io::Error) -> FaultWithCauses {
     unreachable_fault(&format!("cannot resolve host: {} ({host})", os_error_text(error)))
+        .with_causes(os_error_causes(error))
 }
 
 /// Alternates between address families, starting with the first one in the resolver's answer (RFC 8305 §4). If the

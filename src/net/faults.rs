@@ -3,10 +3,11 @@
 use std::io;
 use std::io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut};
 
-use crate::core::request::{FAULT_TEXT_MAX, Fault, FaultKind};
+use crate::core::causes::{Causes, FaultWithCauses};
+use crate::core::request::{FAULT_TEXT_MAX, FaultKind};
 
 /// Creates a fault whose text may quote a peer or the system: escapes control characters and limits the length.
-pub(super) fn fault(kind: FaultKind, text: &str) -> Fault {
+pub(super) fn fault(kind: FaultKind, text: &str) -> FaultWithCauses {
     let mut safe = String::with_capacity(text.len().min(FAULT_TEXT_MAX));
     for character in text.chars() {
         let before = safe.len();
@@ -20,11 +21,24 @@ pub(super) fn fault(kind: FaultKind, text: &str) -> Fault {
             break;
         }
     }
-    Fault::new(kind, safe)
+    FaultWithCauses::new(kind, safe)
 }
 
-pub(super) fn unreachable_fault(text: &str) -> Fault {
+pub(super) fn unreachable_fault(text: &str) -> FaultWithCauses {
     fault(FaultKind::Unreachable, text)
+}
+
+/// Creates the fault for an error of the operating system on a connection.
+pub(super) fn os_fault(error: &io::Error) -> FaultWithCauses {
+    unreachable_fault(&os_error_text(error)).with_causes(os_error_causes(error))
+}
+
+/// Returns the causes that an error of the operating system gives.
+pub(super) fn os_error_causes(error: &io::Error) -> Causes {
+    // A WebAssembly host reports no error kind, only its system's message.
+    let is_timeout =
+        error.kind() == TimedOut || cfg!(target_family = "wasm") && error.to_string().contains("timed out");
+    if is_timeout { Causes::CONNECTION_TIMEOUT } else { Causes::NONE }
 }
 
 /// Returns the operating system's message for an error, such as `connection refused`, without the error number and
@@ -61,6 +75,12 @@ mod tests {
             os_error_text(&io::Error::other("No such host is known. (os error 11001)")),
             "no such host is known"
         );
+    }
+
+    #[test]
+    fn only_a_timeout_of_the_kernel_has_a_cause() {
+        assert_eq!(os_fault(&io::Error::from_raw_os_error(libc::ETIMEDOUT)).causes, Causes::CONNECTION_TIMEOUT);
+        assert_eq!(os_fault(&io::Error::from_raw_os_error(libc::ECONNRESET)).causes, Causes::NONE);
     }
 
     #[test]

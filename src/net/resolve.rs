@@ -9,11 +9,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 
-use crate::core::request::Fault;
-
 pub(super) use super::addresses::Unresolved;
 use super::addresses::{interleave_families, resolution_fault};
 use super::sys::{self, EventFd, SignalsBlocked};
+use crate::core::causes::FaultWithCauses;
 
 /// How long the result of a lookup stays usable for the next connection attempt, if the attempt that started the lookup
 /// was abandoned.
@@ -65,7 +64,7 @@ impl Resolver {
     }
 
     /// Returns the addresses if they are known, or else the resolution to wait for.
-    pub(super) fn begin_lookup(&self) -> Result<Resolved, Fault> {
+    pub(super) fn begin_lookup(&self) -> Result<Resolved, FaultWithCauses> {
         if let Some(literal) = self.literal {
             return Ok(Resolved::Now(vec![literal]));
         }

@@ -1,13 +1,16 @@
 //! The causes that the C API reports for a failed node, on which the compatibility layers retry a call.
 //!
-//! The packages of 0.16.0 and older search a node's text for the words below instead. They load whichever library is
+//! Packages of 0.17.0 and older search a node's text for the words below instead. They load whichever library is
 //! installed, so the texts must keep these words.
 
 use std::ffi::{CStr, CString};
 use std::ptr::{null, null_mut};
 
+use crate::locking::{options, request};
+use redlock::core::causes::Causes;
+use redlock::engine::Redlock;
 use redlock::ffi::*;
-use support::{Node, Peer};
+use support::{Node, Peer, SOON, wait_for};
 
 /// Returns the causes and the text of the only node in the error of a call.
 fn failure_at(url: &str) -> (i32, String) {
@@ -57,4 +60,42 @@ fn a_connect_timeout_has_its_cause_and_keeps_the_words_that_installed_packages_s
 
     let refusing = Peer::refusing();
     assert_cause(&refusing.url(), 0, "connection refused");
+}
+
+#[test]
+fn a_cause_survives_the_address_that_is_added_to_its_text() {
+    let loading = Peer::malformed(b"-LOADING not now\r\n".to_vec());
+    let port = loading.port();
+    let url = format!("redis+sentinel://127.0.0.1:{port}/main");
+    assert_cause(&url, REDLOCK_CAUSE_LOADING, &format!("127.0.0.1:{port}: LOADING"));
+}
+
+#[test]
+fn words_in_a_path_are_no_cause() {
+    assert_cause("unix:///dev/null/LOADING/NOAUTH", 0, "LOADING/NOAUTH");
+}
+
+#[test]
+fn an_error_reply_gives_its_cause_to_every_kind_of_call() {
+    let node = Node::start(&["--cluster-enabled", "yes"]);
+    let slots: Vec<String> = (0..16_384).map(|slot| slot.to_string()).collect();
+    node.cli(&["CLUSTER", "ADDSLOTS"].into_iter().chain(slots.iter().map(String::as_str)).collect::<Vec<_>>());
+    assert!(wait_for(SOON, || node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:ok")));
+
+    let handle = Redlock::new(&[node.url()], &options()).expect("a valid URL");
+    let lease = handle.lock(&request("held", 0)).expect("a free lock");
+    node.cli(&["CLUSTER", "DELSLOTS", "0"]);
+    assert!(wait_for(SOON, || node.cli(&["CLUSTER", "INFO"]).contains("cluster_state:fail")));
+
+    for error in [
+        lease.extend(10_000).err(),
+        handle.lock(&request("other", 0)).err(),
+        handle.inspect(b"held").err(),
+        handle.force_unlock(b"other").err(),
+        handle.unlock_token(b"other", b"token").err(),
+        lease.unlock().err(),
+    ] {
+        let error = error.expect("the cluster is down");
+        assert_eq!(error.causes_of_node(0), Causes::CLUSTER, "{error}");
+    }
 }

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::locking::*;
+use redlock::core::causes::Causes;
 use redlock::core::report::Status;
 use redlock::engine::{
     Canceller, Credentials, ExtraOptions, LeaseState, Lifetime, LockRequest, Options, Protocol, Redlock,
@@ -174,7 +175,8 @@ fn an_error_quotes_the_latest_failure_of_the_provider() {
     for reason in ["first reason", "second reason"] {
         handle.fail_credentials(None, reason).expect("an open handle");
         let error = handle.lock(&request("a", 0)).expect_err("no credentials");
-        assert!(error.message.ends_with(reason), "{error}");
+        assert!(error.message.ends_with(&format!("the credential provider failed: {reason}")), "{error}");
+        assert_eq!(error.causes_of_node(0), Causes::PROVIDER_FAILED, "{error}");
     }
 }
 

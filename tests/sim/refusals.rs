@@ -1,9 +1,10 @@
 //! What a server that is loading or busy may cost a client: neither its notifications nor its use of the queues.
 
 use redlock::core::config::Limits;
+use redlock::core::refusal::Refusal;
 use redlock::core::request::{Cause, Remaining, Reply, Request, RequestKind};
 use redlock::core::time::NS_PER_MS;
-use redlock::redis::reply::is_loading;
+use redlock::redis::reasons::Reasons;
 
 use crate::client::Pending;
 use crate::kinds::Kinds;
@@ -66,7 +67,9 @@ impl World {
             RequestKind::Enqueue | RequestKind::Turn | RequestKind::Leave => {
                 history.queue_due_ns = Some(self.now + BUSY_NS);
             }
-            RequestKind::Remaining | RequestKind::Holder if is_loading(reply) => on.refuse_read(self.now + LOADING_NS),
+            RequestKind::Remaining | RequestKind::Holder if refusal_in(reply) == Some(Refusal::Loading) => {
+                on.refuse_read(self.now + LOADING_NS)
+            }
             RequestKind::Track | RequestKind::Remaining | RequestKind::Holder if is_temporary => {
                 on.refuse_read(self.now + BUSY_NS)
             }
@@ -112,4 +115,10 @@ impl World {
             self.fail(ORDER, format!("c{client} waits outside the queue"));
         }
     }
+}
+
+/// Returns why a simulated server has refused a request. The text of its fault is the server's unchanged error.
+pub fn refusal_in(reply: &Reply) -> Option<Refusal> {
+    let Reply::Refused(fault) = reply else { return None };
+    Reasons::of_error(fault.text.as_bytes()).refusal
 }

@@ -1,6 +1,5 @@
 //! What a node refuses: the connection, commands that the user may not call, and commands that fail nevertheless.
 
-use redlock::core::refusal::Refusal;
 use redlock::engine::{Options, RestartGuard};
 use redlock::redis::refusal;
 use redlock::redis::url::SEVERAL;
@@ -95,7 +94,7 @@ pub fn check_connection(node: usize, exam: &Exam, about_server: &[Finding]) -> O
 }
 
 fn cure_for(error: &str) -> Option<&'static str> {
-    if refusal::is_reported(Refusal::ConnectionLimit, error) {
+    if refusal::quotes_connection_limit(error) {
         return Some("raise the server's maxclients, or close connections: CLIENT LIST shows who has them");
     }
     CURES.iter().find(|(words, _)| words.iter().any(|word| error.contains(word))).map(|(_, cure)| *cure)

@@ -6,14 +6,14 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use redlock::core::causes::Causes;
 use redlock::core::claim::RESTING;
 use redlock::core::config::Config;
-use redlock::core::refusal::Refusal;
 use redlock::core::report::{Outcome, Status};
 use redlock::core::request::{Cause, FaultKind};
 use redlock::core::slot;
 use redlock::engine::{Canceller, Error, Inspection, Lease, LockRequest};
-use redlock::redis::{counter, refusal};
+use redlock::redis::counter;
 
 use super::clients::{Clients, Target};
 use crate::masters::Share;
@@ -341,7 +341,7 @@ impl Failure {
             Some(Outcome::Failed(fault)) => {
                 let is_unanswered = matches!(fault.kind, FaultKind::Timeout | FaultKind::Unreachable);
                 let is_passing = fault.kind == FaultKind::Refused && fault.cause != Cause::Other;
-                let is_at_connection_limit = refusal::is_reported(Refusal::ConnectionLimit, &fault.text);
+                let is_at_connection_limit = error.causes_of_node(0).contains(Causes::CONNECTION_LIMIT);
                 (without_master(&fault.text), !is_unanswered && !is_passing && !is_at_connection_limit)
             }
             Some(Outcome::Held(_)) => ("a free lock looks held", true),

@@ -119,8 +119,8 @@ impl Scanner {
                     self.cursor = next;
                     return Ok(keys);
                 }
-                // The SCAN reply has exceeded the size limit, so ask for fewer keys per page.
-                Err(error) if error.starts_with("a frame ") && self.page_keys > 1 => self.page_keys /= 10,
+                // The SCAN reply has probably exceeded the size limit, so ask for fewer keys per page.
+                Err(_) if self.probe.is_reply_unreadable() && self.page_keys > 1 => self.page_keys /= 10,
                 Err(error) if error.starts_with("closed ") => {
                     return Err(format!("{error} after SCAN, which many proxies lack"));
                 }

@@ -7,9 +7,10 @@
 //! With `min_replicas`, the client does not subscribe to announcements, because `WAIT` fails on a replaced master.
 
 use super::{Context, Machine};
+use crate::core::causes::FaultWithCauses;
 use crate::core::operation::LeaseId;
 use crate::core::quorum::NodeSet;
-use crate::core::request::{Fault, FaultKind, NodeId, Reply};
+use crate::core::request::{FaultKind, NodeId, Reply};
 use crate::core::state::node::LinkState;
 use crate::core::state::pending::ReplyTo;
 use crate::core::time::{NS_PER_MS, Now};
@@ -40,7 +41,7 @@ impl Machine {
         }
 
         node.begin_graceful_close(cx.now, self.timeouts.needed_reply_timeout_ns());
-        node.last_fault = Some(Fault::new(FaultKind::Refused, "the Sentinels have replaced the master"));
+        node.last_fault = Some(FaultWithCauses::new(FaultKind::Refused, "the Sentinels have replaced the master"));
         node.search.keep_retrying_for(cx.now, self.timeouts.connection_wait_ns());
         node.search.is_moving = true;
 

@@ -4,8 +4,9 @@
 use slotmap::SlotMap;
 
 use super::{Context, Machine};
+use crate::core::causes::FailureWithCauses;
+use crate::core::effect::Effect;
 use crate::core::operation::{LeaseId, Output};
-use crate::core::report::Failure;
 use crate::core::state::lease::{Alert, Lease, Stage};
 use crate::core::state::timers::Sleeper;
 use crate::core::time::{NS_PER_MS, Now};
@@ -156,7 +157,12 @@ impl Machine {
 
     /// Handles the result of an automatic extension. No caller waits for such an extension, so the result is output as
     /// an event of the lease, and not as the completion of an operation.
-    pub(super) fn on_auto_extension_result(&mut self, now: Now, lease_id: LeaseId, result: Result<u64, Failure>) {
+    pub(super) fn on_auto_extension_result(
+        &mut self,
+        now: Now,
+        lease_id: LeaseId,
+        result: Result<u64, FailureWithCauses>,
+    ) {
         let extended_ms = result.as_ref().ok().copied();
         self.record_extension_result(now, lease_id, result.as_ref().err());
 
@@ -167,7 +173,10 @@ impl Machine {
 
         let extends_itself = self.leases.get(lease_id).is_some_and(|lease| lease.auto.is_some());
         if extends_itself || !was_in_question {
-            self.emit(|| Output::Extended { lease: lease_id, result: result.map(|_| ()) });
+            match result {
+                Ok(_) => self.emit(|| Output::Extended { lease: lease_id, result: Ok(()) }),
+                Err(failure) => self.out.push_back(Effect::NotExtended { lease: lease_id, failure }),
+            }
         }
 
         let Some(lease) = self.leases.get_mut(lease_id) else { return };

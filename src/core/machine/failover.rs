@@ -14,6 +14,7 @@
 //! may have been executed.
 
 use super::{Context, Machine};
+use crate::core::causes::Causes;
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply};
 use crate::core::state::lease::Trace;
@@ -32,6 +33,7 @@ impl Machine {
         from: NodeId,
         pending: &Pending,
         reply: &Reply,
+        causes: Causes,
         is_late: bool,
     ) -> bool {
         let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return false };
@@ -75,7 +77,7 @@ impl Machine {
         {
             lease.mark_for_cleanup(NodeSet::of(from), Trace::LostExtension);
         }
-        self.resend_or_fail(cx, from, pending.clone(), fault.clone());
+        self.resend_or_fail(cx, from, pending.clone(), fault.clone().with_causes(causes));
         true
     }
 

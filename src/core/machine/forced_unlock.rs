@@ -9,6 +9,7 @@
 //! lost reply.
 
 use super::{Context, Machine};
+use crate::core::causes::Causes;
 use crate::core::effect::{Effect, Removal};
 use crate::core::operation::OpId;
 use crate::core::report::Status;
@@ -64,11 +65,12 @@ impl Machine {
         op: OpId,
         number: usize,
         reply: &Reply,
+        causes: Causes,
     ) {
         if let Some(unlock) = self.forced_unlock_mut(op)
             && unlock.round.awaited.contains(from)
         {
-            unlock.record_reply(cx.now, from, number, reply);
+            unlock.record_reply(cx.now, from, number, reply, causes);
             self.advance_forced_unlock(cx, op);
         }
     }

@@ -1,10 +1,11 @@
 //! Determines why a lease was lost, for the report to its owner.
 
 use super::Machine;
+use crate::core::causes::{FailureWithCauses, FaultWithCauses};
 use crate::core::operation::LeaseId;
 use crate::core::quorum::NodeSet;
-use crate::core::report::{Failure, Milliseconds, NodeReport, Outcome, Status};
-use crate::core::request::{Fault, FaultKind, NodeId};
+use crate::core::report::{Failure, Milliseconds, Outcome, Status};
+use crate::core::request::{FaultKind, NodeId};
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::state::ops::{ExtendOp, Op};
 use crate::core::state::process::{Past, Succession};
@@ -27,12 +28,17 @@ impl Machine {
     /// Returns why the lease is no longer held.
     #[must_use]
     pub fn why_over(&self, lease: LeaseId) -> Failure {
+        self.why_lease_ended(lease).failure
+    }
+
+    /// Like [`Machine::why_over`], but with the causes.
+    pub(crate) fn why_lease_ended(&self, lease: LeaseId) -> FailureWithCauses {
         match self.leases.get(lease) {
-            None => Failure::plain(Status::Lost, "no longer known"),
-            Some(lease) if lease.stage == Stage::Released => Failure::plain(Status::Lost, "already released"),
+            None => Failure::plain(Status::Lost, "no longer known").into(),
+            Some(lease) if lease.stage == Stage::Released => Failure::plain(Status::Lost, "already released").into(),
             Some(lease) => {
                 let loss = lease.trouble.as_ref().and_then(|trouble| trouble.loss.clone());
-                loss.unwrap_or(Failure::of(Status::Lost, Vec::new()))
+                loss.unwrap_or(Failure::of(Status::Lost, Vec::new()).into())
             }
         }
     }
@@ -40,12 +46,17 @@ impl Machine {
     /// Returns why the last automatic extension of a held lease failed; `None` if it succeeded.
     #[must_use]
     pub fn extension_failure(&self, now: Now, lease: LeaseId) -> Option<Failure> {
+        self.why_not_extended(now, lease).map(|why| why.failure)
+    }
+
+    /// Like [`Machine::extension_failure`], but with the causes.
+    pub(crate) fn why_not_extended(&self, now: Now, lease: LeaseId) -> Option<FailureWithCauses> {
         let lease = self.leases.get(lease).filter(|lease| lease.is_held(now))?;
         Some(lease.trouble.as_ref()?.failing.as_ref()?.why.clone())
     }
 
     /// Records the result of an automatic extension; `failure` is `None` after a success.
-    pub(super) fn record_extension_result(&mut self, now: Now, lease_id: LeaseId, failure: Option<&Failure>) {
+    pub(super) fn record_extension_result(&mut self, now: Now, lease_id: LeaseId, failure: Option<&FailureWithCauses>) {
         let Some(lease) = self.leases.get_mut(lease_id) else { return };
         match (failure, &mut lease.trouble) {
             (None, None) => {}
@@ -69,23 +80,24 @@ impl Machine {
         let Some(lease) = self.leases.get(lease_id) else { return };
         let loss = match end {
             End::Expired => self.cause_of_expiry(now, lease),
-            End::Released => Failure::plain(Status::Lost, "released by its token"),
+            End::Released => Failure::plain(Status::Lost, "released by its token").into(),
             End::Replaced => Failure::plain(
                 Status::Lost,
                 "too few nodes still had its key, and this client has acquired the lock again",
-            ),
+            )
+            .into(),
         };
         self.leases[lease_id].trouble_mut().loss = Some(loss);
     }
 
-    pub(super) fn cause_of_expiry(&self, now: Now, lease: &Lease) -> Failure {
-        let lost = |detail: String, nodes| Failure { status: Status::Lost, detail: Some(detail.into()), nodes };
+    pub(super) fn cause_of_expiry(&self, now: Now, lease: &Lease) -> FailureWithCauses {
+        let lost = |detail: String| Failure::plain(Status::Lost, detail).into();
 
         // If the nodes were asked about the lease only after its deadline (`missed_deadline.rs`), a missing key may
         // simply have expired, and is no evidence that somebody deleted it.
         let is_late = lease.inquiry.is_some();
         if !is_late && self.all_nodes().filter(|node| lease.bounds.holds(node)).len() < self.quorum {
-            return lost("its key was deleted or replaced".to_owned(), self.key_status_reports(now, lease));
+            return self.explain_loss(now, "its key was deleted or replaced".to_owned(), self.key_statuses(now, lease));
         }
 
         let asked = lease.votes.asked;
@@ -93,19 +105,19 @@ impl Machine {
         let leapt_ns = ahead_ns(now).saturating_sub(ahead_ns(asked));
         if leapt_ns > NS_PER_MS && now.mono_ns < lease.told_until_mono_ns {
             let leap = Milliseconds(leapt_ns / NS_PER_MS);
-            return lost(format!("the clock of this machine was set forward by {leap}"), Vec::new());
+            return lost(format!("the clock of this machine was set forward by {leap}"));
         }
 
         let Some(auto) = &lease.auto else {
-            return lost(format!("its ttl of {} has passed", Milliseconds(lease.ttl_ms)), Vec::new());
+            return lost(format!("its ttl of {} has passed", Milliseconds(lease.ttl_ms)));
         };
         if auto.is_at_maximum
             && let Some(max_hold_ms) = auto.max_hold_ms
         {
-            return lost(format!("it reached its maximum hold time of {}", Milliseconds(max_hold_ms)), Vec::new());
+            return lost(format!("it reached its maximum hold time of {}", Milliseconds(max_hold_ms)));
         }
         if auto.is_paused || auto.resumed_mono_ns >= lease.told_until_mono_ns {
-            return lost("not extended any more, because its event loop had ended".to_owned(), Vec::new());
+            return lost("not extended any more, because its event loop had ended".to_owned());
         }
 
         let failing = match &lease.trouble {
@@ -113,40 +125,38 @@ impl Machine {
             _ => None,
         };
         let in_progress = || match self.ops.get(auto.op?)? {
-            Op::Extend(extend) => {
-                Some((extend.round.asked, self.extension_answers_for_error(now, extend).node_reports(self.nodes.len())))
-            }
+            Op::Extend(extend) => Some((
+                extend.round.asked,
+                self.extension_answers_for_error(now, extend).failure(Status::Lost, self.nodes.len()),
+            )),
             _ => None,
         };
-        match failing.map(|failing| (failing.since, failing.why.nodes.clone())).or_else(in_progress) {
-            Some((since, mut nodes)) => {
-                for report in &mut nodes {
+        match failing.map(|failing| (failing.since, failing.why.clone())).or_else(in_progress) {
+            Some((since, mut answers)) => {
+                for report in &mut answers.nodes {
                     if lease.bounds.of(report.node) > lease.valid_until_ns() {
                         report.outcome = Outcome::Done;
                     }
                 }
                 let failed = Milliseconds(now.mono_ns.saturating_sub(since.mono_ns) / NS_PER_MS);
-                lost(format!("too few nodes have extended it for {failed}"), self.explain_missing_answers(now, nodes))
+                self.explain_loss(now, format!("too few nodes have extended it for {failed}"), answers)
             }
             None => {
                 let late = Milliseconds(now.mono_ns.saturating_sub(auto.next_mono_ns) / NS_PER_MS);
-                lost(
-                    format!("not extended in time, because the process or its machine was paused for {late}"),
-                    Vec::new(),
-                )
+                lost(format!("not extended in time, because the process or its machine was paused for {late}"))
             }
         }
     }
 
     /// Reports for each node whether it still has the lease's key, and if not, why. Used in the error for a lease that
     /// has lost its quorum.
-    fn key_status_reports(&self, now: Now, lease: &Lease) -> Vec<NodeReport> {
+    fn key_statuses(&self, now: Now, lease: &Lease) -> FailureWithCauses {
         let since_request_ns = now.mono_ns.saturating_sub(lease.votes.asked.mono_ns);
         let missing = lease.trouble.as_ref().map_or(NodeSet::EMPTY, |trouble| trouble.missing);
-        let mut reports = lease.votes.node_reports(self.nodes.len());
+        let mut loss = lease.votes.failure(Status::Lost, self.nodes.len());
 
-        for report in &mut reports {
-            let node = report.node;
+        for node in 0..self.nodes.len() {
+            let report = &mut loss.nodes[node];
             let process = &self.nodes[node].process;
             let known_ns = process.age_ns(now, false);
             // The request may have waited for the connection to this process, which has then granted the lock itself.
@@ -162,23 +172,27 @@ impl Machine {
                     // The promotion can be seconds older than the connection, so its time is unknown.
                     Succession::Failover => "took over in a failover, without the key".to_owned(),
                 };
-                report.outcome = Outcome::Failed(Fault::new(FaultKind::Refused, why));
+                loss.set_fault(node, FaultWithCauses::new(FaultKind::Refused, why));
             } else if missing.contains(node) {
                 report.outcome = Outcome::NotMine;
             }
         }
-        self.explain_missing_answers(now, reports)
+        loss
     }
 
-    /// Explains missing answers in `reports`: if a node has not answered, and is disconnected or has overdue replies,
-    /// its outcome becomes a failure that says so.
-    fn explain_missing_answers(&self, now: Now, mut reports: Vec<NodeReport>) -> Vec<NodeReport> {
-        for report in reports.iter_mut().filter(|report| report.outcome == Outcome::NotAwaited) {
-            if let Some(why) = self.unavailability_fault(now, report.node) {
-                report.outcome = Outcome::Failed(why);
+    /// Turns the nodes' `answers` into the error for a loss with this `detail`. If a node has not answered, and is
+    /// disconnected or has overdue replies, its outcome becomes a failure that says so.
+    fn explain_loss(&self, now: Now, detail: String, mut answers: FailureWithCauses) -> FailureWithCauses {
+        answers.status = Status::Lost;
+        answers.detail = Some(detail.into());
+        for node in 0..answers.nodes.len() {
+            if answers.nodes[node].outcome == Outcome::NotAwaited
+                && let Some(why) = self.unavailability_fault(now, node)
+            {
+                answers.set_fault(node, why);
             }
         }
-        reports
+        answers
     }
 
     /// Returns the nodes' answers to a failed extension, for the error message. A node that never had the key was not
@@ -196,7 +210,7 @@ impl Machine {
     }
 
     /// Why the node cannot be asked, if it is disconnected or has overdue replies.
-    fn unavailability_fault(&self, now: Now, node: NodeId) -> Option<Fault> {
+    fn unavailability_fault(&self, now: Now, node: NodeId) -> Option<FaultWithCauses> {
         if self.is_connected(node) {
             self.nodes[node].overload_fault(now)
         } else {

@@ -92,7 +92,7 @@ impl Machine {
         let is_late = tally.done >= self.quorum;
         let has_failed = is_late || tally.not == 0 || tally.failure_status(self.nodes.len(), self.quorum).is_some();
         if is_current && has_failed {
-            return Some(self.why_not_acquired(lock));
+            return Some(self.why_not_acquired(lock).failure);
         }
 
         let own_ttl_ms = self.lock_specific_guard_ms(&lock.params);
@@ -102,7 +102,7 @@ impl Machine {
                 .restart_guard_reason(now, node, own_ttl_ms)
                 .or_else(inherited)
                 .map_or(Outcome::NotAwaited, Outcome::Guarded),
-            false => Outcome::Failed(self.nodes[node].disconnection_fault()),
+            false => Outcome::Failed(self.nodes[node].disconnection_fault().fault),
         };
         let reports = (0..self.nodes.len()).map(|node| NodeReport { node, outcome: outcome(node), elapsed_ns: 0 });
         let unfit: Vec<_> = reports.filter(|report| report.outcome != Outcome::NotAwaited).collect();

@@ -1,10 +1,11 @@
 //! The operation that waits until a quorum of nodes is connected.
 
 use super::{Context, Machine};
+use crate::core::causes::FailureWithCauses;
 use crate::core::operation::{Completion, OpId};
 use crate::core::report::{Failure, NodeReport, Outcome, Status};
 use crate::core::request::FaultKind;
-use crate::core::state::node::{LinkState, Node};
+use crate::core::state::node::LinkState;
 use crate::core::state::ops::Op;
 use crate::core::state::timers::Sleeper;
 
@@ -31,21 +32,19 @@ impl Machine {
             self.complete_op(op, Ok(Completion::Done));
         } else if is_hopeless || is_due {
             let status = if is_hopeless { Status::Config } else { Status::NoQuorum };
-            self.complete_op(op, Err(Failure::of(status, self.connection_reports())));
+            self.complete_op(op, Err(self.connection_failure(status)));
         }
     }
 
-    /// The state of the connection to each node.
-    pub(super) fn connection_reports(&self) -> Vec<NodeReport> {
-        let report = |(node, state): (usize, &Node)| NodeReport {
-            node,
-            outcome: if state.link_state() == LinkState::Up {
-                Outcome::Done
-            } else {
-                Outcome::Failed(state.disconnection_fault())
-            },
-            elapsed_ns: 0,
-        };
-        self.nodes.iter().enumerate().map(report).collect()
+    /// Returns an error with the state of the connection to each node.
+    pub(super) fn connection_failure(&self, status: Status) -> FailureWithCauses {
+        let reports = (0..self.nodes.len()).map(|node| NodeReport { node, outcome: Outcome::Done, elapsed_ns: 0 });
+        let mut failure = FailureWithCauses::from(Failure::of(status, reports.collect()));
+        for (node, state) in self.nodes.iter().enumerate() {
+            if state.link_state() != LinkState::Up {
+                failure.set_fault(node, state.disconnection_fault());
+            }
+        }
+        failure
     }
 }

@@ -2,6 +2,7 @@
 //! a [`MachineEvent`], which the engine and the simulators pass directly.
 
 use super::{Context, Machine};
+use crate::core::causes::Causes;
 use crate::core::event::MachineEvent;
 use crate::core::operation::Input;
 use crate::core::request::{Lineage, NodeId, ServerInfo};
@@ -25,10 +26,10 @@ impl NotedFacts {
             Input::Down { node, fault } => {
                 let failed_mono_ns = self.failed_mono_ns.get(node).copied();
                 self.failed_mono_ns.set(node, None);
-                MachineEvent::Down { node, fault, failed_mono_ns }
+                MachineEvent::Down { node, fault: fault.into(), failed_mono_ns }
             }
             Input::Rephrase { node, fault } => MachineEvent::Rephrase { node, fault },
-            Input::Reply { node, reply } => MachineEvent::Reply { node, reply, refusal: None },
+            Input::Reply { node, reply } => MachineEvent::Reply { node, reply, refusal: None, causes: Causes::NONE },
             Input::Push { node, push } => MachineEvent::Invalidated { node, invalidation: push.into() },
             Input::Tick => MachineEvent::Tick,
             Input::Cancel { op, status } => MachineEvent::Cancel { op, status },

@@ -18,6 +18,7 @@
 use std::sync::Arc;
 
 use super::{Context, Machine};
+use crate::core::causes::{Causes, FaultWithCauses};
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, Cause, Fault, FaultKind, NodeId, Reply, Request, RequestKind};
 use crate::core::state::connection::Connection;
@@ -68,14 +69,16 @@ impl Machine {
         let is_extension = matches!(reply_to, Some(ReplyTo::Extension { .. } | ReplyTo::TokenExtension { .. }));
 
         match heard {
-            Heard::Reply(reply) if awaited == Some(RequestKind::Confirm) => self.on_replica_wait_reply(cx, from, reply),
+            Heard::Reply(reply, causes) if awaited == Some(RequestKind::Confirm) => {
+                self.on_replica_wait_reply(cx, from, reply, causes);
+            }
             heard if is_held => {
-                let is_release = awaited == Some(RequestKind::Release) && matches!(heard, Heard::Reply(Reply::Done));
+                let is_release = awaited == Some(RequestKind::Release) && matches!(heard, Heard::Reply(Reply::Done, _));
                 confirmations.has_extension |= is_extension;
                 confirmations.hold_back(heard);
                 if confirmations.held_push_count() > PUSHES_HELD_MAX {
                     let fault = Fault::new(FaultKind::Refused, "too many pushes before the replicas confirmed");
-                    self.process_held_messages(cx, from, Some(&fault));
+                    self.process_held_messages(cx, from, Some(&fault.into()));
                 } else if !confirmations.is_wait_in_flight() {
                     // Key checks and releases are sent without a `WAIT`, so send one now. A release that found no key
                     // has written nothing, so its `WAIT` also needs a dummy write.
@@ -113,11 +116,11 @@ impl Machine {
 
         let Node { answered_releases, limits, timers, .. } = &mut self.nodes[from];
         answered_releases.add(cx.now, &release, queued, limits.releases, &mut timers[NodeTimer::ReleaseWait]);
-        self.on_release_reply(cx, from, op, &release.claim, &Reply::Done);
+        self.on_release_reply(cx, from, op, &release.claim, &Reply::Done, Causes::NONE);
     }
 
-    fn on_replica_wait_reply(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply) {
-        let shortfall = self.replica_wait_fault(from, reply);
+    fn on_replica_wait_reply(&mut self, cx: &mut Context<'_>, from: NodeId, reply: Reply, causes: Causes) {
+        let shortfall = self.replica_wait_fault(from, reply).map(|fault| fault.with_causes(causes));
         let node = &mut self.nodes[from];
         node.process.shortfall = shortfall.as_ref().map(|fault| fault.text.clone());
         if shortfall.is_none() {
@@ -126,8 +129,8 @@ impl Machine {
             node.suspend_long_replica_waits(cx.now.mono_after_ms(BRIEF_WAITS_MS));
         }
 
-        let reply = shortfall.clone().map_or(Reply::Done, Reply::Refused);
-        self.nodes[from].connection.confirmations.hold_back(Heard::Reply(reply));
+        let reply = shortfall.clone().map_or(Reply::Done, |it| Reply::Refused(it.fault));
+        self.nodes[from].connection.confirmations.hold_back(Heard::Reply(reply, causes));
         self.process_held_messages(cx, from, shortfall.as_ref());
 
         // Send the next `WAIT` if requests need one. If the connection has just been closed, its state has been reset,
@@ -159,11 +162,11 @@ impl Machine {
 
     /// Processes the replies and pushes that were held back for a `WAIT`. If `shortfall` is set, those that needed the
     /// confirmation do not count, and fail with that fault.
-    fn process_held_messages(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&Fault>) {
+    fn process_held_messages(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&FaultWithCauses>) {
         while let Some(heard) = self.nodes[from].connection.confirmations.pop_held() {
             let heard = match shortfall {
                 Some(fault) if self.needs_replica_confirmation(from, &heard) => {
-                    Heard::Reply(Reply::Unclear(fault.clone()))
+                    Heard::Reply(Reply::Unclear(fault.fault.clone()), fault.causes)
                 }
                 _ => heard,
             };
@@ -173,10 +176,10 @@ impl Machine {
 
     fn process_message(&mut self, cx: &mut Context<'_>, node: NodeId, heard: Heard) {
         match heard {
-            Heard::Reply(reply) => {
+            Heard::Reply(reply, causes) => {
                 self.track_release_replication(cx.now, node, &reply);
                 let wanted = self.key_for_due_replica_probe(cx.now, node, &reply);
-                self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &reply));
+                self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &reply, causes));
                 if let Some(key) = wanted {
                     self.check_master_has_replicas(cx, node, &key);
                 }
@@ -229,7 +232,7 @@ impl Machine {
     /// Whether the answer to the node's oldest request says that a key was set or extended, or that a holder has lost
     /// it.
     fn needs_replica_confirmation(&self, from: NodeId, heard: &Heard) -> bool {
-        let (Some(oldest), Heard::Reply(reply)) = (self.nodes[from].connection.in_flight.front(), heard) else {
+        let (Some(oldest), Heard::Reply(reply, _)) = (self.nodes[from].connection.in_flight.front(), heard) else {
             return false;
         };
         let is_grant = oldest.kind.gives_life() && matches!(reply, Reply::Done | Reply::Fenced { .. });

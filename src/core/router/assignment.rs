@@ -14,9 +14,10 @@ use super::Router;
 use super::calls::LinkId;
 use super::cluster::Cluster;
 use super::topology::{AddressSource, Member, ServerAddress, SoughtMaster, Topology};
+use crate::core::causes::Causes;
 use crate::core::event::MachineEvent;
 use crate::core::machine::Context;
-use crate::core::request::{Reply, ServerInfo};
+use crate::core::request::{Fault, FaultKind, Reply, ServerInfo};
 use crate::core::slot::{HASH_SLOTS, HashSlot};
 
 /// What the router needs from a link to one master. None of these methods does any I/O.
@@ -61,6 +62,8 @@ pub struct SlotNotServed {
     pub moved: Option<(HashSlot, ServerAddress)>,
     /// The text of the server's error reply.
     pub text: Box<str>,
+    /// The causes that the error gives.
+    pub causes: Causes,
 }
 
 /// How a topology is applied to the link on which it has arrived.
@@ -138,26 +141,28 @@ impl Router {
         }
     }
 
-    /// Handles a `reply` that contains a redirection, in place of [`MachineEvent::Reply`].
+    /// Handles a `reply` that contains a redirection, in place of [`MachineEvent::Reply`], which explains `causes`.
     pub fn on_redirect<L: MasterLink>(
         &mut self,
         cx: &mut Context<'_>,
         links: &mut [L],
         link: LinkId,
-        SlotNotServed { moved, text }: SlotNotServed,
+        redirect: SlotNotServed,
         reply: Reply,
+        causes: Causes,
     ) -> LinkStep {
-        let slot = moved.as_ref().map(|&(slot, _)| slot).or(self.machine_of_link(link).0.slot_of_next_reply());
+        let slot = redirect.moved.as_ref().map(|&(slot, _)| slot).or(self.machine_of_link(link).0.slot_of_next_reply());
         let (Some(slot), Reply::Refused(_) | Reply::Unclear(_)) = (slot, &reply) else {
             // The redirection is ignored: no call waits for this reply, or an earlier command of the request has
             // already determined the result.
-            self.on_event(cx, MachineEvent::Reply { node: link, reply, refusal: None });
+            self.on_event(cx, MachineEvent::Reply { node: link, reply, refusal: None, causes });
             return LinkStep::Keep;
         };
 
         let cluster = self.ensure_slot_routing(cx, links);
-        let to = moved.and_then(|(_, named)| links.iter().position(|other| other.has_address(&named)));
-        cluster.on_redirect(cx, link, slot, to, text, matches!(reply, Reply::Unclear(_)));
+        let to = redirect.moved.and_then(|(_, named)| links.iter().position(|other| other.has_address(&named)));
+        let error = Fault::new(FaultKind::Refused, redirect.text).with_causes(redirect.causes);
+        cluster.on_redirect(cx, link, slot, to, error, matches!(reply, Reply::Unclear(_)));
         if to.is_some() { LinkStep::Refresh { is_urgent: false } } else { LinkStep::Keep }
     }
 

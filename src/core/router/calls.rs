@@ -3,11 +3,11 @@
 
 use slotmap::{Key, new_key_type};
 
+use crate::core::causes::FailureWithCauses;
 use crate::core::effect::{Effect, Removal};
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Completion, LeaseId, LeaseView, LockParams, NodeView, OpId, Operation, Output};
 use crate::core::quorum::NodeSet;
-use crate::core::report::Failure;
 use crate::core::request::{Bytes, Request};
 
 new_key_type! {
@@ -51,11 +51,11 @@ pub enum Action {
     },
     Completed {
         call: CallId,
-        result: Result<Answer, Failure>,
+        result: Result<Answer, FailureWithCauses>,
     },
     Extended {
         lease: RoutedLeaseId,
-        result: Result<(), Failure>,
+        result: Result<(), FailureWithCauses>,
     },
     Lease {
         lease: RoutedLeaseId,
@@ -92,13 +92,17 @@ impl Emitted {
             Effect::Output(Output::Reset { node }) => Action::Reset { link: first + node },
             Effect::Output(Output::Dial { node }) => Action::Dial { link: first + node },
             Effect::Output(Output::Completed { op, result }) => {
-                Action::Completed { call: cast_id(op), result: result.map(completion_to_answer) }
+                Action::Completed { call: cast_id(op), result: result.map(completion_to_answer).map_err(Into::into) }
             }
-            Effect::Output(Output::Extended { lease, result }) => Action::Extended { lease: cast_id(lease), result },
+            Effect::Output(Output::Extended { lease, result }) => {
+                Action::Extended { lease: cast_id(lease), result: result.map_err(Into::into) }
+            }
             Effect::Output(Output::Lease { lease, view }) => Action::Lease { lease: cast_id(lease), view },
             Effect::Removed { op, removal } => {
                 Action::Completed { call: cast_id(op), result: Ok(Answer::Removed(removal)) }
             }
+            Effect::Failed { op, failure } => Action::Completed { call: cast_id(op), result: Err(failure) },
+            Effect::NotExtended { lease, failure } => Action::Extended { lease: cast_id(lease), result: Err(failure) },
         }
     }
 }

@@ -188,8 +188,8 @@ impl Cluster {
         self.calls.remove(call);
         let outcome = Outcome::Failed(Fault::new(FaultKind::Permanent, why));
         let failure = Failure::of(Status::Config, vec![NodeReport { node: 0, outcome, elapsed_ns: 0 }]);
-        let output = Output::Completed { op: cast_id(call), result: Err(failure) };
-        self.out.push_back(Emitted { first_link: 0, effect: Effect::Output(output) });
+        let effect = Effect::Failed { op: cast_id(call), failure: failure.into() };
+        self.out.push_back(Emitted { first_link: 0, effect });
     }
 
     /// Returns the master that is most likely to be connected soon. Used for calls that wait for a connection to any
@@ -292,13 +292,7 @@ impl Cluster {
                 continue;
             };
 
-            let translated = match effect {
-                Effect::Output(output) => self.translate_output(master, output).map(Effect::Output),
-                Effect::Removed { op, removal } => {
-                    self.end_call(master, op).map(|(call, _)| Effect::Removed { op: cast_id(call), removal })
-                }
-            };
-            if let Some(effect) = translated {
+            if let Some(effect) = self.translate_effect(master, effect) {
                 return Some(Emitted { first_link: master, effect });
             }
         }
@@ -313,31 +307,28 @@ impl Cluster {
 
     /// Puts the router's ids and the master's address into a machine's output. `None`: the engine has no use for the
     /// output, for example because it is about a lease that its owner has freed.
-    fn translate_output(&mut self, master: LinkId, mut output: Output) -> Option<Output> {
-        match &mut output {
-            Output::Completed { op, result } => {
+    fn translate_effect(&mut self, master: LinkId, mut effect: Effect) -> Option<Effect> {
+        match &mut effect {
+            Effect::Output(Output::Completed { op, result }) => {
                 let (call, slot) = self.end_call(master, *op)?;
                 *op = cast_id(call);
-
-                let address = &self.master(master).address;
-                match result {
-                    Ok(Completion::Locked { lease, .. }) => {
-                        *lease = cast_id(self.leases.allocate(Location { master, local: *lease, slot }));
-                    }
-                    Ok(Completion::Done | Completion::Inspected(_)) => {}
-                    Err(failure) => master_address::add_address_to_failure(failure, address),
+                if let Ok(Completion::Locked { lease, .. }) = result {
+                    *lease = cast_id(self.leases.allocate(Location { master, local: *lease, slot }));
                 }
             }
-            Output::Extended { lease, result } => {
-                *lease = cast_id(self.leases.router_id(master, *lease)?);
-                if let Err(failure) = result {
-                    master_address::add_address_to_failure(failure, &self.master(master).address);
+            Effect::Removed { op, .. } | Effect::Failed { op, .. } => *op = cast_id(self.end_call(master, *op)?.0),
+            Effect::Output(Output::Extended { lease, .. } | Output::Lease { lease, .. })
+            | Effect::NotExtended { lease, .. } => *lease = cast_id(self.leases.router_id(master, *lease)?),
+            Effect::Output(Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. }) => {
+                if master == PAUSED {
+                    return None;
                 }
             }
-            Output::Lease { lease, .. } => *lease = cast_id(self.leases.router_id(master, *lease)?),
-            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } if master == PAUSED => return None,
-            Output::Send { .. } | Output::Reset { .. } | Output::Dial { .. } => {}
         }
-        Some(output)
+
+        if let Effect::Failed { failure, .. } | Effect::NotExtended { failure, .. } = &mut effect {
+            master_address::add_address_to_failure(failure, &self.master(master).address);
+        }
+        Some(effect)
     }
 }

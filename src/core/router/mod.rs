@@ -11,6 +11,7 @@
 use self::calls::cast_id;
 use self::cluster::Cluster;
 use self::ids::Location;
+use crate::core::causes::FailureWithCauses;
 use crate::core::event::MachineEvent;
 use crate::core::machine::health::Health;
 use crate::core::machine::obstacle::Obstacle;
@@ -189,15 +190,17 @@ impl Router {
     }
 
     #[must_use]
-    pub fn why_lease_ended(&self, lease: RoutedLeaseId) -> Failure {
+    pub fn why_lease_ended(&self, lease: RoutedLeaseId) -> FailureWithCauses {
         let (machine, local, address) = self.machine_of_lease(lease);
-        with_master_address(machine.why_over(local), address)
+        let why = machine.why_lease_ended(local);
+        with_master_address(why.failure, address).with_causes(why.causes)
     }
 
     #[must_use]
-    pub fn extension_failure(&self, now: Now, lease: RoutedLeaseId) -> Option<Failure> {
+    pub fn extension_failure(&self, now: Now, lease: RoutedLeaseId) -> Option<FailureWithCauses> {
         let (machine, local, address) = self.machine_of_lease(lease);
-        Some(with_master_address(machine.extension_failure(now, local)?, address))
+        let why = machine.why_not_extended(now, local)?;
+        Some(with_master_address(why.failure, address).with_causes(why.causes))
     }
 
     /// The machine of a call, the id that the call has there, and the address to name in messages.

@@ -9,6 +9,7 @@ use super::backoff::{Decision, Target};
 use super::calls::LinkId;
 use super::cluster::{Cluster, Master, PAUSED};
 use super::links::MASTERS_MAX;
+use crate::core::causes::FaultWithCauses;
 use crate::core::event::MachineEvent;
 use crate::core::machine::Context;
 use crate::core::machine::slot_state::SlotMove;
@@ -30,8 +31,8 @@ impl Cluster {
         Some(self.masters.len() - 1)
     }
 
-    /// Handles a redirection with which the master `from` has answered its oldest request. `to` is the master that the
-    /// redirection names. If that is unknown, `from` reconnects to learn the topology, and the slot's requests wait for
+    /// Handles the redirection `error`, with which the master `from` has answered its oldest request. `to` is the master
+    /// that it names. If that is unknown, `from` reconnects to learn the topology, and the slot's requests wait for
     /// the new connection. `is_partial` means that the request had several commands, and an earlier one was executed.
     pub(super) fn on_redirect(
         &mut self,
@@ -39,10 +40,10 @@ impl Cluster {
         from: LinkId,
         slot: HashSlot,
         to: Option<LinkId>,
-        text: Box<str>,
+        error: FaultWithCauses,
         is_partial: bool,
     ) {
-        let fault = Fault::new(FaultKind::Refused, text).because(Cause::Moved);
+        let fault = error.fault.clone().because(Cause::Moved);
         let reply = if is_partial { Reply::Unclear(fault.clone()) } else { Reply::Refused(fault.clone()) };
         self.pass_event(cx, from, MachineEvent::Moved { node: 0 });
 
@@ -61,12 +62,12 @@ impl Cluster {
         } else if self.masters[from].machine.slot_of_next_reply() == Some(slot) {
             // MOVED is followed only if something still waits for this reply. Otherwise the reply may be outdated,
             // because the slot may have returned to this master since.
-            let unknown_server = to.is_none().then(|| Fault::new(FaultKind::Refused, fault.text.clone()));
+            let unknown_server = to.is_none().then(|| error.clone());
             let target = Target { master: to.unwrap_or(from), unknown_server };
-            self.follow_or_pause(cx, from, target, slot, Some(&reply), &fault.text);
+            self.follow_or_pause(cx, from, target, slot, Some(&reply), &error);
         }
 
-        self.pass_event(cx, from, MachineEvent::Reply { node: 0, reply, refusal: None });
+        self.pass_event(cx, from, MachineEvent::Reply { node: 0, reply, refusal: None, causes: error.causes });
     }
 
     /// Moves slots to the master that a topology names. If a handshake moves only a few slots, the redirection backoff
@@ -83,7 +84,7 @@ impl Cluster {
             return self.move_slots(cx, from, to, slots, has_all_keys, None);
         }
 
-        let said = format!("that {} has it", self.masters[to].address);
+        let said = FaultWithCauses::new(FaultKind::Refused, format!("that {} has it", self.masters[to].address));
         for &slot in slots {
             self.follow_or_pause(cx, from, Target { master: to, unknown_server: None }, slot, None, &said);
         }
@@ -97,7 +98,7 @@ impl Cluster {
         target: Target,
         slot: HashSlot,
         reply: Option<&Reply>,
-        said: &str,
+        said: &FaultWithCauses,
     ) {
         let decision = self.backoffs.record_redirect(cx.now, self.paused.machine.timeouts(), slot, &target);
         if decision == Decision::Follow {
@@ -107,8 +108,9 @@ impl Cluster {
         // Every error of a paused call names the master that has redirected it, even an error from the restart guard.
         self.paused.address = self.masters[from].address.clone();
         let address = &self.paused.address;
-        let text = format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {said}");
-        let fault = Fault::new(FaultKind::Refused, text);
+        let text =
+            format!("the masters redirect slot {slot} in a circle, or none has it; {address} says {}", said.text);
+        let fault = Fault::new(FaultKind::Refused, text).with_causes(said.causes);
 
         self.backoffs.record_abandoned_attempts(slot, from, self.masters[from].machine.attempts_in_flight(slot));
         self.paused.machine.start_parking_requests(fault.clone());
@@ -212,7 +214,7 @@ impl Cluster {
     /// used for another master.
     pub(super) fn retire_master(&mut self, cx: &mut Context<'_>, retired: LinkId) {
         if self.masters[retired].machine.is_connected(0) {
-            let fault = Fault::new(FaultKind::Unreachable, "has no slots any more");
+            let fault = FaultWithCauses::new(FaultKind::Unreachable, "has no slots any more");
             self.pass_event(cx, retired, MachineEvent::Down { node: 0, fault, failed_mono_ns: None });
         }
 

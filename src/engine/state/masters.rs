@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::core::causes::Causes;
 use crate::core::request::{Reply, ServerInfo};
 use crate::core::router::{LinkId, LinkStep, MasterLink as _, SlotNotServed, Topology};
 use crate::core::time::Now;
@@ -34,9 +35,17 @@ impl State {
 
     /// Handles a reply which says that the master does not have the request's slot.
     #[cold]
-    pub(super) fn on_redirect(&mut self, now: Now, link: LinkId, redirect: SlotNotServed, reply: Reply) {
+    pub(super) fn on_redirect(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        redirect: SlotNotServed,
+        reply: Reply,
+        causes: Causes,
+    ) {
         self.links[link].record_reply(&reply);
-        let step = self.router.on_redirect(&mut self.entropy.context(now), &mut self.links, link, redirect, reply);
+        let step =
+            self.router.on_redirect(&mut self.entropy.context(now), &mut self.links, link, redirect, reply, causes);
         self.apply_link_step(now, link, step);
     }
 

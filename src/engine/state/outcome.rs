@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::core::causes::FailureWithCauses;
 use crate::core::effect::Removal;
 use crate::core::operation::NodeView;
-use crate::core::report::Failure;
 use crate::core::request::Bytes;
 use crate::core::router::RoutedLeaseId;
 
@@ -12,7 +12,7 @@ use super::cell::LeaseCell;
 
 /// The result of an operation. It includes everything that the caller needs from the handle's state, such as the key
 /// and token of a new lease.
-pub(crate) type Finished = Result<Success, Failure>;
+pub(crate) type Finished = Result<Success, FailureWithCauses>;
 
 /// The result that a blocking call receives when its operation ends.
 #[derive(Debug)]

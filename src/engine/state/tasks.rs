@@ -6,6 +6,7 @@ use std::task::Waker;
 
 use slotmap::SecondaryMap;
 
+use crate::core::causes::FailureWithCauses;
 use crate::core::report::{Failure, Status};
 use crate::core::router::RoutedLeaseId;
 use crate::core::time::{NS_PER_MS, Now};
@@ -74,7 +75,7 @@ impl Promise {
     pub(crate) fn withdraw_lease(&self) -> Option<RoutedLeaseId> {
         let mut kept = self.lock();
         let Some(Ok(Success::Locked { lease, .. })) = kept.finished else { return None };
-        kept.finished = Some(Err(Failure::of(Status::Closed, Vec::new())));
+        kept.finished = Some(Err(Failure::of(Status::Closed, Vec::new()).into()));
         Some(lease)
     }
 
@@ -226,7 +227,7 @@ impl Tasks {
 impl State {
     /// Makes all waiting futures fail with `failure`, without involving the state machine, which may be unusable after
     /// a panic. Returns the wakers of the futures.
-    pub(crate) fn fail_tasks(&mut self, failure: &Failure) -> Vec<Waker> {
+    pub(crate) fn fail_tasks(&mut self, failure: &FailureWithCauses) -> Vec<Waker> {
         let mut wakers = std::mem::take(&mut self.tasks.woken);
         for promise in self.waiters.promises() {
             let mut kept = promise.lock();

@@ -3,7 +3,7 @@
 use super::{ServerAddress, parse_address, parse_slot};
 use crate::core::request::{Cause, FAULT_TEXT_MAX, Fault, FaultKind};
 use crate::core::router::SlotNotServed;
-use crate::redis::error;
+use crate::redis::{error, reasons};
 
 /// Parses the address in `MOVED 3999 127.0.0.1:6381`, or in `ASK …`, if the error has the `wanted` code.
 pub(crate) fn parse_target(wanted: &[u8], words: &[u8]) -> Option<ServerAddress> {
@@ -23,7 +23,11 @@ pub(crate) fn parse(frame: &[u8]) -> Option<SlotNotServed> {
         let slot = parse_slot(str::from_utf8(words).ok()?.split(' ').nth(1)?)?;
         Some((slot, parse_target(b"MOVED", words)?))
     };
-    Some(SlotNotServed { moved, text: error::escape(words, FAULT_TEXT_MAX / 2).into() })
+    Some(SlotNotServed {
+        moved,
+        text: error::escape(words, FAULT_TEXT_MAX / 2).into(),
+        causes: reasons::causes_of(words),
+    })
 }
 
 /// Marks the fault of an error `frame` that was caused by the migration of one hash slot. Such a fault is temporary, and

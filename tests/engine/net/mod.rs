@@ -24,6 +24,6 @@ pub mod tls;
 #[path = "../../../src/net/tls_options.rs"]
 pub mod tls_options;
 
-use faults::{os_error_text, unreachable_fault};
+use faults::{os_error_causes, os_error_text, os_fault, unreachable_fault};
 
 pub type Fd = i32;

@@ -2,6 +2,7 @@
 
 use super::listing::count_nodes_with;
 use super::{ForcedUnlock, Step};
+use crate::core::causes::FailureWithCauses;
 use crate::core::claim::{RESTING, SHARED};
 use crate::core::effect::Removal;
 use crate::core::label::label_of;
@@ -10,7 +11,7 @@ use crate::core::request::{HOLDER_BYTES, LISTED_READERS_MAX, NodeId};
 
 impl ForcedUnlock {
     /// The result after the last step. It is a success if the original holders are gone from a quorum of nodes.
-    pub fn verdict(&self) -> Result<Removal, Failure> {
+    pub fn verdict(&self) -> Result<Removal, FailureWithCauses> {
         let mut nodes = self.round.node_reports(self.before.len());
         let mut reason = None;
         for node in self.round.done.iter() {
@@ -25,14 +26,14 @@ impl ForcedUnlock {
         let freed_count = nodes.iter().filter(|report| report.outcome == Outcome::Done).count();
         match reason {
             Some((status, what)) if freed_count < self.quorum() => {
-                Err(Failure { status, detail: Some(what.into()), nodes })
+                Err(Failure { status, detail: Some(what.into()), nodes }.with_causes(self.round.causes()))
             }
             _ => Ok(Removal { tokens: self.removed.clone() }),
         }
     }
 
     /// The error for a step in which too many nodes have failed.
-    pub fn failure(&self, status: Status) -> Failure {
+    pub fn failure(&self, status: Status) -> FailureWithCauses {
         let detail = match self.step {
             Step::Inspect if self.round.done.is_empty() => "nothing was removed".to_owned(),
             Step::Inspect => "nothing was removed, because too few nodes confirmed who holds the lock".to_owned(),
@@ -44,7 +45,8 @@ impl ForcedUnlock {
                 format!("released {}, but cannot check what remains", format_holder_count(self.removed.len()))
             }
         };
-        Failure { status, detail: Some(detail.into()), nodes: self.round.node_reports(self.before.len()) }
+        let nodes = self.round.node_reports(self.before.len());
+        Failure { status, detail: Some(detail.into()), nodes }.with_causes(self.round.causes())
     }
 
     /// Whether a token that the node lists at the end may have blocked the lock at the start. If not, it is a

@@ -8,7 +8,8 @@
 use std::sync::Arc;
 
 use super::seed::{Fallback, Seed};
-use crate::core::request::{Fault, truncate_fault_text};
+use crate::core::causes::FaultWithCauses;
+use crate::core::request::truncate_fault_text;
 use crate::net::tls::TlsContext;
 use crate::redis::cluster::{EndpointType, ServerAddress, endpoints};
 
@@ -25,7 +26,7 @@ pub(in crate::engine) struct HostChoice {
     failed: Option<Seed>,
     /// A fault that is reported only if the server's other host fails too. The flag is true if it occurred at the
     /// preferred host.
-    unreported: Option<(Fault, bool)>,
+    unreported: Option<(FaultWithCauses, bool)>,
 }
 
 impl HostChoice {
@@ -89,7 +90,7 @@ impl HostChoice {
 
     /// Postpones reporting `fault` if the server's alternative host has not been tried yet. Returns whether it was
     /// postponed.
-    pub(super) fn defer_failure(&mut self, fault: Fault, dialled: &Seed) -> bool {
+    pub(super) fn defer_failure(&mut self, fault: FaultWithCauses, dialled: &Seed) -> bool {
         let Some(Fallback { types: [own, _], .. }) = dialled.fallback else { return false };
         if self.unreported.is_some() {
             return false;
@@ -101,7 +102,7 @@ impl HostChoice {
 
     /// Returns the fault that counts, and that of the server's other host if one was postponed. The preferred host's
     /// fault counts, because the alternative host is only a guess.
-    pub(super) fn take_failures(&mut self, latest: Fault) -> (Fault, Option<Fault>) {
+    pub(super) fn take_failures(&mut self, latest: FaultWithCauses) -> (FaultWithCauses, Option<FaultWithCauses>) {
         match self.unreported.take() {
             Some((earlier, true)) => (earlier, Some(latest)),
             Some((earlier, false)) => (latest, Some(earlier)),
@@ -111,13 +112,14 @@ impl HostChoice {
 
     /// Combines `fault` with the postponed fault of the server's other host, if it has two. The fault that counts
     /// decides whether the result is a configuration error.
-    pub(super) fn merge_deferred_failure(&mut self, fault: Fault, has_two_hosts: bool) -> Fault {
+    pub(super) fn merge_deferred_failure(&mut self, fault: FaultWithCauses, has_two_hosts: bool) -> FaultWithCauses {
         if !has_two_hosts {
             self.unreported = None;
         }
         match self.take_failures(fault) {
-            (first, Some(second)) => {
-                Fault { text: truncate_fault_text(format!("{}; {}", first.text, second.text)), ..first }
+            (mut first, Some(second)) => {
+                first.text = truncate_fault_text(format!("{}; {}", first.text, second.text));
+                first.with_causes(second.causes)
             }
             (only, None) => only,
         }
@@ -135,5 +137,22 @@ impl HostChoice {
 
         self.failed = None;
         self.unreported = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::causes::Causes;
+    use crate::core::request::{FAULT_TEXT_MAX, FaultKind};
+
+    #[test]
+    fn the_causes_of_both_hosts_are_kept_even_if_the_text_has_room_for_one() {
+        let fault = |causes| FaultWithCauses::new(FaultKind::Refused, "x".repeat(FAULT_TEXT_MAX)).with_causes(causes);
+        let unreported = Some((fault(Causes::LOADING), true));
+        let mut hosts = HostChoice { url_names: Arc::default(), tls: None, types: None, failed: None, unreported };
+
+        let merged = hosts.merge_deferred_failure(fault(Causes::CONNECTION_TIMEOUT), true);
+        assert_eq!(merged, fault(Causes::LOADING | Causes::CONNECTION_TIMEOUT));
     }
 }

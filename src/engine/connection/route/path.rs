@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::seed::Seed;
-use crate::core::request::{Fault, FaultKind};
+use crate::core::causes::FaultWithCauses;
+use crate::core::request::FaultKind;
 use crate::net::stream::Endpoint;
 
 /// The maximum number of redirections while connecting. Without a limit, servers of a cluster that disagree would
@@ -44,9 +45,12 @@ impl Path {
     }
 
     /// Fails if one more redirection would be too many.
-    pub(super) fn check_redirect_limit(&self) -> Result<(), Fault> {
+    pub(super) fn check_redirect_limit(&self) -> Result<(), FaultWithCauses> {
         if self.hops >= HOPS_MAX {
-            return Err(Fault::new(FaultKind::Refused, "the servers of the cluster redirect the client in a loop"));
+            return Err(FaultWithCauses::new(
+                FaultKind::Refused,
+                "the servers of the cluster redirect the client in a loop",
+            ));
         }
         Ok(())
     }
