@@ -19,6 +19,18 @@ func TestALeaderThatWasNotStoppedMayReturnTheErrorOfAContext(t *testing.T) {
 	isFree(t, c)
 }
 
+func TestACloseAfterTheWorkOfALeaderDoesNotFailIt(t *testing.T) {
+	for _, mode := range []redlock.TestMode{redlock.TestOff, redlock.TestBypass} {
+		c := client(t, redlock.WithTestMode(mode))
+		closeAfterWork := redlock.WithOnChange(func(isLeading bool) {
+			if !isLeading {
+				c.Close()
+			}
+		})
+		is(t, c.Lead(t.Context(), t.Name(), func(context.Context) error { return nil }, closeAfterWork), nil)
+	}
+}
+
 // isFree fails if the lock of the test is taken.
 func isFree(t *testing.T, c *redlock.Client) {
 	t.Helper()

@@ -57,6 +57,23 @@ func TestALeaseEndsWhileTheMachineSleeps(t *testing.T) {
 	}
 }
 
+func TestACloseDoesNotHideThatALeaderHasSleptThroughItsDeadline(t *testing.T) {
+	c, _ := hold(t)
+	closeAfterWork := redlock.WithOnChange(func(isLeading bool) {
+		if !isLeading {
+			c.Close()
+		}
+	})
+	err := c.Lead(t.Context(), t.Name()+time.Now().String(), func(context.Context) error {
+		wasm.BootAheadNs.Add(int64(time.Hour))
+		wasm.WallAheadNs.Add(int64(time.Hour))
+		return nil
+	}, closeAfterWork)
+	if !errors.Is(err, redlock.ErrClosed) {
+		t.Error(err)
+	}
+}
+
 func TestLeasesAndWaitersGoOnWhenTheCodeIsReplaced(t *testing.T) {
 	c, lease := hold(t)
 	alternate := wasm.Alternate()
