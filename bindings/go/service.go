@@ -79,7 +79,11 @@ func (realService) remaining(s *leaseState) (left time.Duration) {
 	return left
 }
 
-func (realService) marginCheckInterval(_ *leaseState, margin time.Duration) time.Duration {
+func (realService) marginCheckInterval(s *leaseState, margin time.Duration) time.Duration {
+	if s.isInBubble {
+		// The deadline is in real time, so frequent checks in fake time would only slow down the test.
+		return s.ttl
+	}
 	return max(margin/checksPerMargin, time.Millisecond)
 }
 
