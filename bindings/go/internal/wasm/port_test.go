@@ -88,6 +88,31 @@ func TestAfterAPauseAConnectionGetsAMoment(t *testing.T) {
 	t.Error("it would time out")
 }
 
+func TestTheFirstCallAfterAPauseSeesWhatHasArrived(t *testing.T) {
+	in, err := New()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, peer := connected(t)
+	in.Enter()
+	in.registerPort(p)
+	in.BorrowSocket() // The watcher stands still, as in a paused process.
+	in.Leave()
+	t.Cleanup(func() { in.Enter(); in.Close(); in.Leave() })
+
+	time.Sleep(pauseMin)
+	peer.Close()
+	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(pauseMin) {
+		in.Enter()
+		isReadable := p.wire.isReadable()
+		in.Leave()
+		if isReadable {
+			return
+		}
+	}
+	t.Error("the end of the connection was not noticed")
+}
+
 func TestAServerThatAnotherHasNamedMayProveTheNameInTheURL(t *testing.T) {
 	leaf := &x509.Certificate{DNSNames: []string{"cluster.example"}}
 	if verifyName(leaf, []string{"192.0.2.1", "cluster.example"}, false) != nil || verifyName(leaf, []string{"192.0.2.1", ""}, true) == nil {
