@@ -8,8 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from libredlock import Client, NoQuorumError
 
-from conftest import is_busy
+from conftest import deploy, is_busy
 from programs import PATIENCE_S, Programs, wait_for
+
+DATABASE_WARNING = "Envoy does not keep a client in a database other than 0"
 
 
 def next_token(client: Client, name: str) -> int:
@@ -64,6 +66,26 @@ def test_the_upgrade_steps_repair_inflated_fencing_tokens(
     with Client(url, key_prefix=prefix) as client:
         assert write(client)
     assert caplog.text.count("fencing-tokens-behind-envoy") == 1
+
+
+def test_a_client_warns_once_of_another_database_behind_envoy(programs: Programs, caplog: pytest.LogCaptureFixture) -> None:
+    envoy = programs.envoy([programs.redis()])
+    with Client(f"{envoy.url}&db=2") as client:
+        assert not is_busy(client, "report")
+        wait_for(lambda: DATABASE_WARNING in caplog.text)
+
+        envoy.kill()
+        envoy.start_again()
+        with client.lock("report", wait=PATIENCE_S):
+            pass
+    assert caplog.text.count(DATABASE_WARNING) == 1
+
+
+@pytest.mark.parametrize(("kind", "database", "warnings"), [("envoy", 2, 1), ("envoy", 0, 0), ("haproxy", 2, 0)])
+def test_only_another_database_behind_envoy_gets_the_warning(programs: Programs, kind: str, database: int, warnings: int) -> None:
+    deployment = deploy(kind, programs)
+    done = deployment.redlock("run", f"--server={deployment.entry.url}&db={database}", "report", "true")
+    assert (done.returncode, done.stderr.count(DATABASE_WARNING)) == (0, warnings)
 
 
 def test_a_client_does_not_bypass_envoy(programs: Programs) -> None:
