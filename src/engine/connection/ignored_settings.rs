@@ -4,7 +4,7 @@
 //! and honouring it would move their keys or their connections. So the handle only warns, once.
 
 use crate::engine::extra_options::ExtraOptions;
-use crate::engine::options::Options;
+use crate::engine::options::{Options, Secret};
 use crate::redis::url::{Address, NodeUrl, ParsedUrl, UrlTls};
 
 /// Returns one warning for each setting that the handle ignores.
@@ -41,9 +41,14 @@ fn uses_tls(node: &NodeUrl) -> bool {
     node.tls || node.sentinels.as_ref().is_some_and(|sentinels| sentinels.tls)
 }
 
+/// An empty setting does not count. It usually comes from an environment variable of a deployment without TLS.
 fn has_tls_options(options: &Options, extra: &ExtraOptions) -> bool {
-    let has_file = options.tls_ca_file.is_some() || options.tls_cert_file.is_some() || options.tls_key_file.is_some();
-    let has_text = extra.tls_ca_pem.is_some() || extra.tls_cert_pem.is_some() || extra.tls_key_pem.is_some();
+    let files = [&options.tls_ca_file, &options.tls_cert_file, &options.tls_key_file];
+    let key = extra.tls_key_pem.as_ref().map(Secret::expose);
+    let texts = [extra.tls_ca_pem.as_deref(), extra.tls_cert_pem.as_deref(), key];
+
+    let has_file = files.into_iter().flatten().any(|file| !file.as_os_str().is_empty());
+    let has_text = texts.into_iter().flatten().any(|text| !text.is_empty());
     has_file || has_text || options.tls_insecure
 }
 
@@ -96,5 +101,29 @@ mod tests {
         assert_eq!(count(&["redis+sentinel://h/m?sentinel_ssl=true"]), 0);
         assert_eq!(count(&["memory://per-process"]), 0);
         assert_eq!(warnings_with(&["redis://h"], &Options::default()), [""; 0]);
+    }
+
+    #[test]
+    fn empty_tls_options_get_no_warning() {
+        let urls = [url::parse_fully("redis://h").expect("valid")];
+        let files = |name: &str| Options {
+            tls_ca_file: Some("".into()),
+            tls_cert_file: Some(name.into()),
+            tls_key_file: Some(name.into()),
+            ..Options::default()
+        };
+        assert_eq!(warnings(&urls, &files(""), &ExtraOptions::default()), [""; 0]);
+        assert_eq!(warnings(&urls, &files("client.pem"), &ExtraOptions::default()).len(), 1);
+
+        let texts = |text: &str| ExtraOptions {
+            tls_ca_pem: Some(String::new()),
+            tls_cert_pem: Some(text.to_owned()),
+            tls_key_pem: Some(Secret::new(text)),
+            ..ExtraOptions::default()
+        };
+        assert_eq!(warnings(&urls, &Options::default(), &texts("")), [""; 0]);
+        assert_eq!(warnings(&urls, &Options::default(), &texts("PEM")).len(), 1);
+
+        assert_eq!(sentinel_warnings("/m?sentinel_ssl_ca_certs="), [""; 0]);
     }
 }
