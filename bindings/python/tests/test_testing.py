@@ -179,3 +179,7 @@ def test_a_leader_does_not_slow_down_a_fake_clock() -> None:
     with testing.mode("bypass"):
         trio.run(AsyncClient(NOWHERE).lead, "scheduler", work_for_an_hour, clock=clock, instruments=[steps])
     assert steps.count < 1000
+
+    steps, clock = Steps(), trio.testing.MockClock(autojump_threshold=0)
+    trio.run(AsyncClient("memory://per-process").lead, "scheduler", work_for_an_hour, clock=clock, instruments=[steps])
+    assert steps.count < 1000
