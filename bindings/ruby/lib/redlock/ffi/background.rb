@@ -14,7 +14,7 @@ module Redlock
       end
 
       # Starts a thread that serves all requests. Since Ruby 3.2, it would inherit the fiber storage of the one that starts it.
-      def self.start_shared(name, &work)
+      def self.start_shared_thread(name, &work)
         start(name) do
           Fiber.current.storage&.each_key { |key| Fiber[key] = nil } if Fiber.respond_to?(:[]=)
           work.call

@@ -11,14 +11,14 @@ module Redlock
 
       class << self
         # Checks the option `credentials`, which is a provider for all nodes, or a list with a provider or nil for each.
-        def check(given)
+        def check_providers(given)
           return if (given.is_a?(Array) ? given : [given]).all? { |provider| provider.nil? || provider.respond_to?(:call) }
 
           raise ArgumentError, "credentials must be a function that returns the password, such as a lambda"
         end
 
         # Gives the library a login: a password, or a Hash of FIELDS. No message shows a value, because it may be a secret.
-        def set(pointer, node, login)
+        def set_login(pointer, node, login)
           login = { password: login } if login.is_a?(String)
           unless login.is_a?(Hash) && login[:password].is_a?(String) && (login.keys - FIELDS).empty?
             raise ArgumentError, "credentials must be a password, or a Hash with :password and optionally :username and :expires_at"
@@ -78,7 +78,7 @@ module Redlock
         return nodes.each { |node| C.set_credentials(@pointer, node, nil, nil, C::NO_LIMIT, nil) } unless provider
 
         login = provider.call
-        nodes.each { |node| Credentials.set(@pointer, node, login) }
+        nodes.each { |node| Credentials.set_login(@pointer, node, login) }
         @errors.delete(provider)
       rescue StandardError, ScriptError => e
         @errors[provider] = e

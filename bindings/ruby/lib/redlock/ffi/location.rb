@@ -17,17 +17,17 @@ module Redlock
         end
 
         # Says what to do about a library that cannot be loaded.
-        def advice
+        def load_error_advice
           return "Correct the variable REDLOCK_LIBRARY, or unset it." if ENV["REDLOCK_LIBRARY"]
 
-          "#{sources? ? advice_to_build : advice_to_replace} " \
+          "#{buildable? ? advice_to_build : advice_to_replace} " \
             "Alternatively, install libredlock #{VERSION} or newer, or set REDLOCK_LIBRARY to the path of its shared library."
         end
 
         private
 
         # Whether ext/extconf.rb can build the library. A gem for a specific platform has neither that file nor the sources.
-        def sources?
+        def buildable?
           File.exist?("#{ROOT}/ext/extconf.rb") && %w[library ../..].any? { |folder| File.exist?("#{ROOT}/#{folder}/src/lib.rs") }
         end
 

@@ -18,7 +18,7 @@ module Redlock
 
       # The block must contain nothing but a call of the library. A thread that it started would inherit the mask, and Ruby would later
       # reuse that native thread for the application. For the same reason, the mask is restored after the block.
-      def self.blocked
+      def self.with_signals_blocked
         mask, before = Array.new(2) { ::FFI::MemoryPointer.new(SET_BYTES) }
         sigfillset(mask)
         UNBLOCKED_SIGNALS.each { |number| sigdelset(mask, number) }
