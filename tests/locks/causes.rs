@@ -12,8 +12,8 @@ use redlock::engine::Redlock;
 use redlock::ffi::*;
 use support::{Node, Peer, SOON, wait_for};
 
-/// Returns the causes and the text of the only node in the error of a call.
-fn failure_at(url: &str) -> (i32, String) {
+/// Returns the causes, the login causes and the text of the only node in the error of a call.
+fn failure_at(url: &str) -> (i32, i32, String) {
     let url = CString::new(url).expect("no NUL");
     let mut rl = null_mut();
     let mut error = null_mut();
@@ -22,19 +22,21 @@ fn failure_at(url: &str) -> (i32, String) {
         assert_eq!(redlock_new([url.as_ptr()].as_ptr(), 1, null(), &raw mut rl, null_mut()), REDLOCK_OK);
         assert_ne!(redlock_extend_token(rl, c"job".as_ptr(), c"token".as_ptr(), 1_000, &raw mut error), REDLOCK_OK);
         assert_eq!(redlock_error_node_causes(error, 1), 0, "there is no such node");
+        assert_eq!(redlock_error_node_login_causes(error, 1), 0, "there is no such node");
 
         let causes = redlock_error_node_causes(error, 0);
+        let login_causes = redlock_error_node_login_causes(error, 0);
         let text = CStr::from_ptr(redlock_error_node_text(error, 0)).to_string_lossy().into_owned();
         redlock_error_free(error);
         redlock_free(rl);
-        (causes, text)
+        (causes, login_causes, text)
     }
 }
 
 #[track_caller]
 fn assert_cause(url: &str, expected: i32, words: &str) {
-    let (causes, text) = failure_at(url);
-    assert!(causes == expected && text.contains(words), "{causes}: {text}");
+    let (causes, login_causes, text) = failure_at(url);
+    assert!(causes == expected && login_causes == 0 && text.contains(words), "{causes}, {login_causes}: {text}");
 }
 
 #[test]
@@ -60,6 +62,17 @@ fn a_connect_timeout_has_its_cause_and_keeps_the_words_that_installed_packages_s
 
     let refusing = Peer::refusing();
     assert_cause(&refusing.url(), 0, "connection refused");
+}
+
+#[test]
+fn a_refused_password_is_a_login_cause_and_keeps_the_word_that_installed_packages_search_for() {
+    let node = Node::start(&[]);
+    node.cli(&["CONFIG", "SET", "requirepass", "right"]);
+    for (url, code) in [(node.url(), "NOAUTH"), (node.url().replace("://", "://:wrong@"), "WRONGPASS")] {
+        let (causes, login_causes, text) = failure_at(&url);
+        assert_eq!((causes, login_causes), (0, REDLOCK_LOGIN_PASSWORD_REFUSED), "{text}");
+        assert!(text.contains(code), "{text}");
+    }
 }
 
 #[test]

@@ -35,6 +35,7 @@ type Node struct {
 	URL         string
 	Outcome     int32
 	Causes      int32 // only in a Failure
+	LoginCauses int32 // only in a Failure
 	Text, Token string
 	Holder      string
 	ElapsedMs   uint64

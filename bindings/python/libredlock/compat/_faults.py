@@ -6,7 +6,8 @@ from importlib import import_module
 from types import SimpleNamespace
 from typing import Any, Type
 
-from .._errors import Outcome, RedlockError
+from .._errors import Outcome, RedlockError, login_causes_of
+from .._native import LOGIN_PASSWORD_REFUSED
 
 try:
     theirs: Any = import_module("redis.exceptions")
@@ -39,7 +40,7 @@ class NoReplyError(UnreachableError, theirs.TimeoutError):  # type: ignore[misc]
 
 def fault_of(failure: RedlockError) -> Type[UnreachableError]:
     """Returns the class of the exception that stands for a failure."""
-    if any(code in node.text for node in failure.nodes for code in ("WRONGPASS", "NOAUTH")):
+    if any(login_causes_of(node) & LOGIN_PASSWORD_REFUSED for node in failure.nodes):
         return LoginError
     outcomes = {node.outcome for node in failure.nodes}
     if outcomes & {Outcome.REFUSED, Outcome.PERMANENT}:
