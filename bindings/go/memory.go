@@ -25,7 +25,7 @@ func ResetMemory(urls ...string) error {
 
 func resetMemory(url *string) error {
 	if url != nil && strings.Contains(*url, "\x00") {
-		return invalid("reset", "", "the URL contains a NUL byte")
+		return invalidArgumentError("reset", "", "the URL contains a NUL byte")
 	}
 	if failure := capi.ResetMemory(url); failure != nil {
 		return newError("reset", "", failure.Status, failure)

@@ -44,7 +44,7 @@ func (e *engine) logReports() {
 		e.withHandle(func(h capi.Handle) {
 			// Releases that only the replicas lack deserve a warning, but are no error.
 			if report = h.NextReport(); report != nil && report.Reason == capi.ReportLeftBehind && !report.IsOnlyAboutReplicas {
-				e.closeFailure.CompareAndSwap(nil, unknownFailure(report.Message))
+				e.closeFailure.CompareAndSwap(nil, unconfirmedCloseFailure(report.Message))
 			}
 		})
 		if report == nil {
@@ -56,8 +56,8 @@ func (e *engine) logReports() {
 			attributes = []any{"resource", report.Resource}
 		}
 		switch {
-		case e.waitsForItself(report):
-			e.logLimited("calls were waiting for their own lock", slog.LevelWarn,
+		case e.waitsForOwnLock(report):
+			e.logRateLimited("calls were waiting for their own lock", slog.LevelWarn,
 				"redlock: a call waits for a lock that its own context holds; locks are not re-entrant", attributes...)
 		case report.Level == capi.LevelWarning:
 			e.log.Warn("redlock: "+report.Message, attributes...)
@@ -67,9 +67,9 @@ func (e *engine) logReports() {
 	}
 }
 
-// logLimited writes a record that can occur once for each lock, within the library's limit for reports. The topic completes the
+// logRateLimited writes a record that can occur once for each lock, within the library's limit for reports. The topic completes the
 // words "12 more" in the summary of those that were left out.
-func (e *engine) logLimited(topic string, level slog.Level, message string, attributes ...any) {
+func (e *engine) logRateLimited(topic string, level slog.Level, message string, attributes ...any) {
 	isAdmitted := true
 	bubble.Outside(func() {
 		if e.withHandle(func(h capi.Handle) { isAdmitted = h.AdmitReport(topic) }); !isAdmitted {
@@ -83,9 +83,9 @@ func (e *engine) logLimited(topic string, level slog.Level, message string, attr
 	}
 }
 
-// waitsForItself reports whether the context of the waiting call comes from a lease that is in its way. Other goroutines of this
+// waitsForOwnLock reports whether the context of the waiting call comes from a lease that is in its way. Other goroutines of this
 // client that hold the lock are ordinary competitors.
-func (e *engine) waitsForItself(report *capi.WaitReport) bool {
+func (e *engine) waitsForOwnLock(report *capi.WaitReport) bool {
 	e.tablesMu.Lock()
 	op := e.ops[report.Tag]
 	e.tablesMu.Unlock()

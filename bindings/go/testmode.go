@@ -38,12 +38,12 @@ const placeholderURL = "unix:///dev/null"
 func (c *Client) LoseLock(resource string) error {
 	fake, isFake := c.engine.service.(*fakeService)
 	if !isFake || fake.mode != TestBypass {
-		return invalid("lose", resource, "LoseLock needs WithTestMode(TestBypass); to lose a lock in memory, use ResetMemory or UnlockToken")
+		return invalidArgumentError("lose", resource, "LoseLock needs WithTestMode(TestBypass); to lose a lock in memory, use ResetMemory or UnlockToken")
 	}
 
 	holders := fake.holders(resource)
 	if len(holders) == 0 {
-		return invalid("lose", resource, "nobody holds the lock")
+		return invalidArgumentError("lose", resource, "nobody holds the lock")
 	}
 	for _, s := range holders {
 		fakeLoss(s, "LoseLock was called")
@@ -86,7 +86,7 @@ func (f *fakeService) lock(_ context.Context, r *request, s *leaseState) error {
 
 func (*fakeService) extend(_ context.Context, s *leaseState, ttl time.Duration) error {
 	if ttl < time.Millisecond {
-		return invalid("extend", s.resource, "the TTL is "+ttl.String())
+		return invalidArgumentError("extend", s.resource, "the TTL is "+ttl.String())
 	}
 	if s.endError() != nil {
 		return s.errorAfterEnd("extend")

@@ -258,7 +258,7 @@ func (h Handle) Turn(wait time.Duration, batch Batch) (count int, status int32) 
 	h.Enter()
 	defer h.scheduleAndLeave()
 	if wait == 0 {
-		h.CatchUp()
+		h.ReadArrivedBytes()
 		return h.process(batch)
 	}
 

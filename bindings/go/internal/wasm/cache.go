@@ -115,7 +115,7 @@ func resolveIfPrivate(folder string, mayBeSticky bool) string {
 	}
 
 	for path := folder; ; path, mayBeSticky = filepath.Dir(path), true {
-		if info, err := os.Lstat(path); err != nil || !isOurs(info, mayBeSticky) {
+		if info, err := os.Lstat(path); err != nil || !isFolderPrivate(info, mayBeSticky) {
 			return ""
 		}
 		if path == filepath.Dir(path) {

@@ -14,19 +14,21 @@ import (
 // So raw calls are only for a borrowed socket, whose driver always has a timer of a few milliseconds. If a watcher used them, the work
 // under a lock that it has waited for could keep all other goroutines from running, including the one that extends the lease.
 
-// receiveRaw is like receiveNow.
-func receiveRaw(fd uintptr, to []byte) (int, error) { return transferRaw(syscall.SYS_READ, fd, to) }
+// receiveByRawSyscall is like receiveNow.
+func receiveByRawSyscall(fd uintptr, to []byte) (int, error) {
+	return transferByRawSyscall(syscall.SYS_READ, fd, to)
+}
 
-// sendRaw is like sendNow.
-func sendRaw(fd uintptr, data []byte) (int, error) {
-	n, err := transferRaw(syscall.SYS_WRITE, fd, data)
+// sendByRawSyscall is like sendNow.
+func sendByRawSyscall(fd uintptr, data []byte) (int, error) {
+	n, err := transferByRawSyscall(syscall.SYS_WRITE, fd, data)
 	if err == errAgain {
 		return 0, nil
 	}
 	return n, err
 }
 
-func transferRaw(call, fd uintptr, data []byte) (int, error) {
+func transferByRawSyscall(call, fd uintptr, data []byte) (int, error) {
 	for {
 		switch n, _, errno := syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(data))), uintptr(len(data))); errno {
 		case 0:

@@ -28,7 +28,7 @@ func borrowed(t *testing.T) (*port, net.Conn) {
 func receiveAll(p *port) (all []byte, err error) {
 	part := make([]byte, receiveBytes)
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); {
-		p.catchUp()
+		p.readArrivedBytes()
 		n, err := p.receive(part)
 		if n == 0 && err != errAgain {
 			return all, err

@@ -10,7 +10,7 @@ func TestAnIdleSecondConnectionDoesNotPreventALoan(t *testing.T) {
 	in.BorrowSocket()
 	defer in.ReturnSocket()
 
-	if busy.wire.loan.Load() == nil || idle.wire.loan.Load() != nil {
+	if busy.wire.loanToPoller.Load() == nil || idle.wire.loanToPoller.Load() != nil {
 		t.Error("only the connection that has sent last should be borrowed")
 	}
 }

@@ -10,7 +10,7 @@ import (
 // Here no socket can be read without waiting. Programs compile, but get no instance.
 const hasSockets = false
 
-func neverBlock(uintptr) error                { return errors.ErrUnsupported }
+func setNonblocking(uintptr) error            { return errors.ErrUnsupported }
 func receiveNow(uintptr, []byte) (int, error) { return 0, errors.ErrUnsupported }
 func sendNow(uintptr, []byte) (int, error)    { return 0, errors.ErrUnsupported }
-func isOurs(fs.FileInfo, bool) bool           { return false }
+func isFolderPrivate(fs.FileInfo, bool) bool  { return false }

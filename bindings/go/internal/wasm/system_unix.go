@@ -10,8 +10,8 @@ import (
 
 const hasSockets = true
 
-// neverBlock has nothing to do: package net makes its sockets so.
-func neverBlock(uintptr) error { return nil }
+// setNonblocking has nothing to do: package net makes its sockets so.
+func setNonblocking(uintptr) error { return nil }
 
 // receiveNow returns errAgain if nothing has arrived.
 func receiveNow(fd uintptr, to []byte) (int, error) {
@@ -35,8 +35,8 @@ func sendNow(fd uintptr, data []byte) (int, error) {
 	return n, err
 }
 
-// isOurs reports whether only this user and root can replace the entries of a folder.
-func isOurs(info fs.FileInfo, mayBeSticky bool) bool {
+// isFolderPrivate reports whether only this user and root can replace the entries of a folder.
+func isFolderPrivate(info fs.FileInfo, mayBeSticky bool) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && (stat.Uid == 0 || int(stat.Uid) == os.Geteuid()) &&
 		(info.Mode()&0o022 == 0 || mayBeSticky && info.Mode()&fs.ModeSticky != 0)
