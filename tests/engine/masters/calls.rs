@@ -12,13 +12,16 @@ use modelled::fixture::is_readable;
 use modelled::net::sys::below;
 use modelled::servers::{self, cluster};
 
-use super::{client, keep_moving, name_on, sleep_ms, slot_of, stagger, try_lock, use_lock};
+use super::{client, keep_moving, keep_moving_with_pauses, name_on, sleep_ms, slot_of, stagger, try_lock, use_lock};
 use crate::{Holders, SOON_MS, close, join, request, within};
 
 /// Longer than a call takes that a migration refuses once, so that it tries again after the retry delay.
 const MOVING_MS: u64 = 400;
 /// How long a place in a lock's queue lasts unless it is renewed.
 const PLACE_MS: u64 = 2_000;
+/// Longer than a request takes with its redirection. If the slot moves twice in that time, a single attempt can fail with
+/// a second ASK, and a release can free the lock and still report a loss, as docs/limits.md says.
+const REDIRECTION_MS: u64 = 4;
 
 #[test]
 fn a_call_that_is_cancelled_at_any_point_leaves_no_key() {
@@ -104,7 +107,7 @@ fn an_event_loop_follows_a_slot_to_known_and_new_masters() {
         let (handle, name) = (Redlock::new(&[super::url(masters[0])], &Default::default()), name_on(masters[1]));
         let handle = handle.expect("a valid URL");
         for _ in 0..3 {
-            let mover = keep_moving(&name, &masters);
+            let mover = keep_moving_with_pauses(&name, &masters, REDIRECTION_MS);
             handle.submit_lock(&LockRequest { wait_ms: 0, ..request(&name) }).expect("an open handle");
             let Value::Lease(lease) = next_result(&handle) else { panic!("no lease") };
             lease.submit_extend(60_000, 1).expect("an open handle");
@@ -124,7 +127,7 @@ fn futures_of_two_clients_take_turns() {
     explore_long(30, || {
         let masters = cluster::form(3);
         let (handles, holders) = ([client(masters[0]), client(masters[1])], Holders::default());
-        let mover = keep_moving("job", &masters);
+        let mover = keep_moving_with_pauses("job", &masters, REDIRECTION_MS);
         let callers = [0, 0, 1].map(|number| {
             let (handle, holders) = (handles[number].clone(), holders.clone());
             thread::spawn(move || {
@@ -133,7 +136,8 @@ fn futures_of_two_clients_take_turns() {
                     let begun = Instant::now();
                     let lease = shuttle::future::block_on(call).expect("a lock");
                     // If the cluster refuses a waiter's leaving, its place holds up the others until it expires.
-                    let limit_ms = 2 * MOVING_MS + PLACE_MS * cluster::refusals("TRYAGAIN").min(1);
+                    let refusals = cluster::refusals("TRYAGAIN") + cluster::refusals("ASK");
+                    let limit_ms = 2 * MOVING_MS + PLACE_MS * refusals.min(1);
                     assert!(begun.elapsed() <= Duration::from_millis(limit_ms), "{:?}", begun.elapsed());
                     holders.begin(&lease);
                     stagger();

@@ -144,13 +144,23 @@ fn migrate(slot: HashSlot, to: usize) {
 
 /// Starts a thread that moves the name's slot a few times, at once or in steps, between these masters.
 fn keep_moving(name: &str, masters: &[usize]) -> thread::JoinHandle<()> {
+    keep_moving_with_pauses(name, masters, 0)
+}
+
+/// Like [`keep_moving`], with a pause after each move.
+fn keep_moving_with_pauses(name: &str, masters: &[usize], pause_ms: u64) -> thread::JoinHandle<()> {
     let (slot, masters) = (slot_of(name), masters.to_vec());
     thread::spawn(move || {
         for _ in 0..=below(3) {
             stagger();
             let others: Vec<_> = masters.iter().filter(|&&master| master != cluster::owner(slot)).collect();
             let to = *others[below(others.len() as u64) as usize];
-            if below(2) == 0 { migrate(slot, to) } else { cluster::move_slot(slot, to) }
+            if below(2) == 0 {
+                migrate(slot, to)
+            } else {
+                cluster::move_slot(slot, to)
+            }
+            sleep_ms(pause_ms);
         }
     })
 }
