@@ -163,7 +163,7 @@ def test_event_loops_have_the_mode_too():
         asyncio.run(work())
 
 
-def test_a_leader_does_not_slow_down_a_fake_clock() -> None:
+def test_a_leader_does_not_slow_down_the_mock_clock_of_trio() -> None:
     import trio.testing
 
     class Steps(trio.abc.Instrument):
