@@ -38,10 +38,8 @@ fn the_readme_shows_a_holder_and_a_waiter() {
         Running::start(command)
     };
 
-    let _server = shell(&format!("exec {}", typed[0].replace("--daemonize yes", "--logfile log")));
-    let node = Node::given(&format!("redis://127.0.0.1:{port}"));
-    assert!(wait_for(SOON, || node.try_cli(&["PING"]).is_some()));
-
+    let stop_on_failure = "trap '[ $? = 0 ] || kill $server' EXIT";
+    let await_server = format!("until redis-cli -p {port} PING >/dev/null 2>&1; do sleep 0.05; done");
     let await_key = |key| format!("& until [ $(redis-cli -p {port} EXISTS {key}) = 1 ]; do sleep 0.05; done");
     let script = typed[1..]
         .join("\n")
@@ -49,11 +47,12 @@ fn the_readme_shows_a_holder_and_a_waiter() {
         .replacen("& sleep 1", &await_key("orders/42:redlock-queue"), 1)
         .replace("sleep 20", "timeout 60 sh -c 'until [ -e seen ]; do sleep 0.05; done'")
         .replace("\nwait", "\ntouch seen; wait");
-    let output = shell(&script).finish();
+    let output = shell(&[typed[0], stop_on_failure, &await_server, &script].join("\n")).finish();
 
     let printed = stdout(&output);
     let printed: Vec<_> = printed.lines().map(fixed_words).collect();
     assert_eq!((code(&output), printed), (0, shown.into_iter().map(fixed_words).collect()), "{output:?}");
+    let node = Node::given(&format!("redis://127.0.0.1:{port}"));
     assert!(wait_for(SOON, || node.try_cli(&["PING"]).is_none()), "the last line stops the server");
 }
 
