@@ -75,7 +75,7 @@ func (service realService) unlock(ctx context.Context, s *leaseState, handle cap
 }
 
 func (realService) remaining(s *leaseState) (left time.Duration) {
-	bubble.Outside(func() { left = remainingFromMs(max(s.handle.RemainingMs(), 0)) })
+	bubble.Outside(func() { left = durationFromMs(max(s.handle.RemainingMs(), 0)) })
 	return left
 }
 

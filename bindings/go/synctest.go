@@ -42,7 +42,7 @@ func (e *engine) lockInBubble(ctx context.Context, r *request, s *leaseState) er
 		waited := time.Since(begun)
 		pause := min(max(waited/10, bubblePauseMin), bubblePauseMax)
 		if r.WaitMs != noLimit {
-			pause = min(pause, remainingFromMs(r.WaitMs)-waited)
+			pause = min(pause, durationFromMs(r.WaitMs)-waited)
 		}
 		if pause <= 0 || retries == r.Retries || !errors.Is(err, ErrNotAcquired) && !errors.Is(err, ErrNoQuorum) {
 			return err
