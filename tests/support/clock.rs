@@ -2,19 +2,21 @@
 
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 use super::node::Environment;
 
 /// The environment of a server whose clock is `ahead_ms` ahead and runs too fast by `ppm` millionths.
 pub fn wrong_clock(ahead_ms: i64, ppm: i64) -> Environment {
-    vec![("LD_PRELOAD", library()), ("CLOCK_AHEAD_MS", ahead_ms.to_string()), ("CLOCK_PPM", ppm.to_string())]
+    static LIBRARY: LazyLock<String> = LazyLock::new(library);
+    vec![("LD_PRELOAD", LIBRARY.clone()), ("CLOCK_AHEAD_MS", ahead_ms.to_string()), ("CLOCK_PPM", ppm.to_string())]
 }
 
 /// Compiles `clock.c`, and returns where it is.
 fn library() -> String {
     let program = std::env::current_exe().expect("procfs");
     let folder = program.parent().expect("the target folder");
-    // Other tests may use the finished one meanwhile.
+    // Other test programs may use the finished one meanwhile.
     let (fresh, finished) = (folder.join(format!("clock-{}.so", std::process::id())), folder.join("clock.so"));
     let mut compiler = Command::new("cc")
         .args(["-x", "c", "-O1", "-shared", "-fPIC", "-", "-o"])
