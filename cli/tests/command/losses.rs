@@ -113,16 +113,32 @@ fn a_job_gets_sigterm_before_the_end_of_a_lock_whose_deadline_has_moved_back() {
 /// time later.
 #[test]
 fn a_step_of_the_clock_into_the_grace_period_does_not_stop_a_job() {
+    assert_job_outlasts_step(false);
+}
+
+#[test]
+fn a_step_of_the_clock_that_is_undone_does_not_stop_a_job() {
+    assert_job_outlasts_step(true);
+}
+
+fn assert_job_outlasts_step(is_undone: bool) {
     let (cluster, directory) = (Cluster::start(1), TempDir::new());
     let (name, step) = (resource("job"), directory.path().join("step"));
     let mut command = redlock(&cluster, &["run", "-t", "30s", &name, "sh", "-c", PATIENT]);
     command.envs(wrong_clock(25_200, 0)).env("CLOCK_WRONG_AFTER", &step);
     let job = Running::begin(command);
-    assert!(wait_for(SOON, || cluster[0].cli(&["INFO", "stats"]).contains("tracking_total_keys:1")));
+    let is_tracked = || cluster[0].cli(&["INFO", "stats"]).contains("tracking_total_keys:1");
+    assert!(wait_for(SOON, is_tracked));
 
     fs::write(&step, "").expect("a folder of ours");
     // The change of the key wakes the command, as the regular look at its Sentinels does.
     cluster[0].cli(&["PEXPIRE", &name, "25000"]);
+    if is_undone {
+        // The command has seen the step when it tracks the key again.
+        assert!(wait_for(SOON, is_tracked));
+        fs::remove_file(&step).expect("a file of ours");
+        cluster[0].cli(&["PEXPIRE", &name, "25000"]);
+    }
     await_extension(&cluster[0], &name);
     let output = job.end();
     assert_eq!(code(&output), 7, "{output:?}");
