@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import anyio
@@ -48,7 +49,9 @@ class Hold:
         self._signal: AsyncLock | Term | None = None
         self._scope = anyio.CancelScope()
         self._was_cancelled = anyio.Event()
-        self._to_work, self._for_work = anyio.create_memory_object_stream[str](2)
+        # A memory stream would lose an order if asyncio cancelled the task that is about to receive it.
+        self._for_work: deque[str] = deque()
+        self._has_order = anyio.Event()
 
     async def run(self, form: str) -> None:
         with self._scope, reported():
@@ -66,7 +69,8 @@ class Hold:
         elif order in ("close-keep", "close-release"):
             await self._client.close(release=order == "close-release")
         else:
-            self._to_work.send_nowait(order)
+            self._for_work.append(order)
+            self._has_order.set()
 
     async def _block(self) -> None:
         async with self._client.lock(self._name) as lock:
@@ -103,11 +107,17 @@ class Hold:
         return is_cancelled
 
     async def _await_ending(self) -> bool:
-        while (order := await self._for_work.receive()) == "own-close":
+        while (order := await self._next_order()) == "own-close":
             await self._client.close()
             await anyio.sleep(CANCEL_AFTER)
             say("work continued")
         return order == "cancel"
+
+    async def _next_order(self) -> str:
+        while not self._for_work:
+            self._has_order = anyio.Event()
+            await self._has_order.wait()
+        return self._for_work.popleft()
 
 
 async def main(form: str, name: str) -> None:
