@@ -3,7 +3,7 @@ cmake_minimum_required(VERSION 3.15)
 project(windows LANGUAGES C CXX)
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_CXX_STANDARD 20)
-find_package(redlock 0.18 CONFIG REQUIRED)
+find_package(redlock 0.19 CONFIG REQUIRED)
 find_package(redlock CONFIG REQUIRED) # a second time changes nothing
 
 set(root "${CMAKE_CURRENT_SOURCE_DIR}/../..")
