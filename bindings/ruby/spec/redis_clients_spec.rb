@@ -275,6 +275,23 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     expect(log.string).not_to include "may use database"
   end
 
+  it "keeps its database if a cluster's first node names another, and warns of that" do
+    url = "redis://#{address('open')}"
+    { { nodes: ["#{url}/3", url] } => [0, 3], { cluster: [{ url: url, db: 4 }] } => [0, 4],
+      { nodes: ["#{url}/0"], db: 5 } => [5, 0] }.each do |settings, (used, other)|
+      expect_lock(settings, { server: "open", db: used })
+      expect(log.string.lines.last).to match(/WARN.*locks use database #{used},.*may use database #{other},.*pass db: #{other} /)
+    end
+  end
+
+  it "does not warn of a database on which a cluster's first node and the other settings agree" do
+    url = "redis://#{address('open')}"
+    [{ nodes: ["#{url}/0"] }, { nodes: [url], db: 3 }, { nodes: ["#{url}/3"], db: 3 }].each do |settings|
+      expect_lock(settings, { server: "open", db: settings.fetch(:db, 0) })
+    end
+    expect(log.string).not_to include "may use database"
+  end
+
   it "warns if its settings name no host" do
     expect(Redlock.const_get(:Servers).convert([{ url: nil, db: 2 }], {}).first).to eq ["redis://localhost/2"]
     expect(log.string).to include "no url, host or path"
