@@ -1,4 +1,4 @@
-"""Runs the recipe for AWS ElastiCache in docs/hosted-redis.md with the real botocore, against the server in REDLOCK_NODES.
+"""Runs the recipe for AWS ElastiCache in docs/expiring-passwords.md with the real botocore, against the server in REDLOCK_NODES.
 
 botocore signs the token locally, with made-up keys. The server accepts any password, so this does not show that AWS would.
 """
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-PAGE = Path(__file__).parents[2] / "docs" / "hosted-redis.md"
+PAGE = Path(__file__).parents[2] / "docs" / "expiring-passwords.md"
 server = os.environ["REDLOCK_NODES"]
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import sys
 from pathlib import Path
 
 from conftest import ROOT, Site
 from test_installation import first_block
 
-FOR_GO, FIRST_STAGE_FOR_C = re.findall(r"```dockerfile\n(.*?)```", (ROOT / "packaging/README.md").read_text(), re.DOTALL)
+FOR_GO, FIRST_STAGE_FOR_C, FOR_PYTHON = re.findall(r"```dockerfile\n(.*?)```", (ROOT / "packaging/README.md").read_text(), re.DOTALL)
 
 
 def build_and_run(site: Site, dockerfile: str) -> str:
@@ -54,3 +55,20 @@ def test_the_image_of_a_c_application_locks(site: Site) -> None:
     first_stage = FIRST_STAGE_FOR_C.replace("libredlock/target", str(target))
     _, last_stage = FOR_GO.split("\n\n")
     assert build_and_run(site, first_stage + last_stage) == "order 42 shipped\n"
+
+
+def test_the_image_of_a_python_application_locks(site: Site) -> None:
+    site.write("order.py", first_block("docs/python.md", "python"))
+    library = Path(site.variables.pop("REDLOCK_LIBRARY"))
+    del site.variables["PYTHONPATH"]
+    builder = library.parents[1] / "wheel-venv"
+    site.run(str(ROOT / "tools/python-venv"), str(builder), "build", "wheel")
+    site.run("env", f"PYTHON={builder}/bin/python", str(ROOT / "bindings/python/build-wheel"), str(library), "dist")
+    site.run("sh", "-ec", "mkdir wheels; cp dist/*.whl wheels")
+
+    # An empty virtual environment stands for the base image.
+    site.run(sys.executable, "-m", "venv", "image")
+    site.variables["PATH"] = f"{site.directory}/image/bin:{site.variables['PATH']}"
+    [install], [entry_point] = (re.findall(rf"^{word} (.*)", FOR_PYTHON, re.MULTILINE) for word in ("RUN", "ENTRYPOINT"))
+    site.run("sh", "-ec", install)
+    assert site.run(*json.loads(entry_point)) == "order 42 shipped\n"

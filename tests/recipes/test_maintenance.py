@@ -8,7 +8,7 @@ import sys
 
 from conftest import ROOT, Server, Site
 
-PAGE = "".join((ROOT / "docs" / page).read_text() for page in ("production.md", "failover.md", "sentinel.md"))
+PAGE = "".join((ROOT / "docs" / page).read_text() for page in ("production.md", "hosted-redis.md", "sentinel.md"))
 SETTINGS = "appendonly yes\nappendfsync always\nmaxmemory-policy noeviction\n"
 NAMES = ("job", "leader")
 #: Takes the lock with this name, and works until the file `finish` exists.
@@ -60,12 +60,15 @@ def start_servers(site: Site, ports: list[int]) -> tuple[Server, list[Server]]:
     return master, replicas
 
 
-def test_the_checklist_has_the_variables_of_the_recipe() -> None:
-    assert scripts("If the server has replicas") == scripts("The recipe")
+def test_other_pages_repeat_the_variables_of_the_checklist() -> None:
+    [recipe], [hosted] = scripts("If the server has replicas"), scripts("Hosted Redis")
+    variables = re.findall(r"REDLOCK_\w+=\w+", recipe)
+    assert variables and re.findall(r"REDLOCK_\w+=\w+", hosted) == variables
+    assert all(f"`{variable}`" in (ROOT / "docs" / "failover.md").read_text() for variable in variables)
 
 
 def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: list[int], site: Site) -> None:
-    [recipe], [fail_over, unpause, move_clients] = scripts("The recipe"), scripts("A planned failover")
+    [recipe], [fail_over, unpause, move_clients] = scripts("If the server has replicas"), scripts("A planned failover")
     ttl_ms = 1000 * int(site.run("sh", "-ec", recipe + 'echo "${REDLOCK_TTL%s}"'))
     old, replicas = start_servers(site, ports)
     site.write("app.py", APPLICATION)
@@ -96,7 +99,7 @@ def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: li
 
 
 def test_scripts_that_end_during_the_pause_leave_no_lock(ports: list[int], site: Site) -> None:
-    [recipe], [fail_over, _, move_clients] = scripts("The recipe"), scripts("A planned failover")
+    [recipe], [fail_over, _, move_clients] = scripts("If the server has replicas"), scripts("A planned failover")
     old, replicas = start_servers(site, ports)
     site.write("script.py", SCRIPT)
     names = [f"report/{number}" for number in range(3)]

@@ -12,11 +12,12 @@ use redlock_cli::args::{Arguments, Command, STATUSES};
 use crate::{Running, code, redlock, stdout};
 use support::{Cluster, TempDir};
 
-const PAGES: [&str; 4] = [
+const PAGES: [&str; 5] = [
     include_str!("../../README.md"),
     include_str!("../../../README.md"),
     include_str!("../../../docs/recipes.md"),
     include_str!("../../../docs/hosted-redis.md"),
+    include_str!("../../../docs/expiring-passwords.md"),
 ];
 const OPERATING: &str = include_str!("../../../docs/operating.md");
 
