@@ -169,8 +169,10 @@ impl Machine {
                     Succession::Restart => {
                         format!("restarted {} ago, without the key", Milliseconds(known_ns / NS_PER_MS))
                     }
-                    // The promotion can be seconds older than the connection, so its time is unknown.
-                    Succession::Failover => "took over in a failover, without the key".to_owned(),
+                    // The takeover can be seconds older than the connection, so its time is unknown.
+                    takeover @ (Succession::Failover | Succession::SlotMove) => {
+                        format!("{}, without the key", takeover.verb())
+                    }
                 };
                 loss.set_fault(node, FaultWithCauses::new(FaultKind::Refused, why));
             } else if missing.contains(node) {
