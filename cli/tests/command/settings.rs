@@ -214,7 +214,7 @@ fn a_lock_can_require_the_confirmation_of_replicas() {
     fs::write(&path, "min-replicas = 2").unwrap();
     let path = path.to_str().expect("UTF-8");
     for (options, status, said) in [
-        (&["--min-replicas", "1"][..], 69, "0 of 1 replicas confirmed"),
+        (&["--min-replicas", "1"][..], 69, "0 of 1 replicas confirmed within 1000 ms (a replica is missing or slow"),
         (&["--config", path], 69, "0 of 2 replicas confirmed"),
         (&["--config", path, "--min-replicas", "0"], 0, ""),
         (&["--min-replicas", "1000"], 64, "min_replicas"),

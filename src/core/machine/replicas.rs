@@ -155,7 +155,9 @@ impl Machine {
         };
 
         (count < needed).then(|| {
-            let text = format!("{count} of {needed} replicas confirmed within {timeout_ms} ms (see node_timeout)");
+            // `WAIT` does not say how many replicas there are.
+            let hint = "a replica is missing or slow; see min_replicas and node_timeout";
+            let text = format!("{count} of {needed} replicas confirmed within {timeout_ms} ms ({hint})");
             Fault::new(FaultKind::Refused, text).because(Cause::NoReplicas)
         })
     }
