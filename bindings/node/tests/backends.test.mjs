@@ -119,6 +119,24 @@ test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", { s
   assert.equal(out, "true false\n", error);
 });
 
+test("the_release_of_a_short_lock_does_not_block_the_loop_although_the_call_has_a_signal", withModule, async () => {
+  // Only the releases count. On a busy machine, the loop also blocks to check a grant that has arrived late.
+  const program = `
+    const client = new (require("libredlock").Client)({ nodeTimeout: 20_000 });
+    const { wait } = Atomics;
+    let [waits, isReleasing] = [0, false];
+    Atomics.wait = (...values) => ((waits += isReleasing), wait(...values));
+    (async () => {
+      for (let round = 0; round < 20; round++) {
+        await client.using("${newName()}", { ttl: 60_000, signal: new AbortController().signal }, () => (isReleasing = true));
+        isReleasing = false;
+      }
+      console.log(waits);
+    })();`;
+  const { out, error } = await run(program, { bare: true, env: { REDLOCK_BACKEND: "wasm" } });
+  assert.equal(out, "0\n", error);
+});
+
 for (const [what, fault] of [
   ["a_trap_of_the_module", `require("node:crypto").randomFillSync = () => { throw new Error("seeded") }`],
   ["the_end_of_the_thread_of_the_module", `throw new Error("seeded")`],
