@@ -130,3 +130,32 @@ fn a_request_that_waits_in_a_doubt_outlasts_the_connection() {
     }
     assert!(matches!(script.result(op), Some(Ok(_))));
 }
+
+fn spare_ms(script: &mut Scripted) -> u64 {
+    script.call(|machine, cx| machine.spare_ms(cx.now, 0))
+}
+
+#[test]
+fn a_doubt_may_last_until_the_shortest_lease_ends() {
+    assert_eq!(spare_ms(&mut in_doubt()), u64::MAX);
+
+    let mut script = Scripted::connected(Config::new(1));
+    for (key, ttl_ms) in [(b"a", TTL_MS), (b"b", 3_000)] {
+        let op = script.submit(Operation::Lock(LockParams { claim: key[..].into(), ..one_attempt(ttl_ms) }));
+        script.reply(0, Reply::Done);
+        script.lease(op);
+    }
+    set_doubt(&mut script, true);
+    assert!((2_900..3_000).contains(&spare_ms(&mut script)));
+}
+
+#[test]
+fn a_waiting_call_or_a_lock_held_by_token_leaves_no_time_for_a_doubt() {
+    let mut script = in_doubt();
+    script.lock(TTL_MS);
+    assert_eq!(spare_ms(&mut script), 0);
+
+    let (mut script, lease) = holder_in_doubt(TTL_MS);
+    script.forget(lease);
+    assert_eq!(spare_ms(&mut script), 0);
+}
