@@ -4,12 +4,13 @@ use std::io;
 use std::io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, TimedOut};
 
 use crate::core::causes::{Causes, FaultWithCauses};
+use crate::core::fault_text::shorten_paths;
 use crate::core::request::{FAULT_TEXT_MAX, FaultKind};
 
 /// Creates a fault whose text may quote a peer or the system: escapes control characters and limits the length.
 pub(super) fn fault(kind: FaultKind, text: &str) -> FaultWithCauses {
     let mut safe = String::with_capacity(text.len().min(FAULT_TEXT_MAX));
-    for character in text.chars() {
+    for character in shorten_paths(text).chars() {
         let before = safe.len();
         if character.is_control() {
             safe.extend(character.escape_default());

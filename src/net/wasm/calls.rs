@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::host;
-use crate::core::request::FAULT_TEXT_MAX;
 use crate::net::Fd;
 use crate::net::tls_options::Source;
 
@@ -162,8 +161,11 @@ fn to_io_result(result: i32) -> io::Result<usize> {
     }
 }
 
+/// The longest message that is read from the host. It has room for a reason after two paths of 4096 bytes.
+const REASON_BYTES_MAX: usize = 9 * 1024;
+
 fn last_error_text() -> String {
-    let mut text = vec![0; FAULT_TEXT_MAX];
+    let mut text = vec![0; REASON_BYTES_MAX];
     // SAFETY: the host writes at most `text.len()` bytes.
     let length = unsafe { host::reason(text.as_mut_ptr(), text.len()) };
     text.truncate(usize::try_from(length).unwrap_or(0));
