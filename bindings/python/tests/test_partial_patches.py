@@ -1,0 +1,115 @@
+"""Locks in programs in which gevent or eventlet has patched only a part of the standard library."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from typing import Any, Callable
+
+import pytest
+
+GEVENT = "from gevent import monkey, sleep, spawn; monkey.patch_all({})\n"
+EVENTLET = "from eventlet import monkey_patch, sleep, spawn; monkey_patch({})\n"
+#: What `import grequests` does.
+GREQUESTS = GEVENT.format("thread=False, select=False")
+
+Run = Callable[[str, str], str]
+
+
+@pytest.fixture
+def run(place: dict[str, Any], name: str) -> Run:
+    def run(patch: str, program: str) -> str:
+        before = f"""{patch}
+import os, threading
+from libredlock import *
+urls, name = os.environ["NODES"].split(","), {name!r}
+client = Client(urls, node_timeout_ms=2000)
+
+def join(greenlets):
+    return [(one.get if hasattr(one, "get") else one.wait)() for one in greenlets]
+"""
+        command = [sys.executable, "-W", "ignore", "-c", before + program]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120, **place)
+        assert done.stderr == ""
+        return done.stdout
+
+    return run
+
+
+@pytest.mark.parametrize(
+    "patch",
+    [
+        pytest.param(GEVENT.format("select=False"), id="gevent without select"),
+        pytest.param(GEVENT.format("socket=False, ssl=False"), id="gevent without sockets"),
+        pytest.param(GREQUESTS, id="grequests"),
+        pytest.param(EVENTLET.format("select=False"), id="eventlet without select", marks=pytest.mark.thorough),
+        pytest.param(EVENTLET.format("socket=True"), id="eventlet with only sockets", marks=pytest.mark.thorough),
+    ],
+)
+def test_greenlets_and_the_main_program_take_turns(run: Run, patch: str) -> None:
+    program = """
+steps = []
+
+def work():
+    with Client(urls, node_timeout_ms=2000).lock(name):
+        steps.append("(")
+        sleep(0.05)
+        steps.append(")")
+
+greenlets = [spawn(work) for _ in range(4)]
+sleep(0)
+work()
+join(greenlets)
+print("".join(steps))
+"""
+    assert run(patch, program) == "()" * 5 + "\n"
+
+
+def test_with_grequests_a_greenlet_may_watch_the_lock_of_another(run: Run) -> None:
+    program = """
+with client.lock(name) as lock:
+    watching = spawn(lock.wait_lost)
+    sleep(0.05)
+print(watching.get())
+"""
+    assert run(GREQUESTS, program) == "False\n"
+
+
+def test_with_grequests_no_suspended_greenlet_keeps_a_lock_from_a_thread(run: Run) -> None:
+    program = """
+import gevent
+updates = []
+
+def update():
+    with client.lock(name):
+        updates.append(1)
+
+for _ in gevent.iwait([spawn(update) for _ in range(10)]):
+    # The hub does not run while the main program waits for a thread.
+    thread = threading.Thread(target=update)
+    thread.start()
+    thread.join()
+print(len(updates))
+"""
+    assert run(GREQUESTS, program) == "20\n"
+
+
+def test_with_grequests_a_blocked_main_thread_hears_of_a_loss(run: Run) -> None:
+    program = """
+is_told = threading.Event()
+
+class Listener(Observer):
+    def lost(self, name, why):
+        is_told.set()
+
+def update():
+    with client.lock(name):
+        pass
+
+spawn(update).get()
+lock = Client(urls, node_timeout_ms=2000, observer=Listener()).lock(name, ttl=3, auto_extend=True)
+lock.acquire()
+client.force_unlock(name)
+print(is_told.wait(60))
+"""
+    assert run(GREQUESTS + "import logging; logging.disable()", program) == "True\n"
