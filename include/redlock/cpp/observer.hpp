@@ -6,6 +6,7 @@
 #include <functional>
 
 #include "error.hpp"
+#include "thread.hpp"
 
 namespace redlock {
 
@@ -39,6 +40,7 @@ void call_observer(const Function &function, const std::string &name, Values... 
 {
     if (!function)
         return;
+    const cancel_later deferred;
 #if REDLOCK_HPP_EXCEPTIONS
     try {
         function(name, values...);

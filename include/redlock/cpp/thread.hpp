@@ -1,4 +1,4 @@
-// redlock/cpp/thread.hpp - part of redlock.hpp: a thread in the background.
+// redlock/cpp/thread.hpp - part of redlock.hpp: a thread in the background, and the cancellation of threads.
 
 #ifndef REDLOCK_CPP_THREAD_HPP
 #define REDLOCK_CPP_THREAD_HPP
@@ -25,6 +25,29 @@ extern "C" __declspec(dllimport) int __stdcall FreeLibrary(HMODULE);
 
 namespace redlock {
 namespace detail {
+
+/// Defers pthread_cancel() while it exists, as the C API does. A cancellation inside a noexcept function would end the process.
+class cancel_later {
+public:
+    cancel_later(const cancel_later &) = delete;
+    cancel_later &operator=(const cancel_later &) = delete;
+
+#if defined(_WIN32)
+    // These are not defaulted, because compilers would then report the object as unused.
+    cancel_later() noexcept {}
+    ~cancel_later() {}
+#else
+    cancel_later() noexcept { (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state_before_); }
+    ~cancel_later()
+    {
+        int ignored = 0;
+        (void)pthread_setcancelstate(state_before_, &ignored);
+    }
+
+private:
+    int state_before_ = PTHREAD_CANCEL_ENABLE;
+#endif
+};
 
 /// A thread that receives no signals. Those are for the program's own threads, whose waits they may have to end.
 class background_thread {
@@ -71,7 +94,11 @@ private:
         pthread_sigmask(SIG_SETMASK, &before, nullptr);
         return failed == 0;
     }
-    void join() noexcept { pthread_join(thread_, nullptr); }
+    void join() noexcept
+    {
+        const cancel_later deferred;
+        pthread_join(thread_, nullptr);
+    }
 
 private:
     pthread_t thread_{};
