@@ -74,6 +74,14 @@ TEST_CASE_FIXTURE(program, "coroutines take turns")
     CHECK(done == 20);
 }
 
+TEST_CASE_FIXTURE(program, "one loop serves more requests than a client can have loops")
+{
+    for (int i = 0; i < 150; i++)
+        spawn(work(seconds(30), milliseconds(0)));
+    run();
+    CHECK(done == 150);
+}
+
 TEST_CASE_FIXTURE(program, "a lock extends itself between operations")
 {
     spawn(work(milliseconds(3000), milliseconds(3500)));

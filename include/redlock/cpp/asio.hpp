@@ -33,6 +33,8 @@ using io_error_code = ::boost::system::error_code;
 ///     redlock::asio_loop locks(context.get_executor(), nodes);
 ///     const redlock::lease lease = co_await locks.lock(what);
 ///
+/// Let all requests share one loop. On Linux, a client can have at most 100, and the constructor of the next one throws.
+///
 /// The client must outlive the loop. All coroutines that use a loop run on its executor: one thread, or a strand. Only
 /// operations in progress keep run() from returning. Between them a thread of the library extends the locks, so that
 /// options::extend_while_busy() must stay on. It notices a removed key only at the next extension, unless a coroutine awaits lost().
