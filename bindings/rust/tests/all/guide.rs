@@ -45,8 +45,12 @@ async fn run() -> Outcome {
 }
 
 async fn spawned(locks: Client) -> Outcome {
-    let lock = locks.lock("migrations");
-    tokio::task::spawn_blocking(|| lock.blocking_run(|_lease| migrate())).await??;
+    let guard = locks.lock("migrations").await?;
+    let job = tokio::task::spawn_blocking(move || {
+        migrate();
+        guard.check()
+    });
+    job.await??;
     Ok(())
 }
 

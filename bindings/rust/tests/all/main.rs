@@ -6,6 +6,7 @@ mod cancelling;
 mod clients;
 mod conformance;
 mod connecting;
+mod crowds;
 mod environment;
 mod failover;
 mod guide;
