@@ -11,12 +11,17 @@ const FOR: Duration = Duration::from_secs(2);
 /// The maximum length of a changed input.
 const BYTES_MAX: usize = 4096;
 
+/// Reads the committed inputs of a target.
+pub fn corpus(repository: &Path, target: &str) -> Vec<Vec<u8>> {
+    let files = fs::read_dir(repository.join("fuzz/corpus").join(target)).expect("each target has inputs");
+    let mut paths: Vec<_> = files.map(|entry| entry.expect("a file").path()).collect();
+    paths.sort();
+    paths.iter().map(|path| fs::read(path).expect("a file")).collect()
+}
+
 /// Runs a target. If an input makes it panic, writes the input to target/fuzz/found/ and prints its name.
 pub fn play(repository: &Path, target: &str, run: fn(&[u8])) {
-    let corpus = fs::read_dir(repository.join("fuzz/corpus").join(target)).expect("each target has inputs");
-    let mut corpus: Vec<_> = corpus.map(|entry| entry.expect("a file").path()).collect();
-    corpus.sort();
-    let corpus: Vec<Vec<u8>> = corpus.iter().map(|path| fs::read(path).expect("a file")).collect();
+    let corpus = corpus(repository, target);
     let one = |input: &[u8]| {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(input))) {
             let found = repository.join("target/fuzz/found");

@@ -27,6 +27,12 @@ fn inputs_to_the_state_machine() {
 }
 
 #[test]
+fn the_committed_inputs_send_every_kind_of_event() {
+    let corpus = short::corpus(Path::new(env!("CARGO_MANIFEST_DIR")), "machine");
+    assert_eq!(targets::machine::kinds_missing_from(&corpus), []);
+}
+
+#[test]
 fn requests_to_a_node_in_memory() {
     play("memory", targets::memory::run);
 }
