@@ -238,6 +238,7 @@ static void submitted_operations_are_checked_like_others(void **state)
     INVALID(redlock_request_set_auto_extend(request, 2));
     INVALID(redlock_request_set_auto_extend(request, -1));
     INVALID(redlock_request_set_ignore_signals(request, 2));
+    INVALID(redlock_request_set_extend_in_background(request, 2));
     INVALID(redlock_request_set_fence(request, 2));
     OK(redlock_request_set_max_hold_ms(request, 0));
     redlock_request_free(request);

@@ -219,6 +219,36 @@ static void no_event_about_a_lease_comes_after_it_is_freed(void **state)
     }
 }
 
+static void the_background_thread_acquires_and_extends_a_lock_without_the_loop(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("background");
+    uint64_t ttl_ms = 3000 * cluster_slowness();
+    redlock_t *other = fixture_handle(f->cluster, NULL);
+    redlock_lease_t *held = fixture_take(other, resource, 60000);
+    redlock_request_t *request = new_request(resource, 44);
+    redlock_event_t *event;
+
+    OK(redlock_request_set_ttl_ms(request, ttl_ms));
+    OK(redlock_request_set_wait_ms(request, 60000));
+    OK(redlock_request_set_auto_extend(request, 1));
+    OK(redlock_request_set_extend_in_background(request, 1));
+    OK(redlock_submit_lock(f->rl, request, NULL));
+    redlock_request_free(request);
+    OK(redlock_end_loop(f->rl));
+    fixture_release(held);
+    cluster_sleep_ms(ttl_ms * 3 / 2);
+    OK(redlock_end_loop(f->rl));
+    cluster_sleep_ms(ttl_ms * 3 / 2);
+    assert_true(cluster_holding(f->cluster, resource) > FIXTURE_NODES / 2);
+
+    event = next_done(f->rl);
+    OK(redlock_event_status(event));
+    fixture_release(redlock_event_take_lease(event));
+    redlock_event_free(event);
+    redlock_free(other);
+}
+
 static void a_child_has_no_loop_and_closes_no_descriptor(void **state)
 {
     struct fixture *f = *state;
@@ -389,6 +419,7 @@ int main(void)
         cmocka_unit_test(a_lease_that_nobody_takes_is_released_with_its_event_or_its_handle),
         cmocka_unit_test(a_deletion_is_an_event_and_ends_a_wait_for_loss),
         cmocka_unit_test(no_event_about_a_lease_comes_after_it_is_freed),
+        cmocka_unit_test(the_background_thread_acquires_and_extends_a_lock_without_the_loop),
         cmocka_unit_test(a_child_has_no_loop_and_closes_no_descriptor),
         cmocka_unit_test(waits_that_end_at_any_moment_leave_nothing),
     };
