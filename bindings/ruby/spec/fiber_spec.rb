@@ -8,26 +8,69 @@ RSpec.describe "Fibers under a scheduler" do
   let(:name) { fresh }
 
   def async(&block) = Async(&block).wait
+  def without_scheduler(&block) = Fiber.new(blocking: true, &block).resume
 
-  it "wait by the thousand for a few locks, in one thread" do
-    inside = Hash.new(0)
-    most = turns = 0
-    threads = Thread.list.size
-    async do |task|
-      Array.new(1_000) do |index|
-        task.async do
-          client.lock!("#{name}-#{index % 20}", ttl: 60, wait: 60) do
-            most = [most, inside[index % 20] += 1].max
-            task.sleep(0) if (index % 3).zero?
-            turns += 1
-            inside[index % 20] -= 1
+  [false, true].each do |auto_extend|
+    it "wait by the thousand for a few locks, in one thread, with auto_extend: #{auto_extend}" do
+      inside = Hash.new(0)
+      most = turns = 0
+      threads = Thread.list.size
+      async do |task|
+        Array.new(1_000) do |index|
+          task.async do
+            client.lock!("#{name}-#{index % 20}", ttl: 60, wait: 60, auto_extend: auto_extend) do
+              most = [most, inside[index % 20] += 1].max
+              task.sleep(0) if (index % 3).zero?
+              turns += 1
+              inside[index % 20] -= 1
+            end
           end
-        end
-      end.each(&:wait)
-      expect(Thread.list.size).to be <= threads + 1
+        end.tap { expect(Thread.list.size).to be <= threads + 1 }.each(&:wait)
+        expect(Thread.list.size).to be <= threads + 1
+      end
+      expect([most, turns]).to eq [1, 1_000]
+      20.times { |index| expect_no_key("#{name}-#{index}") }
     end
-    expect([most, turns]).to eq [1, 1_000]
-    20.times { |index| expect_no_key("#{name}-#{index}") }
+  end
+
+  it "keep their places in the queue, and acquire and extend their locks, while the scheduler is busy" do
+    held = connect.lock!(name, ttl: 600)
+    order = []
+    async do |task|
+      waiter = task.async { client.synchronize(name, ttl: 3) { |lease| order << :fiber if lease.check! } }
+      await_waiter(name)
+      rival = Thread.new { connect.synchronize(name) { order << :rival } }
+      without_scheduler do
+        # Each of these outlasts both the TTL and a place that nobody renews.
+        sleep 4
+        held.unlock
+        sleep 4
+      end
+      waiter.wait
+      rival.join
+    end
+    expect(order).to eq %i[fiber rival]
+  end
+
+  it "hear of a loss long before the first extension, although none of them waits for anything" do
+    async do
+      expect do
+        client.synchronize(name, ttl: 600) do |lease|
+          URLS.each { |url| Helpers.ask(url, "DEL", name) }
+          eventually { lease.lost? }
+        end
+      end.to raise_error(Redlock::FFI::LostError)
+    end
+  end
+
+  it "keep extending a lease after another call has failed and the scheduler has ended" do
+    lease = async do |task|
+      client.lock!(name, ttl: 3, auto_extend: true).tap do
+        expect { task.with_timeout(0.05) { client.synchronize(name) { nil } } }.to raise_error(Async::TimeoutError)
+      end
+    end
+    sleep 4
+    expect { lease.unlock }.not_to raise_error
   end
 
   it "let others run while they wait" do
@@ -93,7 +136,7 @@ RSpec.describe "Fibers under a scheduler" do
         async do
           fiber = Fiber.current
           trace = TracePoint.new(:c_call, :c_return) do |point|
-            raise stop if Fiber.current == fiber && %i[pop value].include?(point.method_id) && (seen += 1) == moment
+            raise stop if Fiber.current == fiber && point.method_id == :pop && (seen += 1) == moment
           end
           trace.enable { client.lock!(name, ttl: 600, wait: 20, auto_extend: auto_extend) { nil } }
         rescue stop
