@@ -152,3 +152,26 @@ fn urls_that_are_refused_are_not_repeated() {
     let url = format!("redis://{USER}:{PASSWORD}@127.0.0.1:1");
     assert_error_is_discreet(&Redlock::new(&[&url, &url], &options()).expect_err("twice"));
 }
+
+#[test]
+fn a_password_that_has_become_part_of_a_path_is_not_shown() {
+    let refuse = |url: &str, options: &Options| {
+        let error = Redlock::new(&[url], options).expect_err("no such file");
+        assert_error_is_discreet(&error);
+        assert!(error.message.contains("separated by '&'"), "{error}");
+    };
+
+    for mistake in ["?password=", "?pass=", ";password=", "?sentinelPassword=", "%3Fpassword%3D"] {
+        for start in [
+            "rediss://127.0.0.1?ssl_ca_certs=ca.pem",
+            "rediss://127.0.0.1?ssl_keyfile=tls.key&ssl_certfile=tls.crt",
+            "rediss://127.0.0.1?ssl_certfile=tls.crt&ssl_keyfile=tls.key",
+            "redis+sentinel://127.0.0.1/main?sentinel_ssl=true&sentinel_ssl_ca_certs=ca.pem",
+        ] {
+            refuse(&format!("{start}{mistake}{PASSWORD}"), &options());
+        }
+    }
+
+    let tls_ca_file = Some(format!("ca.pem?password={PASSWORD}").into());
+    refuse("rediss://127.0.0.1", &Options { tls_ca_file, ..options() });
+}

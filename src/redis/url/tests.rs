@@ -333,6 +333,7 @@ fn bad_urls_are_refused_without_repeating_them() {
         ("redis+sentinel://a/m@hunter2", "%40"),
         ("redis://h?passwort=hunter2", "unknown parameter"),
         ("redis://h?password=hunter2&hunter2", "unknown parameter"),
+        ("rediss://h?ssl_ca_certs=ca.pem?password=k&hunter=2", "in position 2"),
         ("redis://h?sentinel_hunter2=1", "unknown parameter"),
         ("redis://h?sentinel_password=hunter2", "redis+sentinel://"),
         ("redis://h?db=hunter2", "database"),
