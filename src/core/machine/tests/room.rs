@@ -130,6 +130,23 @@ fn a_waiter_who_wants_a_shared_name_alone_keeps_new_holders_away_until_its_wait_
     }
 }
 
+#[test]
+fn a_writer_that_gives_up_behind_another_one_leaves_the_writer_flag_alone() {
+    let mut script = with_queues();
+    let op = lock(&mut script, claim(&["a"]), None);
+    let is_reading = |script: &Scripted| script.asked[0].iter().any(|sent| matches!(sent, Request::Remaining { .. }));
+    for _ in 0..100 {
+        if !is_reading(&script) {
+            answer_queue_requests(&mut script, |_| 1, &Reply::Not);
+            script.pass_ms(50);
+        }
+    }
+    assert!(is_reading(&script), "the queue has stood still");
+
+    script.handle(Input::Cancel { op, status: Status::Cancelled });
+    assert!(!script.asked.iter().flatten().any(|request| matches!(request, Request::Open { .. })));
+}
+
 /// Some servers fail in the script for queues, but not in that for writer flags.
 #[test]
 fn a_node_that_fails_to_keep_a_queue_still_keeps_new_holders_away() {
