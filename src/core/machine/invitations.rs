@@ -1,0 +1,43 @@
+//! Lets the refused operations in a handle's local queue try for a read lock or a permit before their turn.
+//!
+//! The queue on the nodes serves one waiter in a few round trips, which is too slow for a lock that admits many
+//! holders. So when there is probably room, operations behind the first one are *invited* to make a single attempt
+//! each. Those that fail keep their places. Those that succeed invite nobody, so that the handle's next operation joins
+//! the queue on the nodes, and lets the other clients go first.
+
+use super::Machine;
+use crate::core::operation::OpId;
+use crate::core::state::ops::{LockOp, Op, Phase};
+use crate::core::time::Now;
+
+impl Machine {
+    /// Invites the operations behind `op`, which has just got a read lock or a permit.
+    #[inline(never)]
+    pub(super) fn invite_after_grant(&mut self, now: Now, op: OpId) {
+        let Some(Op::Lock(lock @ LockOp { is_queued: true, is_invited: false, .. })) = self.ops.get(op) else { return };
+        if lock.params.claim.is_shared() {
+            self.invite(now, op, std::iter::repeat(0));
+        }
+    }
+
+    /// Invites one refused operation behind `first` for each of `slots`, beginning with the one that has waited
+    /// longest. Does nothing unless `first` is the first operation in its local queue.
+    fn invite(&mut self, now: Now, first: OpId, slots: impl IntoIterator<Item = u8>) {
+        let Some(Op::Lock(lock)) = self.ops.get(first) else { return };
+        let is_ready = |op: &OpId| match self.ops.get(*op) {
+            Some(Op::Lock(lock @ LockOp { phase: Phase::Behind { not_before_mono_ns }, .. })) => {
+                lock.has_failed_attempt() && *not_before_mono_ns <= now.mono_ns
+            }
+            _ => false,
+        };
+        let ready = self.resources.waiters_behind(&lock.params.claim, first).filter(is_ready);
+
+        for (slot, op) in Vec::from_iter(slots.into_iter().zip(ready)) {
+            if let Some(Op::Lock(lock)) = self.ops.get_mut(op) {
+                lock.slot = slot;
+                lock.phase = Phase::Invited;
+                self.runnable.push_back(op);
+            }
+        }
+    }
+}

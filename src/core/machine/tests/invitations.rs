@@ -1,0 +1,96 @@
+//! When the refused calls of one handle try for a read lock or a permit before their turn.
+
+use super::guard::server_info;
+use super::scripted::{Scripted, one_attempt};
+use crate::core::claim::Wish;
+use crate::core::config::Config;
+use crate::core::operation::{LockParams, OpId, Operation};
+use crate::core::request::{Remaining, Reply, Request, ServerInfo};
+
+fn connected() -> Scripted {
+    let mut script = Scripted::new(Config::new(1));
+    script.up_with(0, ServerInfo { can_track: true, uptime_s: 86_400, ..server_info("a") });
+    script
+}
+
+/// Begins a call that has one retry.
+fn ask(script: &mut Scripted, wish: Wish) -> OpId {
+    let claim = Wish { names: vec![b"r"[..].into()], ..wish }.claim().unwrap();
+    script.submit(Operation::Lock(LockParams { claim, wait_ms: Some(60_000), retries: Some(1), ..one_attempt(60_000) }))
+}
+
+/// Answers the oldest request: the lock is taken, and this many clients are `ahead` in its queue.
+fn refuse(script: &mut Scripted, ahead: u64) {
+    let reply = match script.asked[0][0] {
+        Request::Grant { .. } | Request::Turn { .. } => Reply::Not,
+        Request::Enqueue { .. } | Request::Leave { .. } => Reply::Count(ahead),
+        Request::Remaining { .. } | Request::Waiters { .. } => Reply::Remaining(Remaining::Ms(100)),
+        _ => Reply::Done,
+    };
+    script.reply(0, reply);
+}
+
+fn refuse_all(script: &mut Scripted, ahead: u64) {
+    while !script.asked[0].is_empty() {
+        refuse(script, ahead);
+    }
+}
+
+/// Answers the next attempt with `reply`, and refuses the requests before it.
+fn answer_attempt(script: &mut Scripted, reply: Reply) {
+    while !matches!(script.asked[0][0], Request::Grant { .. }) {
+        refuse(script, 0);
+    }
+    script.reply(0, reply);
+}
+
+/// The slots of the attempts that are in flight.
+fn tried_slots(script: &Scripted) -> Vec<u8> {
+    let slot = |request: &Request| match request {
+        Request::Grant { claim, .. } => Some(claim.slot()),
+        _ => None,
+    };
+    script.asked[0].iter().filter_map(slot).collect()
+}
+
+/// Returns calls that were refused. The first of them tries again, because the holder's key should have expired.
+fn refused_calls<const COUNT: usize>(script: &mut Scripted, wish: impl Fn() -> Wish) -> [OpId; COUNT] {
+    let ops = [(); COUNT].map(|()| ask(script, wish()));
+    refuse_all(script, 0);
+    script.pass_ms(110);
+    assert_eq!(tried_slots(script).len(), 1);
+    ops
+}
+
+fn reader() -> Wish {
+    Wish { is_shared: true, ..Wish::default() }
+}
+
+#[test]
+fn all_refused_readers_try_once_when_the_first_gets_in() {
+    let mut script = connected();
+    let ops: [OpId; 5] = refused_calls(&mut script, reader);
+    answer_attempt(&mut script, Reply::Done);
+    assert_eq!(tried_slots(&script).len(), 4);
+
+    refuse_all(&mut script, 0);
+    assert!(ops[1..].iter().all(|&op| script.result(op).is_none()), "an invitation uses up no retry");
+    script.pass_ms(110);
+    assert_eq!(tried_slots(&script).len(), 1);
+    answer_attempt(&mut script, Reply::Done);
+    script.lease(ops[1]);
+}
+
+#[test]
+fn an_invited_call_invites_nobody() {
+    let mut script = connected();
+    let ops: [OpId; 2] = refused_calls(&mut script, reader);
+    for _ in 0..2 {
+        ask(&mut script, reader());
+    }
+    for reply in [Reply::Done, Reply::Not, Reply::Not, Reply::Done] {
+        answer_attempt(&mut script, reply);
+    }
+    script.lease(ops[1]);
+    assert_eq!(tried_slots(&script), [], "the two later readers go behind the other clients");
+}
