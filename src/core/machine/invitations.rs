@@ -11,13 +11,27 @@ use crate::core::state::ops::{LockOp, Op, Phase};
 use crate::core::time::Now;
 
 impl Machine {
-    /// Invites the operations behind `op`, which has just got a read lock or a permit.
+    /// Invites the operations behind `op`, which has just got a read lock or a permit: all readers, or one
+    /// operation for each slot that may be free.
     #[inline(never)]
     pub(super) fn invite_after_grant(&mut self, now: Now, op: OpId) {
         let Some(Op::Lock(lock @ LockOp { is_queued: true, is_invited: false, .. })) = self.ops.get(op) else { return };
         if lock.params.claim.is_shared() {
             self.invite(now, op, std::iter::repeat(0));
+        } else {
+            self.invite(now, op, self.slots_that_may_be_free(lock));
         }
+    }
+
+    /// The slots that the nodes have reported to `lock` as free, without those that this handle holds. If `lock` has
+    /// guessed its slot, all others may be free, because a guess is rarely right unless many are. The list begins
+    /// behind the operation's own slot, so that clients choose different ones.
+    fn slots_that_may_be_free(&self, lock: &LockOp) -> Vec<u8> {
+        let claim = &lock.params.claim;
+        let own = self.resources.holders(claim.key()).filter_map(|lease| self.leases.get(lease));
+        let spare = own.fold(lock.spare_slots, |spare, lease| spare & !(1 << lease.claim.slot()));
+        let others = (1..claim.limit()).map(|step| (lock.slot + step) % claim.limit());
+        others.filter(|slot| spare >> slot & 1 == 1).collect()
     }
 
     /// Invites one refused operation behind `first` for each of `slots`, beginning with the one that has waited

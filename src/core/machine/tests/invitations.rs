@@ -94,3 +94,34 @@ fn an_invited_call_invites_nobody() {
     script.lease(ops[1]);
     assert_eq!(tried_slots(&script), [], "the two later readers go behind the other clients");
 }
+
+fn permit() -> Wish {
+    Wish { limit: Some(8), ..Wish::default() }
+}
+
+#[test]
+fn one_refused_call_tries_for_each_free_permit() {
+    let mut script = connected();
+    let ops: [OpId; 6] = refused_calls(&mut script, permit);
+    answer_attempt(&mut script, Reply::Free(0b0101_0100));
+    assert_eq!(tried_slots(&script), [2]);
+    answer_attempt(&mut script, Reply::Done);
+    assert_eq!(tried_slots(&script), [4, 6]);
+
+    answer_attempt(&mut script, Reply::Done);
+    script.lease(ops[1]);
+    answer_attempt(&mut script, Reply::Free(0b1000_0000));
+    assert_eq!(tried_slots(&script), [], "an invitation is for one slot");
+}
+
+#[test]
+fn after_a_right_guess_all_permits_are_tried_that_the_handle_does_not_hold() {
+    let mut script = connected();
+    ask(&mut script, permit());
+    answer_attempt(&mut script, Reply::Free(0b0010_0000));
+    answer_attempt(&mut script, Reply::Done);
+
+    let _: [OpId; 10] = refused_calls(&mut script, permit);
+    answer_attempt(&mut script, Reply::Done);
+    assert_eq!(tried_slots(&script), [1, 2, 3, 4, 6, 7]);
+}
