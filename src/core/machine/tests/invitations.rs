@@ -4,7 +4,7 @@ use super::guard::server_info;
 use super::scripted::{Scripted, one_attempt};
 use crate::core::claim::Wish;
 use crate::core::config::Config;
-use crate::core::operation::{LockParams, OpId, Operation};
+use crate::core::operation::{LeaseId, LockParams, OpId, Operation};
 use crate::core::request::{Remaining, Reply, Request, ServerInfo};
 
 fn connected() -> Scripted {
@@ -124,4 +124,52 @@ fn after_a_right_guess_all_permits_are_tried_that_the_handle_does_not_hold() {
     let _: [OpId; 10] = refused_calls(&mut script, permit);
     answer_attempt(&mut script, Reply::Done);
     assert_eq!(tried_slots(&script), [1, 2, 3, 4, 6, 7]);
+}
+
+/// Takes the permits in the slots 1 and 2.
+fn hold_two_permits(script: &mut Scripted) -> [LeaseId; 2] {
+    [0b010, 0b100].map(|free| {
+        let op = ask(script, permit());
+        answer_attempt(script, Reply::Free(free));
+        answer_attempt(script, Reply::Done);
+        script.lease(op)
+    })
+}
+
+#[test]
+fn a_released_permit_passes_to_the_next_call_while_the_first_one_tries() {
+    let mut script = connected();
+    let [lease, _] = hold_two_permits(&mut script);
+    let ops: [OpId; 3] = refused_calls(&mut script, permit);
+    script.submit(Operation::Unlock { lease });
+    assert_eq!(tried_slots(&script), [0, 1]);
+
+    answer_attempt(&mut script, Reply::Not);
+    answer_attempt(&mut script, Reply::Done);
+    script.lease(ops[1]);
+}
+
+#[test]
+fn released_permits_are_passed_on_only_until_another_client_is_known_to_be_ahead() {
+    let mut script = connected();
+    let [early, late] = hold_two_permits(&mut script);
+    let _: [OpId; 4] = refused_calls(&mut script, permit);
+    answer_attempt(&mut script, Reply::Free(0b1000));
+    answer_attempt(&mut script, Reply::Done);
+    script.submit(Operation::Unlock { lease: early });
+    assert_eq!(tried_slots(&script), [1], "the next call is still joining the queue");
+
+    refuse_all(&mut script, 1);
+    script.submit(Operation::Unlock { lease: late });
+    assert_eq!(tried_slots(&script), []);
+}
+
+#[test]
+fn a_handle_that_polls_passes_no_permit_on() {
+    let mut script =
+        Scripted::connected(Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(1) });
+    let [lease, _] = hold_two_permits(&mut script);
+    let _: [OpId; 3] = refused_calls(&mut script, permit);
+    script.submit(Operation::Unlock { lease });
+    assert_eq!(tried_slots(&script), [0]);
 }
