@@ -21,7 +21,8 @@ pub enum Kinds {
     },
     /// At most so many holders.
     Limited(u8),
-    /// One semaphore, and no plain locks. The first client has a thread for each permit, which asks again at once.
+    /// One semaphore, and no plain locks. The first client has one or three threads for each permit, which ask again at
+    /// once.
     Permits(u8),
     /// Nobody else gets the lock for a while, even if it is released. Of one or several names.
     Minimum,

@@ -46,6 +46,8 @@ pub enum Workload {
     Late,
     /// The first client takes one lock again and again, and many other locks inside.
     Nested,
+    /// Writers wait for readers that take several seconds (`writer_flag.rs`).
+    SlowReaders,
 }
 
 /// The lock that a thread takes inside another.
@@ -72,6 +74,9 @@ impl Knobs {
         }
         for client in &mut self.clients {
             (client.workers, client.rounds, client.starts_ns, client.distance_ns) = (1, 3, 0, 0);
+        }
+        if self.workload == Nested && rng.one_in(3) {
+            return self.choose_slow_readers();
         }
         if self.workload == Nested {
             self.clients.iter_mut().skip(1).for_each(|client| client.distance_ns = 5 * NS_PER_MS);
@@ -128,6 +133,7 @@ impl World {
             Workload::Cron | Workload::Sleepy | Workload::Restarts | Workload::Refusals | Workload::Late => {
                 Some((self.now / SECOND_NS + 1) * SECOND_NS)
             }
+            Workload::SlowReaders => Some(self.next_tick_ns()),
             Workload::Nested if client == 0 || self.clients[client].workers[worker].claim.is_some() => Some(self.now),
             Workload::Nested => Some(self.now + self.rng.below(500 * NS_PER_MS)),
         }
@@ -168,7 +174,7 @@ impl World {
         }
     }
 
-    fn job(&self) -> LockParams {
+    pub fn job(&self) -> LockParams {
         LockParams {
             claim: Wanted::PLAIN.claim(false),
             ttl_ms: if self.knobs.workload == Workload::Late { LATE_TTL_MS } else { self.knobs.ttls_ms[1] },
