@@ -368,3 +368,30 @@ fn a_job_continues_when_its_guardian_was_stopped_for_less_than_the_lock() {
     let output = job.end();
     assert_eq!((code(&output), stderr(&output).as_str()), (7, ""));
 }
+
+/// The job fills the pipe of its standard error, which is read only at the end.
+#[test]
+fn a_job_is_stopped_although_nobody_reads_its_output() {
+    let flood = "echo; trap 'echo term >\"$0\"; exit 3' TERM; yes >&2 & wait";
+    for (options, is_outage, status, reason) in [
+        (&["--max-hold", "1s"][..], false, 3, "longer than --max-hold"),
+        (&["--ttl", "3s"], true, 76, "stopping the job"),
+    ] {
+        let cluster = Cluster::start(1);
+        let directory = support::TempDir::new();
+        let path = directory.path().join("signals");
+        let mut command = redlock(&cluster, &[&["run"], options, &["job", "sh", "-c", flood]].concat());
+        command.arg(&path);
+        let mut job = Running::begin(command);
+        if is_outage {
+            cluster[0].kill();
+        }
+
+        assert!(wait_for(SOON, || path.exists()), "{options:?}: the job gets no SIGTERM");
+        assert!(is_outage || wait_for(SOON, || cluster.holding("job") == 0), "the lock is not released");
+
+        let said = std::io::read_to_string(job.0.stderr.take().expect("a pipe")).unwrap();
+        assert!(said.contains(reason), "{options:?}: {}", said.replace("y\n", ""));
+        assert_eq!(code(&job.finish()), status);
+    }
+}
