@@ -312,3 +312,19 @@ fn after_a_terminating_signal_the_lock_lasts_until_the_whole_job_has_ended() {
         assert_eq!((code(&job.finish()), cluster.holding(&name)), (status, 0), "{shell}");
     }
 }
+
+#[test]
+fn a_real_time_signal_ends_the_command_only_if_it_kills_the_job() {
+    let cluster = Cluster::start(1);
+    let number = libc::SIGRTMIN() + 1;
+    let kill_itself = format!("kill -{number} $$");
+    // The orphan's entry in /proc disappears when `redlock` has reaped it.
+    let kill_orphan = format!(
+        "orphan=$(sleep 60 >/dev/null & echo $!); kill -{number} $orphan
+         while [ -e /proc/$orphan ]; do sleep 0.02; done; exit 7"
+    );
+    for (job, status) in [(kill_itself, 128 + number), (kill_orphan, 7)] {
+        let output = Running::start(redlock(&cluster, &["run", "job", "sh", "-c", &job])).finish();
+        assert_eq!((code(&output), cluster.holding("job")), (status, 0), "{job}: {output:?}");
+    }
+}
