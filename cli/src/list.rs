@@ -13,6 +13,7 @@ use crate::args::Connection;
 use crate::client::Client;
 use crate::exit::{self, Failure, Outcome};
 use crate::holders::{State, is_blocked, state, table_rows, to_json};
+use crate::layout::{padding, terminal_width, width_of};
 use crate::masters::{self, Master};
 use crate::nodes;
 use crate::probe::is_refusal;
@@ -52,7 +53,11 @@ pub fn list(connection: &Connection, keys_max: u64, any_token: bool) -> Outcome 
         let list = json!({ "locks": locks, "complete": is_complete, "keys_left_out": left_out, "nodes": nodes });
         writeln!(out, "{}", exit::printable_json(&list))?;
     } else if !locks.is_empty() {
-        draw(&mut out, &locks)?;
+        let rows = lock_rows(&locks);
+        match terminal_width(&out) {
+            Some(width) => draw_on_terminal(&mut out, &rows, width)?,
+            None => draw(&mut out, &rows)?,
+        }
     } else if !connection.quiet && is_complete && left_out == 0 {
         writeln!(out, "no locks are held")?;
     }
@@ -238,17 +243,40 @@ fn failure_reason(error: &Error, master: &Master) -> String {
     fault.text.strip_prefix(&format!("master {}: ", master.address)).unwrap_or(&fault.text).to_owned()
 }
 
-fn draw(out: &mut impl io::Write, locks: &Locks) -> io::Result<()> {
+/// Returns the heading, and a row for each holder.
+fn lock_rows(locks: &Locks) -> Vec<[String; 3]> {
+    let mut rows = vec![["LOCK", "LEFT", "STATE"].map(str::to_owned)];
+    for (name, seen) in locks {
+        let name = exit::printable(&String::from_utf8_lossy(name));
+        rows.extend(table_rows(seen).into_iter().map(|(left, state)| [name.clone(), left, state]));
+    }
+    rows
+}
+
+/// Prints the layout that scripts read.
+fn draw(out: &mut impl io::Write, rows: &[[String; 3]]) -> io::Result<()> {
     /// A longer name only moves its own row.
     const NAME_WIDTH_MAX: usize = 60;
-    let names: Vec<String> = locks.keys().map(|name| exit::printable(&String::from_utf8_lossy(name))).collect();
-    let width = names.iter().map(|name| name.chars().count()).max().unwrap_or(0).clamp("LOCK".len(), NAME_WIDTH_MAX);
+    let width = rows.iter().map(|[name, ..]| name.chars().count()).max().unwrap_or(0).min(NAME_WIDTH_MAX);
 
-    writeln!(out, "{:<width$}  {:>12}  STATE", "LOCK", "LEFT")?;
-    for (name, seen) in names.iter().zip(locks.values()) {
-        for (left, state) in table_rows(seen) {
-            writeln!(out, "{name:<width$}  {left:>12}  {state}")?;
-        }
+    for [name, left, state] in rows {
+        writeln!(out, "{name:<width$}  {left:>12}  {state}")?;
+    }
+    Ok(())
+}
+
+/// Fits the columns to their contents. Nothing is cut, because people copy the names into other commands. Instead, a name
+/// that leaves no room for the other columns only moves its own row.
+fn draw_on_terminal(out: &mut impl io::Write, rows: &[[String; 3]], width: usize) -> io::Result<()> {
+    let widths = |column: usize| rows.iter().map(move |row| width_of(&row[column]));
+    let left_width = widths(1).max().unwrap_or(0);
+    let other_columns = 2 + left_width + 2 + widths(2).max().unwrap_or(0);
+    // One long state must not undo the alignment of all rows.
+    let room = width.saturating_sub(other_columns).max(width / 3);
+    let name_width = widths(0).filter(|&name_width| name_width <= room).max().unwrap_or(0);
+
+    for [name, left, state] in rows {
+        writeln!(out, "{name}{}  {left:>left_width$}  {state}", padding(name, name_width))?;
     }
     Ok(())
 }

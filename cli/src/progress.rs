@@ -2,14 +2,13 @@
 
 use std::env;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use nix::unistd::{getpgrp, tcgetpgrp};
 use redlock::engine::Inspection;
-use terminal_size::Width;
 
 use crate::args::Connection;
+use crate::layout::{USUAL_WIDTH, cut_end, terminal_width};
 use crate::{exit, nesting};
 
 /// With `--quiet`, a failure of the nodes is reported only after this time, so that a brief outage does not make cron
@@ -52,11 +51,8 @@ impl Progress {
         let line = exit::printable(line);
         if self.is_terminal && !self.is_quiet {
             // Truncate the status line, because the next update could not overwrite a line that has wrapped.
-            let _ = write!(
-                io::stderr(),
-                "\r\x1b[K{}",
-                truncate_line(&format!("redlock: {line}"), terminal_width(io::stderr()))
-            );
+            let width = terminal_width(io::stderr()).unwrap_or(USUAL_WIDTH) - 1;
+            let _ = write!(io::stderr(), "\r\x1b[K{}", cut_end(&format!("redlock: {line}"), width));
             self.has_line = true;
             return;
         }
@@ -99,16 +95,6 @@ impl Progress {
             let _ = write!(io::stderr(), "\r\x1b[K");
         }
     }
-}
-
-/// The width of a terminal in characters, or 80 if it is unknown.
-pub fn terminal_width(terminal: impl AsFd) -> usize {
-    terminal_size::terminal_size_of(terminal).map_or(80, |(Width(width), _)| usize::from(width))
-}
-
-/// Shortens a line so that it does not wrap.
-pub fn truncate_line(line: &str, width: usize) -> String {
-    line.chars().take(width.saturating_sub(1)).collect()
 }
 
 impl Drop for Progress {

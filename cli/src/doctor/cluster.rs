@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io;
 
 use redis::Value;
 use redlock::core::slot::HASH_SLOTS;
@@ -18,6 +18,7 @@ use super::findings::{check_clocks, check_master, check_replica, check_round_tri
 use super::outage::Ttls;
 use super::proxy::check_proxy;
 use super::refusals::{check_tracking, describe_unreachable};
+use super::report::Report;
 use crate::args::Connection;
 use crate::exit;
 use crate::masters::{self, Master};
@@ -127,7 +128,7 @@ impl Cluster {
                 self.unserved_slots
             );
             let cure = "first finish any half-moved slot (see \"Finishing an interrupted move\" in docs/cluster.md), and then \
-                        run redis-cli --cluster fix with the address of a member";
+                        run `redis-cli --cluster fix` with the address of a member";
             found.push(Finding::new(Severity::Error, "slots", vec![], message).with_cure(cure));
         }
 
@@ -149,7 +150,7 @@ impl Cluster {
         if found.iter().any(is_cluster_down) {
             found.retain(|finding| !is_cluster_down(finding));
             let message = "refuses all locks, because the cluster is down (CLUSTERDOWN)";
-            let cure = "start the master that has failed, or let its replica take over; redis-cli --cluster check HOST:PORT \
+            let cure = "start the master that has failed, or let its replica take over; `redis-cli --cluster check HOST:PORT` \
                         shows which slots are not served";
             found.push(Finding::new(Severity::Error, "refusal", vec![at], message).with_cure(cure));
         }
@@ -186,7 +187,7 @@ impl Cluster {
         if self.members_with_master(Some(at)).next().is_none() {
             let message = "has no replica: nobody can lock its names while it is down, and by default the cluster then \
                            refuses all other names too";
-            let cure = "add replicas with redis-cli --cluster add-node; with cluster-require-full-coverage no, the other \
+            let cure = "add replicas with `redis-cli --cluster add-node`; with `cluster-require-full-coverage no`, the other \
                         masters keep working";
             found.push(Finding::new(Severity::Note, "no-replica", vec![at], message).with_cure(cure));
         }
@@ -215,22 +216,22 @@ impl Cluster {
     }
 
     pub fn print(&self, connection: &Connection, url: &str, found: &[Finding]) -> io::Result<()> {
-        let mut out = io::stdout().lock();
+        let mut report = Report::on_stdout();
         if connection.json {
-            return writeln!(out, "{}", exit::printable_json(&self.to_json(url, found)));
+            return report.verbatim(0, &exit::printable_json(&self.to_json(url, found)));
         }
 
         if !connection.quiet {
-            writeln!(out, "node 1 {url}: a cluster")?;
+            report.prose(0, &format!("node 1 {url}: a cluster"))?;
             for (member, exam) in self.members.iter().zip(&self.exams) {
-                let indent = if member.master.is_some() { "    " } else { "  " };
-                writeln!(out, "{indent}{}: {}", member.name(), summary(exam))?;
+                let indent = if member.master.is_some() { 4 } else { 2 };
+                report.prose(indent, &format!("{}: {}", member.name(), summary(exam)))?;
             }
         }
-        print_all(&mut out, found, |finding| self.name_subject(&finding.nodes))?;
+        print_all(&mut report, found, |finding| self.name_subject(&finding.nodes))?;
 
         if !connection.quiet {
-            writeln!(out, "{}", verdict(found))?;
+            report.prose(0, &verdict(found))?;
         }
         Ok(())
     }

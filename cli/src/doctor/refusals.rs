@@ -23,23 +23,23 @@ const CURES: [(&[&str], &str); 21] = [
     (&["NOAUTH"], "set REDLOCK_PASSWORD, or the option password or password_file (--password-file)"),
     (
         &["login failed", "authentication failed", "WRONGPASS"],
-        "check the user and the password: ACL GETUSER shows the user on the node, and clients take the password from \
+        "check the user and the password: `ACL GETUSER` shows the user on the node, and clients take the password from \
          the URL, REDLOCK_PASSWORD, or the option password or password_file (--password-file)",
     ),
     (
         &["DENIED", "protected mode"],
-        "set a password on the node, or protected-mode no if only trusted hosts can reach it",
+        "set a password on the node, or `protected-mode no` if only trusted hosts can reach it",
     ),
     (&["to run the 'cluster"], "give the user +cluster|nodes and +asking on every member of the cluster"),
     (&["NOPERM"], "give the user that permission on the node; docs/permissions.md lists all that clients need"),
     (
         &["no master with this name"],
-        "correct the master's name in the URL of every client: redis-cli -p PORT SENTINEL MASTERS shows the names",
+        "correct the master's name in the URL of every client: `redis-cli -p PORT SENTINEL MASTERS` shows the names",
     ),
     (&["unknown command 'SENTINEL", "unknown command `SENTINEL"], "list the Sentinels in the URL, not the servers"),
     (
         &["DB index is out of range", "SELECT is not allowed"],
-        "correct the database in the URL of every client: CONFIG GET databases shows their number, and a cluster may \
+        "correct the database in the URL of every client: `CONFIG GET databases` shows their number, and a cluster may \
          have only database 0",
     ),
     (&[SEVERAL], "give each independent server a URL of its own; only the members of a cluster share one"),
@@ -49,16 +49,16 @@ const CURES: [(&[&str], &str); 21] = [
         "set the option key_prefix (--prefix) to a prefix for which Envoy has a route with endpoints, and use database 0",
     ),
     (&["LOADING"], "wait until the server has read its data"),
-    (&["tls_ca_file"], "name the CA's certificate in the option tls_ca_file (--tls-ca FILE)"),
+    (&["tls_ca_file"], "name the CA's certificate in the option tls_ca_file (`--tls-ca FILE`)"),
     (
         &["tls_cert_file", "client certificate"],
-        "set the options tls_cert_file and tls_key_file (--tls-cert FILE --tls-key FILE)",
+        "set the options tls_cert_file and tls_key_file (`--tls-cert FILE --tls-key FILE`)",
     ),
     (
         &["expired: renew"],
-        "renew the certificate on the server, then restart it or repeat CONFIG SET tls-cert-file FILE",
+        "renew the certificate on the server, then restart it or repeat `CONFIG SET tls-cert-file FILE`",
     ),
-    (&["compare the clocks"], "set the clock of this machine and that of the server: chronyc tracking"),
+    (&["compare the clocks"], "set the clock of this machine and that of the server: `chronyc tracking`"),
     (
         &["certificate"],
         "give the server a certificate for the name in the URL, signed by a CA in tls_ca_file (--tls-ca)",
@@ -66,16 +66,16 @@ const CURES: [(&[&str], &str); 21] = [
     (&["rediss://", "rediss+sentinel://", "is not a Redis server"], "correct the URL in the list of every client"),
     (
         &["no connection within"],
-        "open the port to this machine, or raise the option connect_timeout (--connect-timeout): redis-cli -u URL PING",
+        "open the port to this machine, or raise the option connect_timeout (--connect-timeout): `redis-cli -u URL PING`",
     ),
-    (&["cannot resolve"], "correct the name in the URL, or the name server: getent hosts NAME"),
+    (&["cannot resolve"], "correct the name in the URL, or the name server: `getent hosts NAME`"),
 ];
 
 /// The checks whose errors say why a server that answers is unfit for locks.
 const UNFIT: [&str; 4] = ["replica", "cluster", "refusal", "permission"];
 
 pub fn describe_unreachable(node: usize, error: &str) -> Finding {
-    let cure = cure_for(error).unwrap_or("start the server, or open its port to this machine: redis-cli -u URL PING");
+    let cure = cure_for(error).unwrap_or("start the server, or open its port to this machine: `redis-cli -u URL PING`");
     Finding::new(Severity::Error, "unreachable", vec![node], error).with_cure(cure)
 }
 
@@ -115,7 +115,7 @@ fn check_key_permissions(node: usize, exam: &Exam, options: &Options) -> Option<
 
     if options.key_prefix.is_empty() {
         let message = "permits only certain key names, so that the other permissions could not be checked";
-        let cure = "pass your clients' key_prefix as --prefix; it must be one that the user may access: ACL GETUSER on the node shows them";
+        let cure = "pass your clients' key_prefix as --prefix; it must be one that the user may access: `ACL GETUSER` on the node shows them";
         return Some(Finding::new(Severity::Warning, "key-permission", vec![node], message).with_cure(cure));
     }
 
@@ -267,18 +267,18 @@ fn refusal_cure(exam: &Exam, command: &str, message: &str) -> &'static str {
     }
 
     match code(message) {
-        "OOM" => "raise its maxmemory above what it uses, or delete keys: redis-cli --bigkeys finds large ones",
+        "OOM" => "raise its maxmemory above what it uses, or delete keys: `redis-cli --bigkeys` finds large ones",
         "MISCONF" => "free some disk space, or fix the error in its log; then check with BGSAVE that it can save",
         "NOREPLICAS" => "start its replicas; only if it is meant to have none, set min-replicas-to-write to 0",
-        "BUSY" => "wait for the script that blocks the server, or end it with SCRIPT KILL",
+        "BUSY" => "wait for the script that blocks the server, or end it with `SCRIPT KILL`",
         "LOADING" => "wait until the server has read its data",
         "CLUSTERDOWN" if exam.has_other_hosts => {
-            "remove it from the URL if it has left the cluster; redis-cli --cluster check HOST:PORT on another member \
+            "remove it from the URL if it has left the cluster; `redis-cli --cluster check HOST:PORT` on another member \
              shows which slots are not served"
         }
         "CLUSTERDOWN" => {
-            "only if it is meant to be the only master, send it CLUSTER ADDSLOTSRANGE 0 16383; otherwise redis-cli --cluster \
-             check HOST:PORT shows which slots are not served"
+            "only if it is meant to be the only master, send it `CLUSTER ADDSLOTSRANGE 0 16383`; otherwise `redis-cli --cluster \
+             check HOST:PORT` shows which slots are not served"
         }
         "READONLY" => "use the master's URL",
         _ if command == TIME_IN_SCRIPTS => {

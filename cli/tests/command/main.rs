@@ -21,6 +21,7 @@ mod sentinels;
 mod settings;
 mod signals;
 mod survivals;
+mod terminals;
 mod tokens;
 mod topologies;
 mod trials;
