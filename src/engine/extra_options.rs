@@ -38,6 +38,9 @@ pub struct ExtraOptions {
     /// If true, generated owner tokens are 16 random bytes in Base64, like those of redsync. They carry no
     /// [`Options::label`].
     pub base64_tokens: bool,
+    /// If true, the lock calls of a busy event loop keep their places in the queues for two seconds after the loop's last
+    /// turn. Otherwise they give them up as soon as [`Options::extend_while_busy`] has taken over.
+    pub keep_places: bool,
 }
 
 impl ExtraOptions {

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use crate::locking::*;
 use crate::test;
 use redlock::core::report::Status;
-use redlock::engine::{Error, Event, Lease, LeaseState, LockRequest, Options, Redlock, RestartGuard, Value, Work};
+use redlock::engine::{
+    Error, Event, ExtraOptions, Lease, LeaseState, LockRequest, Options, Redlock, RestartGuard, Value, Work,
+};
 use support::{Cluster, Proxy, is_readable, wait_for};
 
 /// Runs the loop until `is_enough` returns true for an event. Panics if nothing happens for 20 s.
@@ -447,6 +449,39 @@ fn leases_extend_themselves_while_the_loop_is_busy_until_it_has_ended() {
     thread::sleep(Duration::from_millis(700));
     assert_eq!(kept.state(), LeaseState::Lost);
     lock(&others, "kept").unlock().expect("free");
+}
+
+/// The loop is first in the queue for a lock that is released while the loop is blocked.
+#[test]
+fn a_slow_loop_keeps_its_places_and_a_blocked_one_holds_up_nobody_for_long() {
+    for (blocked_ms, keeps_place) in [(1_500, true), (2_500, false), (20_000, false)] {
+        let cluster = Cluster::start(3);
+        let mut extra = ExtraOptions::default();
+        extra.keep_places = true;
+        let handle = connect_with_extra(&cluster.urls(), &Options { extend_while_busy: true, ..options() }, &extra);
+        let (holder, rival) = (connect(&cluster), connect(&cluster));
+        let held = lock(&holder, "wanted");
+        handle.submit_lock(&LockRequest { auto_extend: true, ttl_ms: 600, ..request("kept", 0) }).expect("valid");
+        let (_, kept) = next_lease(&handle);
+        submit(&handle, "wanted", 2, -1);
+        turn(&handle, |event| matches!(event, Event::Extended { .. }));
+
+        let later = thread::spawn({
+            let rival = rival.clone();
+            move || rival.lock(&request("wanted", ENDLESS_MS)).expect("a lock").unlock()
+        });
+        let is_overtaken = || rival.stats().expect("a live handle").acquired > 0;
+        thread::sleep(Duration::from_millis(500));
+        held.unlock().expect("ours");
+        thread::sleep(Duration::from_millis(blocked_ms - 500));
+        assert_eq!((kept.state(), is_overtaken()), (LeaseState::Held, !keeps_place), "{blocked_ms} ms");
+        assert_eq!(handle.stats().expect("a live handle").acquired, 1, "the blocked loop has got a lock");
+
+        let (_, next) = next_lease(&handle);
+        assert_eq!(is_overtaken(), !keeps_place, "{blocked_ms} ms");
+        next.unlock().expect("ours");
+        later.join().expect("no panic").expect("a release");
+    }
 }
 
 #[test]

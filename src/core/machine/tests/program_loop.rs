@@ -45,6 +45,39 @@ fn a_busy_loop_gets_no_lock_that_it_could_not_use() {
 }
 
 #[test]
+fn the_driver_acquires_no_lock_for_a_loop_that_keeps_its_places() {
+    let mut script = Scripted::connected(Config::new(3));
+    script.machine.keep_places_of_slow_loop();
+    script.machine.loop_runs(script.now);
+    let op = submit_loop_lock(&mut script, b"r", 0);
+    script.machine.driver_runs();
+    grant_on_all_nodes(&mut script);
+    script.pass_ms(5_000);
+    assert!(script.completed.is_empty() && script.machine.needs_loop());
+
+    script.machine.loop_runs(script.now);
+    script.pass_ms(1);
+    script.lease(op);
+}
+
+#[test]
+fn a_loop_keeps_its_places_only_for_a_limited_time() {
+    let mut script = Scripted::connected(Config::new(3));
+    script.machine.keep_places_of_slow_loop();
+    script.machine.loop_runs(script.now);
+    script.machine.driver_runs();
+    submit_loop_lock(&mut script, b"r", 60_000);
+    let params = LockParams { claim: b"r".as_slice().into(), wait_ms: Some(60_000), ..one_attempt(TTL_MS) };
+    let of_thread = script.submit(Operation::Lock(params));
+    script.pass_ms(1_900);
+    assert!(script.asked.iter().all(|asked| asked.is_empty()));
+
+    script.pass_ms(200);
+    grant_on_all_nodes(&mut script);
+    script.lease(of_thread);
+}
+
+#[test]
 fn the_leases_of_a_loop_that_has_ended_extend_themselves_only_when_the_next_one_runs() {
     let mut script = Scripted::connected(Config::new(3));
     let op = submit_loop_lock(&mut script, b"r", 0);
