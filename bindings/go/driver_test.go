@@ -73,6 +73,88 @@ func TestALossDuringShutdownIsLoggedEvenIfItsEventComesLate(t *testing.T) {
 	}
 }
 
+func TestShutdownReleasesALockThatWasFetchedButNotDispatched(t *testing.T) {
+	for name, limit := range map[string]time.Duration{"with time": time.Minute, "without time": 0} {
+		t.Run(name, func(t *testing.T) {
+			c, other := connectedClient(t), connectedClient(t)
+			resource, e := t.Name()+rand.Text(), c.engine
+			// The test is a poller that is interrupted between its turn and the dispatch.
+			for !e.tryBecomePoller() {
+				time.Sleep(time.Millisecond)
+			}
+			go c.Lock(t.Context(), resource, WithTTL(time.Hour))
+			batch := capi.NewBatch()
+			defer batch.Free()
+			e.handleMu.RLock()
+			defer e.handleMu.RUnlock()
+			grant := fetchResult(e, batch)
+			defer e.dispatchEvent(grant)
+			if !grant.Lease.Valid() {
+				t.Fatal(grant.Failure)
+			}
+
+			ctx, cancel := context.WithTimeout(context.Background(), limit)
+			defer cancel()
+			go c.Shutdown(ctx)
+			lease, err := other.Lock(t.Context(), resource, WithWait(20*time.Second))
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = lease.Unlock()
+		})
+	}
+}
+
+// fetchResult drives the library until an operation has ended, and dispatches nothing.
+func fetchResult(e *engine, batch capi.Batch) capi.Event {
+	for {
+		count, _ := e.handle.Turn(callerPollMax, batch)
+		for i := range count {
+			if event := batch.Take(i); event.Kind == capi.EventDone {
+				return event
+			}
+		}
+	}
+}
+
+func TestAnOperationIsSentAlthoughThePollerDoesNotReturnFromItsYield(t *testing.T) {
+	c, other := connectedClient(t), connectedClient(t)
+	resource, e := t.Name()+rand.Text(), c.engine
+	for !e.tryBecomePoller() {
+		time.Sleep(time.Millisecond)
+	}
+	defer e.stopPolling()
+	e.tablesMu.Lock()
+	e.isGatheringSubmissions = true
+	e.tablesMu.Unlock()
+
+	go c.Do(t.Context(), resource, func(context.Context) error { return nil }, WithTTL(time.Minute))
+	for end := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+		found, err := other.Inspect(t.Context(), resource)
+		if err == nil && found.Held {
+			return
+		}
+		if time.Now().After(end) {
+			t.Fatal("the request is not sent: ", err)
+		}
+	}
+}
+
+// connectedClient returns a client of one server, which is closed when the test ends.
+func connectedClient(t *testing.T) *Client {
+	t.Helper()
+	urls := strings.Split(os.Getenv("REDLOCK_TEST_NODES"), ",")[:1]
+	c, err := New(urls, WithNodeTimeout(20*time.Second), WithConnectTimeout(5*time.Second), WithRestartGuard(GuardOff))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	if err := c.WaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
 func TestACloseInTheMiddleOfUnlockIsNoLoss(t *testing.T) {
 	for name, closeClient := range map[string]func(*Client){
 		"Close":    func(c *Client) { c.Close() },

@@ -274,6 +274,12 @@ func (h Handle) Turn(wait time.Duration, batch Batch) (count int, status int32) 
 	}
 }
 
+// Process sends the submitted operations, and leaves the events and any failure to the next Turn.
+func (h Handle) Process() {
+	h.Enter()
+	h.leaveAfterSubmit(true)
+}
+
 func (h Handle) process(batch Batch) (count int, status int32) {
 	h.announceTurn()
 	status = h.callForStatus("redlock_process", h.handle)

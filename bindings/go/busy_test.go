@@ -1,0 +1,90 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	redlock "github.com/libredlock/libredlock/bindings/go"
+)
+
+// compute starts goroutines that compute for this long. Each gets a time slice of 10 to 20 ms in its turn.
+func compute(all *sync.WaitGroup, goroutines int, length time.Duration) {
+	end := time.Now().Add(length)
+	for range goroutines {
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			for time.Now().Before(end) {
+			}
+		}()
+	}
+}
+
+// serve calls request at this interval, each time in a new goroutine, and returns when the last one has been started.
+func serve(all *sync.WaitGroup, interval, length time.Duration, request func(number int)) {
+	begun := time.Now()
+	for number := range int(length / interval) {
+		time.Sleep(time.Until(begun.Add(time.Duration(number) * interval)))
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			request(number)
+		}()
+	}
+}
+
+func doNothing(context.Context) error { return nil }
+
+// Other calls make the poller yield, and each yield waits for all busy goroutines.
+func TestALockIsKeptBesideBusyGoroutinesAndOtherCalls(t *testing.T) {
+	const ttl, length = 5 * time.Second, 8 * time.Second
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	c := clientOf(t, nodes()[:1])
+	is(t, c.Do(t.Context(), t.Name(), func(context.Context) error {
+		var all sync.WaitGroup
+		compute(&all, 25, length)
+		serve(&all, 25*time.Millisecond, length, func(number int) {
+			if err := c.Do(t.Context(), fmt.Sprint(t.Name(), number), doNothing); err != nil {
+				t.Error(err)
+			}
+		})
+		all.Wait()
+		return nil
+	}, redlock.WithTTL(ttl)), nil)
+}
+
+func TestCallsDoNotQueueUpBehindBusyGoroutines(t *testing.T) {
+	const length = 5 * time.Second
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	c := clientOf(t, nodes()[:1])
+	var all sync.WaitGroup
+	var late sync.Once
+	compute(&all, 8, length)
+	serve(&all, time.Millisecond, length, func(number int) {
+		called := time.Now()
+		err := c.Do(t.Context(), fmt.Sprint(t.Name(), number), doNothing)
+		if took := time.Since(called); err != nil || took > 3*time.Second {
+			late.Do(func() { t.Error(took, err) })
+		}
+	})
+	all.Wait()
+}
+
+func TestTheLibrarysThreadKeepsTheLockOfAStarvedProgram(t *testing.T) {
+	const ttl = 3 * time.Second
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	c := client(t)
+	if c.Backend() != "cgo" {
+		t.Skip("WebAssembly has no thread")
+	}
+	is(t, c.Do(t.Context(), t.Name(), func(context.Context) error {
+		var all sync.WaitGroup
+		compute(&all, 1000, ttl+time.Second)
+		all.Wait()
+		return nil
+	}, redlock.WithTTL(ttl)), nil)
+}
