@@ -1,4 +1,6 @@
 // The Go contestants of benches/languages, which describes the protocol: bench-go CONTESTANT
+//
+// For benches/go/busy: bench-go busy CONTESTANT GOROUTINES
 package main
 
 import (
@@ -22,6 +24,11 @@ type holdFunc func(name string, work func())
 
 func main() {
 	log.SetFlags(0)
+	if len(os.Args) == 4 && os.Args[1] == "busy" {
+		runBusy(os.Args[2], os.Args[3])
+		return
+	}
+
 	open := map[string]func() (string, holdFunc){
 		"do":                 func() (string, holdFunc) { return openRedlock() },
 		"do-with-tag":        func() (string, holdFunc) { return openRedlock(redlock.WithKeyPrefix("{locks}:")) },
