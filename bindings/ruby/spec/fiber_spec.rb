@@ -161,6 +161,16 @@ RSpec.describe "Fibers under a scheduler" do
     expect_no_key(name)
   end
 
+  it "may release a lease that another task's close has released" do
+    async do |task|
+      lease = client.lock!(name, ttl: 600, auto_extend: true)
+      task.async { client.close(timeout: nil) }.wait
+      expect(lease).to be_lost
+      expect { lease.unlock }.not_to raise_error
+    end
+    expect_no_key(name)
+  end
+
   it "let others run while the client is closed" do
     hasty, patient = Array.new(2) { connect(node_timeout: 60, stall_timeout: 60) }
     async do |task|
