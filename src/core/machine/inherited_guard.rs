@@ -5,7 +5,7 @@ use super::Machine;
 use crate::core::claim::Claim;
 use crate::core::report::Milliseconds;
 use crate::core::request::ServerInfo;
-use crate::core::state::inherited_guard::{InheritedGuard, Restart};
+use crate::core::restart_guard::inherited::{InheritedGuard, Restart};
 use crate::core::state::node::Node;
 use crate::core::state::process::{Past, Process};
 use crate::core::time::{NS_PER_MS, Now};

@@ -1,0 +1,5 @@
+//! The state of the restart guard.
+
+pub mod inherited;
+pub mod sightings;
+pub mod ttls;
