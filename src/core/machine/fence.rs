@@ -82,7 +82,8 @@ impl Machine {
     /// its clock, so it could repeat a token until its clock has passed that token. With only one node, the minimum
     /// lead is used, because the restart guard may not apply, and no other node has to report the same token.
     fn fencing_token_lead_us(&self) -> u64 {
-        let covered_us = if self.nodes.len() > 1 { self.largest_ttl_ms.saturating_mul(US_PER_MS) / 100 } else { 0 };
+        let largest_ttl_ms = self.restart_guard.largest_ttl_ms();
+        let covered_us = if self.nodes.len() > 1 { largest_ttl_ms.saturating_mul(US_PER_MS) / 100 } else { 0 };
         covered_us.clamp(LEAD_MIN_US, LEAD_MAX_US)
     }
 
@@ -120,7 +121,7 @@ impl Machine {
         let are_all_ahead =
             median_counter > limit_us && counter <= median_counter.saturating_add(self.max_clock_lead_us());
         if counter > limit_us && !are_all_ahead {
-            let clock_us = self.node_time_us(node, now).unwrap_or(0);
+            let clock_us = self.nodes[node].time.estimate_us(now).unwrap_or(0);
             let ahead = |us: u64| Milliseconds((us - limit_us).saturating_add(self.max_clock_lead_us()) / US_PER_MS);
             let text = if clock_us > limit_us {
                 format!("its clock is {} ahead of the nodes' median", ahead(clock_us))

@@ -2,7 +2,6 @@
 
 use super::Machine;
 use crate::core::config::RestartGuard;
-use crate::core::report::Milliseconds;
 use crate::core::request::NodeId;
 use crate::core::time::Now;
 
@@ -24,7 +23,7 @@ impl Machine {
         let process = &self.nodes[node].process;
         if !self.is_connected(node) {
             None
-        } else if self.restart_guard_end(now, node, self.ttls.longest_ms()).is_some() {
+        } else if self.restart_guard.excludes_node(now, &self.nodes, node) {
             Some(Flaw::Guarded)
         } else if !process.eviction.is_empty() {
             Some(Flaw::Evicting)
@@ -50,11 +49,7 @@ impl Machine {
         }
 
         match self.flaw(now, node)? {
-            Flaw::Guarded => self.restart_guard_reason(now, node, 0).or_else(|| {
-                let ttl_ms = self.ttls.longest_ms();
-                let why = self.restart_guard_reason(now, node, ttl_ms)?;
-                Some(format!("{why}, for locks with a TTL of {}", Milliseconds(ttl_ms)).into())
-            }),
+            Flaw::Guarded => self.restart_guard.explain_for_node(now, &self.nodes, node),
             Flaw::Evicting => {
                 let eviction = &state.process.eviction;
                 Some(format!("may evict locks when its memory is full (maxmemory-policy {eviction})").into())

@@ -95,12 +95,10 @@ impl Machine {
             return Some(self.why_not_acquired(lock).failure);
         }
 
-        let own_ttl_ms = self.lock_specific_guard_ms(&lock.params);
-        let inherited = || self.inherited_guard_reason(now, &lock.params.claim, own_ttl_ms);
         let outcome = |node| match self.is_connected(node) {
             true => self
-                .restart_guard_reason(now, node, own_ttl_ms)
-                .or_else(inherited)
+                .restart_guard
+                .explain_for_lock(now, &self.nodes, node, &lock.params)
                 .map_or(Outcome::NotAwaited, Outcome::Guarded),
             false => Outcome::Failed(self.nodes[node].disconnection_fault().fault),
         };

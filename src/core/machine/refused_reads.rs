@@ -2,8 +2,8 @@
 //! tracking, so the server would never report the release or the loss of the key.
 //!
 //! A server that is loading its data is asked again almost at once, on the same connection. After a restart, a waiter
-//! avoids a lock until it has seen the holder's key again (`single_node_guard.rs`). If the holder releases the lock
-//! before that read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
+//! avoids a lock until it has seen the holder's key again (`restart_guard/single_node.rs`). If the holder releases the
+//! lock before that read, the waiter cannot tell the release from a lost key, and stays away for the rest of the TTL.
 
 use super::{Context, Machine};
 use crate::core::refusal::Refusal;

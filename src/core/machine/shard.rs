@@ -5,8 +5,8 @@ use super::{Context, Machine};
 use crate::core::causes::FaultWithCauses;
 use crate::core::claim::Claim;
 use crate::core::operation::{Completion, LeaseId, OpId};
-use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, NodeId, ServerInfo};
+use crate::core::restart_guard::LongestTtls;
 use crate::core::slot;
 use crate::core::state::lease::{Lease, Stage};
 use crate::core::state::node::Node;
@@ -14,13 +14,6 @@ use crate::core::state::ops::{ExtendOp, Op};
 use crate::core::state::pending::{Parked, Pending, ReplyTo};
 use crate::core::time::Now;
 use crate::core::timeouts::Timeouts;
-
-/// The longest TTLs that the handle has used on any cluster master. They determine how long the restart guard lasts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LongestTtls {
-    ordinary_ms: u64,
-    any_ms: u64,
-}
 
 /// The health of a master, from best to worst. The handle's diagnostics describe the least healthy master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +33,7 @@ impl Machine {
         self.nodes[0].is_shard = true;
         sibling.nodes[0].is_shard = true;
         sibling.program_loop = self.program_loop.clone_without_work();
-        sibling.ttls = self.ttls.clone();
-        sibling.largest_ttl_ms = self.largest_ttl_ms;
+        sibling.restart_guard = self.restart_guard.create_sibling();
         sibling
     }
 
@@ -52,7 +44,7 @@ impl Machine {
         self.nodes[0] = Node::new(self.config.limits);
         self.nodes[0].counters = counters;
         self.nodes[0].is_shard = true;
-        self.cleared = NodeSet::EMPTY;
+        self.restart_guard.on_new_process(0);
     }
 
     pub(crate) fn timeouts(&self) -> &Timeouts {
@@ -60,12 +52,11 @@ impl Machine {
     }
 
     pub(crate) fn longest_ttls(&self) -> LongestTtls {
-        LongestTtls { ordinary_ms: self.ttls.of_all_ms, any_ms: self.largest_ttl_ms }
+        self.restart_guard.longest_ttls()
     }
 
     pub(crate) fn raise_longest_ttls(&mut self, ttls: LongestTtls) {
-        self.ttls.of_all_ms = self.ttls.of_all_ms.max(ttls.ordinary_ms);
-        self.largest_ttl_ms = self.largest_ttl_ms.max(ttls.any_ms);
+        self.restart_guard.raise_longest_ttls(ttls);
     }
 
     /// An upper bound on the slotmap index of every operation id and lease id that this machine has ever used.

@@ -1,0 +1,194 @@
+//! Keeps a handle with a single node from acquiring a lock that only looks free because the server has restarted and
+//! lost its key. For a while, the handle *avoids* the locks that it saw held before: it makes no attempt on them.
+//!
+//! With a single node, the ordinary restart guard would keep this handle from acquiring any lock for the longest TTL
+//! that it has ever used, while clients that have just started would get the locks at once. Instead, the handle avoids
+//! only the locks that it has seen held. The holder of such a lock restores its key as soon as it has reconnected, and
+//! a waiter must not take the lock before that. This makes it less likely that two clients hold a lock at once, but not
+//! impossible. `RestartGuard::Seen` applies both rules, because a holder's TTL may be longer than any of this handle.
+//!
+//! After a failover with `min_replicas`, the handle avoids no locks: the replica that takes over has every lease, so a
+//! missing key is a free lock.
+
+use slotmap::SlotMap;
+
+use super::RestartGuardState;
+use crate::core::claim::Claim;
+use crate::core::config::RestartGuard;
+use crate::core::operation::{LeaseId, LockParams, OpId};
+use crate::core::report::Milliseconds;
+use crate::core::request::{Bytes, Lineage, NodeId, Remaining, Reply, ServerInfo};
+use crate::core::state::lease::Lease;
+use crate::core::state::node::Node;
+use crate::core::state::ops::Op;
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::process::{Past, Process};
+use crate::core::state::resources::Resources;
+use crate::core::time::{NS_PER_MS, Now};
+
+/// After the only node has restarted, this handle avoids the locks that it saw held before. This is the maximum number
+/// of those locks for which it turns on client tracking, to learn when another client takes one.
+const WATCHED_MAX: usize = 64;
+
+impl RestartGuardState {
+    /// Whether this handle remembers which locks it has seen held, in order to avoid them after a restart of the
+    /// server. It does so only with a single node, and with the default restart guard or `Seen`.
+    fn uses_single_node_guard(&self) -> bool {
+        self.config.node_count == 1 && matches!(self.config.restart_guard, RestartGuard::Auto | RestartGuard::Seen)
+    }
+
+    /// Learns from a node's answer whether another client holds a lock, and for how long. If the only node restarts and
+    /// loses the key, this record keeps the handle from taking the lock while that client may still be using it.
+    #[inline(always)]
+    pub fn observe_reply(
+        &mut self,
+        now: Now,
+        reply_to: &ReplyTo,
+        reply: &Reply,
+        leases: &SlotMap<LeaseId, Lease>,
+        ops: &SlotMap<OpId, Op>,
+    ) {
+        // A success only makes the handle forget a holder.
+        if self.uses_single_node_guard() && !(matches!(reply, Reply::Done) && self.sightings.is_empty()) {
+            self.record_holder_sighting(now, reply_to, reply, leases, ops);
+        }
+    }
+
+    // Not inlined into the code that handles every reply, because only a handle with a single node calls it.
+    #[inline(never)]
+    fn record_holder_sighting(
+        &mut self,
+        now: Now,
+        reply_to: &ReplyTo,
+        reply: &Reply,
+        leases: &SlotMap<LeaseId, Lease>,
+        ops: &SlotMap<OpId, Op>,
+    ) {
+        match (reply_to, reply) {
+            (
+                ReplyTo::Vote { lease, .. },
+                Reply::Done | Reply::Fenced { .. } | Reply::Not | Reply::Taken(_) | Reply::Free(_),
+            ) => {
+                let Some(lease) = leases.get(*lease) else { return };
+                match reply {
+                    Reply::Not | Reply::Free(_) => self.sightings.record_refusal(now, lease.claim.key(), lease.ttl_ms),
+                    Reply::Taken(place) => {
+                        if let Some(key) = lease.claim.names().nth(*place) {
+                            self.sightings.record_refusal(now, key, lease.ttl_ms);
+                        }
+                    }
+                    _ => {
+                        for key in lease.claim.names() {
+                            self.sightings.forget_holder(key);
+                        }
+                    }
+                }
+            }
+            // A released plain lock is free, so its remembered holder is obsolete. A lock of another type may have
+            // further holders, or stay taken for its minimum hold time.
+            (ReplyTo::Release { release, .. }, Reply::Done) => {
+                if let Some(key) = release.claim.plain() {
+                    self.sightings.record_key_missing(key);
+                }
+            }
+            // `Closed` is how a waiting writer learns the remaining TTL of a lock that readers hold.
+            (ReplyTo::Question(op), Reply::Remaining(_) | Reply::Closed(_)) => {
+                let Some(Op::Lock(lock)) = ops.get(*op) else { return };
+                for key in lock.params.claim.names() {
+                    match *reply {
+                        Reply::Remaining(Remaining::Ms(left_ms)) | Reply::Closed(left_ms) => {
+                            self.sightings.record_holder(now, key, Some(left_ms))
+                        }
+                        Reply::Remaining(Remaining::Absent) => self.sightings.record_key_missing(key),
+                        _ => {}
+                    }
+                }
+            }
+            (ReplyTo::Sighting(number), Reply::Remaining(Remaining::Ms(left_ms))) => {
+                if let Some(key) = self.sightings.selected_key(*number) {
+                    self.sightings.record_holder(now, &key, Some(*left_ms));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the keys of avoided locks that are to be read with client tracking. The reply for each must be addressed
+    /// to `ReplyTo::Sighting` with the key's index in the list.
+    pub fn select_keys_to_track(&mut self, now: Now) -> Vec<Bytes> {
+        if !self.uses_single_node_guard() {
+            return Vec::new();
+        }
+        self.sightings.select_keys_to_read(now, WATCHED_MAX.min(self.config.limits.in_flight / 8))
+    }
+
+    /// Handles an invalidation push for `key` by forgetting that another client was seen holding that lock. The record
+    /// only serves to protect a holder whose key is lost in a server restart. A change of the key makes it obsolete:
+    /// the holder has restored or released the key, or another client has taken the lock.
+    pub fn forget_holder_sighting(&mut self, key: &Bytes) {
+        self.sightings.forget_holder(key);
+    }
+
+    /// Records where the data of a newly connected server comes from. Returns whether the server was a replica of the
+    /// previous master, and so has inherited its keys.
+    pub fn record_lineage(&mut self, info: &ServerInfo, lineage: Lineage) -> bool {
+        self.uses_single_node_guard() && !info.is_replica && self.sightings.record_replication_ids(lineage)
+    }
+
+    /// Handles a restart or failover of the only node: starts to avoid the locks that this handle saw held before,
+    /// because the new process may have lost their keys. `has_inherited` is the result of `record_lineage`.
+    pub fn avoid_seen_locks_after_restart(
+        &mut self,
+        now: Now,
+        node: NodeId,
+        process: &Process,
+        info: &ServerInfo,
+        has_inherited: bool,
+        resources: &Resources,
+    ) {
+        let Past::Replaced { alive_mono_ns } = process.past else { return };
+
+        // A promoted replica is trusted to have all keys only if it was already running when the old master last
+        // answered, or has replicated that master since. Any other replica may have been promoted with old data or
+        // none.
+        let ran_beside_master = has_inherited
+            || info.uptime_s.saturating_mul(1_000 * NS_PER_MS) >= now.mono_ns.saturating_sub(alive_mono_ns);
+        let has_all_leases = self.config.min_replicas[node] > 0 && !info.promotion.is_empty() && ran_beside_master;
+
+        if self.uses_single_node_guard() && !has_all_leases {
+            let age_ns = process.age_ns(now, true);
+            self.sightings.succession = process.succession;
+            let is_wanted = |key: &Bytes| !resources.first_waiters_for_name(key).is_empty();
+            let ttl_ms = self.config.max_ttl_ms.unwrap_or(self.largest_ttl_ms);
+            self.sightings.on_server_restart(now.mono_ns.saturating_sub(age_ns), ttl_ms, is_wanted);
+        }
+    }
+
+    /// Returns why this handle must not ask for the lock now, or `None` if it may. A key that it set would keep the
+    /// holder from before the restart from restoring its own.
+    pub fn avoidance_reason(&self, now: Now, claim: &Claim) -> Option<Box<str>> {
+        let left = Milliseconds((self.avoid_until_mono_ns(now, claim)? - now.mono_ns).div_ceil(NS_PER_MS));
+        let verb = self.sightings.succession.verb();
+        Some(format!("{verb}; the previous holder's lease may last for {left} more").into())
+    }
+
+    /// Like [`RestartGuardState::avoidance_reason`], for an attempt that is about to begin. If the node's vote would
+    /// not count either, the reason names whichever wait is longer.
+    pub fn check_attempt(&self, now: Now, nodes: &[Node], params: &LockParams) -> Option<Box<str>> {
+        if !self.uses_single_node_guard() {
+            return None;
+        }
+        let why = self.avoidance_reason(now, &params.claim)?;
+
+        let own_ttl_ms = self.lock_specific_wait_ms(params);
+        let is_vote_later = self.uptime_end(now, nodes, 0, own_ttl_ms) >= self.avoid_until_mono_ns(now, &params.claim);
+        Some(if is_vote_later { self.uptime_reason(now, nodes, 0, own_ttl_ms).unwrap_or(why) } else { why })
+    }
+
+    /// Returns the time on the wait clock until which this handle must not try to acquire the lock, or `None` if it may
+    /// try now. It must wait if the only node has restarted, and a holder from before the restart may still rely on its
+    /// lease.
+    pub(super) fn avoid_until_mono_ns(&self, now: Now, claim: &Claim) -> Option<u64> {
+        claim.names().filter_map(|key| self.sightings.avoid_until_mono_ns(now, key)).max()
+    }
+}
