@@ -1,7 +1,7 @@
 //! Switches to a new master as soon as a Sentinel announces a failover, even if the old master still answers.
 //!
 //! The announcement comes about a second after the promotion, so the new master lacks the old master's writes of that
-//! second. The client repeats its own writes: it resends its recent releases (`replicated_releases.rs`), and restores
+//! second. The client repeats its own writes: it resends its recent releases (`replication/releases.rs`), and restores
 //! the keys of its leases as after any failover (`renew.rs`).
 //!
 //! With `min_replicas`, the client does not subscribe to announcements, because `WAIT` fails on a replaced master.
@@ -10,15 +10,11 @@ use super::{Context, Machine};
 use crate::core::causes::FaultWithCauses;
 use crate::core::operation::LeaseId;
 use crate::core::quorum::NodeSet;
-use crate::core::request::{FaultKind, NodeId, Reply};
+use crate::core::request::{FaultKind, NodeId};
 use crate::core::state::node::LinkState;
 use crate::core::state::pending::ReplyTo;
-use crate::core::time::{NS_PER_MS, Now};
+use crate::core::time::Now;
 use crate::core::validity::ttl_until;
-
-/// The longest time that normally passes between a replica's promotion and the client's switch to it. The new master
-/// may lack all releases that were sent during that time.
-const ANNOUNCEMENT_DELAY_NS: u64 = 3_000 * NS_PER_MS;
 
 impl Machine {
     /// Sets the nodes whose failovers Sentinels announce. The machine keeps the releases that these nodes have answered,
@@ -44,53 +40,11 @@ impl Machine {
         node.last_fault = Some(FaultWithCauses::new(FaultKind::Refused, "the Sentinels have replaced the master"));
         node.search.keep_retrying_for(cx.now, self.timeouts.connection_wait_ns());
         node.search.is_moving = true;
-
-        // Schedule the remembered releases for the new master. They now count as unfinished work, so the driver and a
-        // closing handle wait for them.
-        node.answered_releases.repeat_all();
-        node.answered_releases.forget_expired(cx.now);
-        self.limit_repetition(cx.now, at);
+        self.replication(cx.now).queue_releases_for_announced_master(at);
 
         if self.nodes[at].connection.in_flight.is_empty() || self.nodes[at].is_suspect() {
             self.finish_graceful_close(cx, at);
         }
-    }
-
-    /// Repeats the latest releases on the new connection, before any other request. Otherwise a leftover key would make
-    /// the lock seem busy, or make a later lease of that lock seem lost. Older releases follow when fewer requests are
-    /// in flight.
-    #[cold]
-    pub(super) fn finish_announced_move(&mut self, now: Now, at: NodeId) {
-        self.nodes[at].search.is_moving = false;
-        self.resend_releases_to_new_master(now, at);
-
-        while self.nodes[at].connection.in_flight.len() < self.config.limits.in_flight / 4
-            && let Some(release) = self.nodes[at].answered_releases.pop_next_to_repeat(now)
-        {
-            self.release_on_nodes(now, NodeSet::of(at), &release, None);
-            if release.since_mono_ns.saturating_add(ANNOUNCEMENT_DELAY_NS) < now.mono_ns {
-                break;
-            }
-        }
-    }
-
-    /// Remembers a release that has deleted a key, so that it can be repeated on a new master, and sends the
-    /// repetitions that are due. Called for the replies of a node whose failovers are announced by Sentinels.
-    #[inline(never)]
-    pub(super) fn remember_and_resend_releases(&mut self, now: Now, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
-        if let (ReplyTo::Release { release, .. }, Reply::Done) = (reply_to, reply)
-            && !release.is_callers_token
-        {
-            let node = &mut self.nodes[from];
-            if node.search.is_moving {
-                node.answered_releases.repeat_first(release);
-                self.limit_repetition(now, from);
-            } else {
-                node.answered_releases.remember(release);
-            }
-        }
-
-        self.resend_releases_to_new_master(now, from);
     }
 
     /// Restores a lease's key before the lease is released during a switch to a new master. That master may never have

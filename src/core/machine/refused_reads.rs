@@ -25,7 +25,7 @@ impl Machine {
     #[cold]
     pub(super) fn on_refusal(&mut self, now: Now, node: NodeId, refusal: Refusal) {
         let Node { connection, timers, .. } = &mut self.nodes[node];
-        let Some(refused) = connection.in_flight.get(connection.confirmations.held_reply_count()) else { return };
+        let Some(refused) = connection.next_unanswered() else { return };
         match (refusal, &refused.reply_to) {
             (Refusal::Loading, _) if may_be_tracked_read(refused) => {
                 timers[NodeTimer::ReadRetry].within(now, LOADING_PAUSE_NS);

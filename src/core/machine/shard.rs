@@ -100,8 +100,7 @@ impl Machine {
 
     /// The operation or lease that will receive the master's next reply.
     pub(super) fn next_reply_recipient(&self) -> Option<&ReplyTo> {
-        let connection = &self.nodes[0].connection;
-        Some(&connection.in_flight.get(connection.confirmations.held_reply_count())?.reply_to)
+        Some(&self.nodes[0].connection.next_unanswered()?.reply_to)
     }
 
     /// The hash slot of the request that the master's next reply answers. `None` if nothing waits for that reply, as
@@ -161,8 +160,7 @@ impl Machine {
         let connection = &mut self.nodes[node].connection;
         connection.ask_mono_ns = Some(now.mono_ns);
 
-        let redirected = connection.in_flight.get(connection.confirmations.held_reply_count());
-        if let Some(&Pending { reply_to: ReplyTo::Check(lease), .. }) = redirected {
+        if let Some(&Pending { reply_to: ReplyTo::Check(lease), .. }) = connection.next_unanswered() {
             self.check_key_again_later(now, lease);
         }
     }

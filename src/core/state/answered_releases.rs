@@ -1,5 +1,5 @@
 //! Remembers the releases that a master has executed, so that they can be repeated after a failover: the new master may
-//! not have received them. `machine/replicated_releases.rs` has the rules.
+//! not have received them. `replication/releases.rs` has the rules.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Holds back a node's messages until its replicas have confirmed the write with which the node granted a lock.
-//! `machine/replicas.rs` has the rules.
+//! `replication/confirmations.rs` has the rules.
 
 use std::collections::VecDeque;
 

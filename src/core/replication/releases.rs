@@ -1,18 +1,21 @@
-//! With `min_replicas`, a release is repeated on a new master that may have missed it. Otherwise the released key would
-//! block the lock there for its whole TTL.
+//! Repeats a release on a new master that may have missed it. Otherwise the released key would block the lock there for
+//! its whole TTL.
 //!
-//! No caller waits for the replicas to confirm a release, but the handle remembers the release until a later `WAIT` has
-//! succeeded. Usually that is the `WAIT` of the next grant. If no grant follows, a `WAIT` is sent just for the release,
-//! and is repeated every second while too few replicas confirm. Each such failure also starts a search for the current
-//! master, so even an idle client notices a failover.
+//! With `min_replicas`, no caller waits for the replicas to confirm a release, but the handle remembers the release
+//! until a later `WAIT` has succeeded. Usually that is the `WAIT` of the next grant. If no grant follows, a `WAIT` is
+//! sent just for the release, and is repeated every second while too few replicas confirm. Each such failure also starts
+//! a search for the current master, so even an idle client notices a failover.
+//!
+//! Without `min_replicas`, the handle remembers its latest releases if Sentinels announce the node's failovers.
 //!
 //! Only releases with tokens that the library generated are repeated. A token that the caller chose may be in use again
 //! by the time of the repetition, even in another process.
 
-use super::Machine;
+use std::sync::Arc;
+
+use super::Replication;
 use crate::core::quorum::NodeSet;
-use crate::core::request::{Bytes, FaultKind, How, NodeId, Reply, Request, RequestKind, ServerInfo};
-use crate::core::slot;
+use crate::core::request::{FaultKind, NodeId, Reply, RequestKind, ServerInfo};
 use crate::core::state::connection::Connection;
 use crate::core::state::node::Node;
 use crate::core::state::node_timers::NodeTimer;
@@ -20,7 +23,7 @@ use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::state::releases::PendingRelease;
 use crate::core::state::search::SEARCH_INTERVAL_NS;
 use crate::core::state::sending;
-use crate::core::time::Now;
+use crate::core::time::NS_PER_MS;
 
 /// Releases are repeated on a new master only while fewer requests than this are in flight, so that the requests of new
 /// calls do not time out behind them.
@@ -30,16 +33,15 @@ const REPEATED_AT_ONCE: usize = 256;
 /// thousands of them.
 const HELD_REPEATED_AT_ONCE: usize = 64;
 
-/// The suffix of a dummy key that the client sets so that `WAIT` has a write to confirm. It follows the naming of the
-/// keys that store a lock's queue. Therefore it cannot be used in a lock name, and an ACL that permits the queue's keys
-/// permits the dummy key too.
-const PROBE_SUFFIX: &[u8] = b":redlock-queue:replicas-checked";
+/// The longest time that normally passes between a replica's promotion and the client's switch to it. The new master
+/// may lack all releases that were sent during that time.
+const ANNOUNCEMENT_DELAY_NS: u64 = 3_000 * NS_PER_MS;
 
-impl Machine {
+impl Replication<'_> {
     /// Keeps track of the releases that the master has executed but its replicas have not yet confirmed. `reply` is the
     /// answer to the node's oldest request: an answered release is added to the record, and a successful `WAIT`
     /// confirms the releases in the record.
-    pub(super) fn track_release_replication(&mut self, now: Now, from: NodeId, reply: &Reply) {
+    pub fn track_release_replication(&mut self, from: NodeId, reply: &Reply) {
         let Node { connection, answered_releases: answered, limits, timers, .. } = &mut self.nodes[from];
         let Connection { in_flight, confirmations, .. } = connection;
         let wait = &mut timers[NodeTimer::ReleaseWait];
@@ -48,7 +50,7 @@ impl Machine {
         if let (ReplyTo::Release { release, .. }, Reply::Done | Reply::Not) = (reply_to, reply)
             && !release.is_callers_token
         {
-            answered.add(now, release, *queued, limits.releases, wait);
+            answered.add(self.now, release, *queued, limits.releases, wait);
         }
 
         match reply {
@@ -74,12 +76,12 @@ impl Machine {
     /// once, and counts even replicas that are unreachable. So after a reconnection, or after a release that found no
     /// key and therefore wrote nothing, the client first sets a dummy key with a TTL of one millisecond.
     #[cold]
-    pub(super) fn send_wait_for_releases(&mut self, now: Now, at: NodeId) {
-        self.resend_releases_to_new_master(now, at);
+    pub fn send_wait_for_releases(&mut self, at: NodeId) {
+        self.resend_releases_to_new_master(at);
         let node = &mut self.nodes[at];
-        node.answered_releases.forget_expired(now);
+        node.answered_releases.forget_expired(self.now);
         if node.answered_releases.unreplicated_count() > 0 {
-            node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
+            node.timers[NodeTimer::ReleaseWait].within(self.now, SEARCH_INTERVAL_NS);
         }
 
         if !node.answered_releases.has_unconfirmed() || !node.is_up() || node.is_full() {
@@ -89,35 +91,16 @@ impl Machine {
             Some(release) => {
                 let key = release.claim.key().clone();
                 let token = release.token.clone();
-                self.send_dummy_write_and_wait(now, at, &key, token);
+                self.send_dummy_write_and_wait(at, &key, token);
             }
-            None => self.send_replica_wait(now, NodeSet::of(at)),
-        }
-    }
-
-    /// Tests replication by setting a dummy key beside the lock `key`. A `WAIT` follows, as after any lock request.
-    pub(super) fn send_dummy_write_and_wait(&mut self, now: Now, at: NodeId, key: &[u8], token: Bytes) {
-        self.send(now, NodeSet::of(at), dummy_write_request(&self.nodes[at], key, token), ReplyTo::Nobody);
-    }
-
-    /// Sets a dummy key on those of `nodes` that have `min_replicas`, unless their connections have written already.
-    /// Call it before a request whose refusal would end a lease. A refusal writes nothing, so its `WAIT` would
-    /// otherwise succeed on a replaced master that has not noticed yet that its replicas are gone.
-    pub(super) fn ensure_write_before_wait(&mut self, now: Now, nodes: NodeSet, key: &[u8], token: &Bytes) {
-        for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
-            let confirmations = &mut self.nodes[node].connection.confirmations;
-            if !confirmations.has_written {
-                confirmations.has_written = true;
-                let write = dummy_write_request(&self.nodes[node], key, token.clone());
-                sending::send(&mut self.nodes, &mut self.out, now, NodeSet::of(node), write, ReplyTo::Nobody);
-            }
+            None => self.send_wait(NodeSet::of(at)),
         }
     }
 
     /// If the server that has just connected may be a new master, schedules the releases that the previous master
     /// answered to be sent again, because they may not have been replicated. Call this method before the node's state
     /// is updated to describe the new server.
-    pub(super) fn queue_releases_for_new_master(&mut self, now: Now, at: NodeId, info: &ServerInfo) {
+    pub fn queue_releases_for_new_master(&mut self, at: NodeId, info: &ServerInfo) {
         let node = &mut self.nodes[at];
         // A server that hides its `run_id` may be a new master on every connection.
         if info.run_id.is_empty() || !node.is_same_process(info) {
@@ -126,56 +109,99 @@ impl Machine {
             } else {
                 node.answered_releases.repeat_all();
             }
-            self.limit_repetition(now, at);
+            self.limit_repetition(at);
         }
     }
 
     /// Starts the timer that discards releases whose keys have expired. Without it, the releases for a new master would
     /// be kept forever if the node became unreachable.
-    pub(super) fn limit_repetition(&mut self, now: Now, at: NodeId) {
+    fn limit_repetition(&mut self, at: NodeId) {
         let node = &mut self.nodes[at];
         if node.answered_releases.has_more_to_repeat() {
-            node.timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
+            node.timers[NodeTimer::ReleaseWait].within(self.now, SEARCH_INTERVAL_NS);
         }
     }
 
     /// After a failover, sends the node's new master the releases that it may have missed. Stops when too many requests
     /// are in flight, and leaves the remaining releases for a later call.
-    pub(super) fn resend_releases_to_new_master(&mut self, now: Now, to: NodeId) {
+    pub fn resend_releases_to_new_master(&mut self, to: NodeId) {
         let most = REPEATED_AT_ONCE.min(self.config.limits.in_flight / 2);
         while self.nodes[to].answered_releases.has_more_to_repeat()
             && self.nodes[to].is_up()
             && !self.nodes[to].is_full()
             && self.nodes[to].connection.in_flight.len() < most
-            && let Some(release) = self.nodes[to].answered_releases.pop_next_to_repeat(now)
+            && let Some(release) = self.nodes[to].answered_releases.pop_next_to_repeat(self.now)
         {
-            self.release_on_nodes(now, NodeSet::of(to), &release, None);
+            self.send_release(to, &release);
         }
     }
 
     /// Sends the outstanding releases of the locks that this handle has acquired again since. Call it before keys are
     /// restored. A new master may still have the key of an earlier lease, which would end the later lease. The release
     /// would then delete that key, and so let a rival in before the later lease's deadline.
-    pub(super) fn release_earlier_keys_of_held_locks(&mut self, now: Now, to: NodeId) {
+    pub fn release_earlier_keys_of_held_locks(&mut self, to: NodeId) {
         if !self.nodes[to].is_up() {
             return;
         }
 
+        let now = self.now;
         let is_held_again = |release: &PendingRelease| self.resources.holds_any_name_of(&release.claim);
         let node = &mut self.nodes[to];
         let mut releases = node.releases.take_matching(is_held_again);
         releases.extend(node.answered_releases.take_matching_repetitions(now, HELD_REPEATED_AT_ONCE, is_held_again));
 
         for release in releases.iter().filter(|release| !release.is_obsolete(now)) {
-            self.release_on_nodes(now, NodeSet::of(to), release, None);
+            self.send_release(to, release);
         }
     }
-}
 
-/// Builds a SET of a dummy key with a TTL of 1 ms, which gives `WAIT` a write to confirm. In a cluster of several
-/// masters, the key must be in the lock's hash slot, so that the same master writes it.
-fn dummy_write_request(node: &Node, lock_key: &[u8], token: Bytes) -> Request {
-    let key =
-        if node.is_shard { slot::same_slot_key(lock_key, PROBE_SUFFIX) } else { [lock_key, PROBE_SUFFIX].concat() };
-    Request::grant(How::Lock, Bytes::from(key).into(), token, 1)
+    /// Schedules the remembered releases for the master that a Sentinel has announced. They now count as unfinished
+    /// work, so the driver and a closing handle wait for them.
+    pub fn queue_releases_for_announced_master(&mut self, at: NodeId) {
+        let answered = &mut self.nodes[at].answered_releases;
+        answered.repeat_all();
+        answered.forget_expired(self.now);
+        self.limit_repetition(at);
+    }
+
+    /// Repeats the latest releases on the connection to an announced master, before any other request. Otherwise a
+    /// leftover key would make the lock seem busy, or make a later lease of that lock seem lost. Older releases follow
+    /// when fewer requests are in flight.
+    #[cold]
+    pub fn finish_announced_move(&mut self, at: NodeId) {
+        self.nodes[at].search.is_moving = false;
+        self.resend_releases_to_new_master(at);
+
+        while self.nodes[at].connection.in_flight.len() < self.config.limits.in_flight / 4
+            && let Some(release) = self.nodes[at].answered_releases.pop_next_to_repeat(self.now)
+        {
+            self.send_release(at, &release);
+            if release.since_mono_ns.saturating_add(ANNOUNCEMENT_DELAY_NS) < self.now.mono_ns {
+                break;
+            }
+        }
+    }
+
+    /// Remembers a release that has deleted a key, so that it can be repeated on a new master, and sends the
+    /// repetitions that are due. Called for the replies of a node whose failovers are announced by Sentinels.
+    #[inline(never)]
+    pub fn remember_and_resend_releases(&mut self, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
+        if let (ReplyTo::Release { release, .. }, Reply::Done) = (reply_to, reply)
+            && !release.is_callers_token
+        {
+            let node = &mut self.nodes[from];
+            if node.search.is_moving {
+                node.answered_releases.repeat_first(release);
+                self.limit_repetition(from);
+            } else {
+                node.answered_releases.remember(release);
+            }
+        }
+
+        self.resend_releases_to_new_master(from);
+    }
+
+    fn send_release(&mut self, to: NodeId, release: &Arc<PendingRelease>) {
+        sending::release(self.nodes, self.out, self.now, NodeSet::of(to), release, None, NodeSet::EMPTY);
+    }
 }

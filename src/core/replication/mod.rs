@@ -1,0 +1,64 @@
+//! Replication: decides when a master's answer is safe from a failover, and which releases a new master must be sent
+//! again. A mistake in this module can give a lock two holders after a failover, or leave a released lock taken for its
+//! TTL. It has nothing to do for a node that has neither `min_replicas` nor Sentinels.
+//!
+//! - `confirmations.rs`: with `min_replicas`, an answer is held back until `WAIT` shows that the replicas have it.
+//! - `probes.rs`: dummy writes that give a `WAIT` something to confirm, and so expose a master that was replaced.
+//! - `releases.rs`: releases are remembered, and repeated on a new master.
+//!
+//! This module sends `WAIT`, dummy writes and repeated releases itself. It only reads leases and operations, and tells
+//! the machine with a [`Next`] when an answer may reach them. Its records are stored with each node, because they end
+//! with its connection or move with its hash slots (`state/replicas.rs`, `state/answered_releases.rs`).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use slotmap::SlotMap;
+
+use crate::core::causes::FaultWithCauses;
+use crate::core::config::Config;
+use crate::core::effect::Effect;
+use crate::core::operation::{LeaseId, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::state::lease::Lease;
+use crate::core::state::node::Node;
+use crate::core::state::ops::Op;
+use crate::core::state::releases::PendingRelease;
+use crate::core::state::replicas::Heard;
+use crate::core::state::resources::Resources;
+use crate::core::time::Now;
+use crate::core::timeouts::Timeouts;
+
+mod confirmations;
+mod probes;
+mod releases;
+
+/// What the machine must do after a message from a node with `min_replicas`.
+pub enum Next {
+    /// Nothing, because the message is held back.
+    Hold,
+    /// Process the message, which needs no confirmation.
+    Process(Heard),
+    /// The message is held back, but it says that the release of `op` has succeeded, which may be reported now.
+    ReportRelease { op: OpId, release: Arc<PendingRelease> },
+    /// `WAIT` was answered. Process the messages from [`Replication::pop_held`], and then call
+    /// [`Replication::finish_wait`]. `shortfall` is set if too few replicas have confirmed.
+    ProcessHeld { shortfall: Option<FaultWithCauses> },
+    /// Too many messages are held back. Process them as unconfirmed, although their `WAIT` is still in flight.
+    Overflow(FaultWithCauses),
+}
+
+/// The parts of the machine that replication may use.
+pub struct Replication<'a> {
+    pub now: Now,
+    pub config: &'a Config,
+    pub timeouts: &'a Timeouts,
+    /// The nodes with `min_replicas`.
+    pub replicated: NodeSet,
+    pub nodes: &'a mut [Node],
+    /// The machine's outputs, to which requests for the nodes are added.
+    pub out: &'a mut VecDeque<Effect>,
+    pub leases: &'a SlotMap<LeaseId, Lease>,
+    pub ops: &'a SlotMap<OpId, Op>,
+    pub resources: &'a Resources,
+}
