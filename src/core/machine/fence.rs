@@ -53,7 +53,7 @@ impl Machine {
         let median_us = self.median_time_us(now);
         Fencing::new(
             self.propose_fencing_token(now, median_us),
-            self.fencing_counter_limit(median_us),
+            self.counter_limit_for_median(median_us),
             !self.has_recent_server_times(now),
         )
     }
@@ -88,10 +88,14 @@ impl Machine {
     }
 
     /// Returns the value above which a node should treat its fencing counter or clock as implausible. It is sent with
-    /// the request. It is the median of the nodes' clocks (`median_us`), plus twice the tolerance that
+    /// the request. It is the median of the nodes' clocks, plus twice the tolerance that
     /// [`Machine::check_fencing_counter`] allows for votes, plus the stall timeout for the time in transit, plus the
     /// most by which a clock may be ahead of its estimate. If the median is unknown, it is `COUNTER_MAX`.
-    pub(super) fn fencing_counter_limit(&self, median_us: Option<u64>) -> u64 {
+    pub(super) fn fencing_counter_limit(&self, now: Now) -> u64 {
+        self.counter_limit_for_median(self.median_time_us(now))
+    }
+
+    fn counter_limit_for_median(&self, median_us: Option<u64>) -> u64 {
         median_us.map_or(COUNTER_MAX, |median_us| {
             let under_way_us = self.timeouts.stall_ms.saturating_mul(US_PER_MS);
             let lag_us = self.nodes.iter().map(|node| node.time.max_lag_us()).max().unwrap_or(0);
@@ -171,7 +175,7 @@ impl Machine {
         }
 
         let mut were_any = false;
-        let limit = self.fencing_counter_limit(self.median_time_us(cx.now));
+        let limit = self.fencing_counter_limit(cx.now);
         for node in 0..self.nodes.len() {
             let Some(lease) = self.leases.get_mut(lease_id).filter(|lease| lease.is_counter_below_token(node)) else {
                 continue;

@@ -9,6 +9,7 @@ use super::Machine;
 use crate::core::config::{NODE_TIMEOUT_MS, PATIENT_REPLY_MS};
 use crate::core::operation::OpId;
 use crate::core::state::ops::{LockOp, Op};
+use crate::core::state::round::Round;
 use crate::core::time::{NS_PER_MS, Now};
 use crate::core::validity::lower_bound;
 
@@ -44,6 +45,12 @@ impl Machine {
             lock.allow_extra_attempt();
         }
         repeats
+    }
+
+    /// How long it took a quorum to grant an attempt, if that exceeded the default node timeout. Otherwise `None`.
+    pub(super) fn late_grant_duration_ms(&self, votes: &Round) -> Option<u64> {
+        let took_ms = votes.time_to_quorum_ms(self.quorum)?;
+        (!self.timeouts.is_exact() && took_ms >= self.timeouts.reply_ms).then_some(took_ms)
     }
 }
 

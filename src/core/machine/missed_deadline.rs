@@ -27,7 +27,7 @@ impl Machine {
         }
         let Some((witnesses, ttl_ms)) = self.inquiry_targets(now, lease_id) else { return false };
 
-        let limit = self.fencing_counter_limit(self.median_time_us(now));
+        let limit = self.fencing_counter_limit(now);
         let request = self.leases[lease_id].extend_request(ttl_ms, limit, None);
         let op = self.create_extension_op(now, lease_id, ttl_ms, true);
         self.leases[lease_id].inquiry = Some(op);

@@ -1,5 +1,6 @@
-//! Finds out which server process answers for a node: whether it can serve as a node at all, and whether it has replaced
-//! the previous one. Every node must be an independent master. `core/restart_guard/` decides when a new process may vote.
+//! Finds out which server process answers for a node: whether it can serve as a node at all, and whether it has
+//! replaced the previous one. Every node must be an independent master. `core/restart_guard/` decides when a new
+//! process may vote.
 
 use super::{Context, Machine};
 use crate::core::config::RestartGuard;

@@ -5,7 +5,6 @@
 //! lock would stay taken if this work were left undone.
 
 use super::Machine;
-use crate::core::operation::LeaseId;
 use crate::core::request::RequestKind;
 use crate::core::state::node::Node;
 use crate::core::state::pending::ReplyTo;
@@ -80,26 +79,5 @@ impl Machine {
     #[must_use]
     pub fn is_connecting(&self) -> bool {
         self.nodes.iter().any(Node::expects_connection)
-    }
-
-    /// Called when the owner frees a lease without releasing it. Requests that set or extend its keys may still be
-    /// waiting for a connection, and would be discarded once the lease is gone. This detaches them from the lease, so
-    /// that they are still sent and those nodes get the keys too.
-    pub(super) fn detach_parked_grants(&mut self, left: LeaseId) {
-        for node in 0..self.nodes.len() {
-            for at in 0..self.nodes[node].parked.len() {
-                let reply_to = &self.nodes[node].parked[at].reply_to;
-                let is_its = match *reply_to {
-                    ReplyTo::Vote { lease, .. } => lease == left,
-                    // A request is not detached while its extension is still in progress: the reply to a detached
-                    // request is ignored, and the extension needs that reply to reach a quorum.
-                    ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
-                    _ => false,
-                };
-                if is_its && self.should_still_send(reply_to) {
-                    self.nodes[node].parked[at].reply_to = ReplyTo::Nobody;
-                }
-            }
-        }
     }
 }

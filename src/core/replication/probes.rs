@@ -1,5 +1,5 @@
-//! Finds out whether a master still has its replicas when there is no write of a lock to confirm. `WAIT` covers only the
-//! writes of its own connection, so the client first sets a dummy key with a TTL of one millisecond.
+//! Finds out whether a master still has its replicas when there is no write of a lock to confirm. `WAIT` covers only
+//! the writes of its own connection, so the client first sets a dummy key with a TTL of one millisecond.
 
 use super::Replication;
 use crate::core::entropy::Entropy;

@@ -3,8 +3,8 @@
 //!
 //! With `min_replicas`, no caller waits for the replicas to confirm a release, but the handle remembers the release
 //! until a later `WAIT` has succeeded. Usually that is the `WAIT` of the next grant. If no grant follows, a `WAIT` is
-//! sent just for the release, and is repeated every second while too few replicas confirm. Each such failure also starts
-//! a search for the current master, so even an idle client notices a failover.
+//! sent just for the release, and is repeated every second while too few replicas confirm. Each such failure also
+//! starts a search for the current master, so even an idle client notices a failover.
 //!
 //! Without `min_replicas`, the handle remembers its latest releases if Sentinels announce the node's failovers.
 //!

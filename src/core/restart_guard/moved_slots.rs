@@ -46,9 +46,9 @@ impl RestartGuardState {
         self.largest_ttl_ms = self.largest_ttl_ms.max(ttls.any_ms);
     }
 
-    /// Removes and returns what belongs to `slots`, which are in ascending order. If `has_all_keys` is false, the master
-    /// is treated as if it had just restarted. With `is_forwarding`, the slots already belong to another master, and
-    /// do not inherit this master's waiting time.
+    /// Removes and returns what belongs to `slots`, which are in ascending order. If `has_all_keys` is false, the
+    /// master is treated as if it had just restarted. With `is_forwarding`, the slots already belong to another master,
+    /// and do not inherit this master's waiting time.
     pub fn split_off(
         &mut self,
         now: Now,

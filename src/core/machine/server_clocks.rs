@@ -1,5 +1,4 @@
-//! Estimates the time on the nodes' clocks, and handles forward jumps of the local lease clock relative to the wait
-//! clock.
+//! Estimates the time on the nodes' clocks, from which fencing tokens are chosen and checked.
 
 use super::Machine;
 use crate::core::request::{MAX_NODES, NodeId};
@@ -9,16 +8,6 @@ use crate::core::time::{NS_PER_MS, Now};
 /// If a reply with the server's time arrives within this limit, the server is assumed to have read its clock when the
 /// request was queued.
 const PROMPT_REPLY_NS: u64 = 100 * NS_PER_MS;
-
-/// The timers of leases are not adjusted for jumps of the lease clock up to this size, because system clocks are
-/// corrected by small amounts all the time.
-const LEAP_NS: u64 = NS_PER_MS;
-
-/// The minimum interval between two adjustments of the leases' timers after jumps of the lease clock. Adjustments are
-/// limited because each one examines all leases. A jump larger than this interval is still handled at once. The limit
-/// can only delay the notification that a lease has ended, because validity is always computed from the lease clock
-/// itself.
-const LEAP_PAUSE_NS: u64 = 10 * NS_PER_MS;
 
 impl Machine {
     /// Estimates the current time on each node's clock, and returns the median. `None` if fewer than a quorum of the
@@ -67,26 +56,5 @@ impl Machine {
             let estimate_us = time.estimate_us(now).unwrap_or(time_us).clamp(time_us, latest_us);
             ServerTime::new(estimate_us, now.mono_ns).with_max_lag_us(latest_us - estimate_us)
         };
-    }
-
-    /// Whether the timers of the leases must be adjusted now, because the lease clock has jumped ahead of the wait
-    /// clock, so that leases would end before their timers expire.
-    pub(super) fn has_lease_clock_jumped(&self, now: Now) -> bool {
-        let leap_ns = now.lease_ns.saturating_sub(now.mono_ns).saturating_sub(self.lease_ahead_ns);
-        let is_time = now.mono_ns >= self.leapt_mono_ns.saturating_add(LEAP_PAUSE_NS);
-        leap_ns > LEAP_PAUSE_NS || leap_ns > LEAP_NS && is_time
-    }
-
-    /// After a forward jump of the lease clock, notifies the owners of the leases that the jump has ended, and brings
-    /// the automatic extensions of the other leases forward.
-    pub(super) fn handle_lease_clock_jump(&mut self, now: Now) {
-        if self.has_lease_clock_jumped(now) {
-            self.lease_ahead_ns = now.lease_ns.saturating_sub(now.mono_ns);
-            self.leapt_mono_ns = now.mono_ns;
-            for lease in self.leases_matching(|_| true) {
-                self.reschedule_extension_earlier(now, lease);
-                self.publish_lease_state(now, lease);
-            }
-        }
     }
 }
