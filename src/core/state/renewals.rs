@@ -1,4 +1,5 @@
-//! The held leases whose keys are yet to be renewed or checked on one node. `machine/renew.rs` sends the requests.
+//! The held leases whose keys are yet to be renewed or checked on one node. `machine/leases/renew.rs` sends the
+//! requests.
 //!
 //! After a reconnection, a hundred thousand leases may need a request. The requests are sent in batches, each after the
 //! previous batch is answered, so that none times out behind the others, and calls do not wait behind all of them.

@@ -1,4 +1,5 @@
-//! The timing of the search for a node's new master after a suspected failover. `machine/failover.rs` has the rules.
+//! The timing of the search for a node's new master after a suspected failover. `machine/nodes/failover.rs` has the
+//! rules.
 
 use crate::core::time::{NS_PER_MS, Now};
 
@@ -23,7 +24,8 @@ pub struct MasterSearch {
     /// When a lock call that found its lock taken last checked that the master still has replicas. A master without
     /// them may have been replaced in a failover.
     pub probed_mono_ns: u64,
-    /// Whether the engine subscribes to the Sentinels' announcements of a new master (`machine/announced_move.rs`).
+    /// Whether the engine subscribes to the Sentinels' announcements of a new master
+    /// (`machine/nodes/announced_move.rs`).
     pub expects_announcements: bool,
     /// Whether a Sentinel has announced a new master to which the client has not connected yet.
     pub is_moving: bool,

@@ -1,5 +1,5 @@
 //! The state of a forced unlock: whom it removes, and what it asks the nodes in each step.
-//! `machine/forced_unlock.rs` explains the rules.
+//! `machine/tokens/forced_unlock.rs` explains the rules.
 
 mod batch;
 mod listing;

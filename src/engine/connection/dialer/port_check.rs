@@ -1,5 +1,5 @@
-//! Checks during the back-off whether a server that has refused a connection is listening again. `core/machine/renew.rs`
-//! decides which clients do so, and how often.
+//! Checks during the back-off whether a server that has refused a connection is listening again.
+//! `core/machine/leases/renew.rs` decides which clients do so, and how often.
 //!
 //! A port check connects to the server's last address, without a name look-up. If the server accepts, the connection goes on
 //! as an ordinary attempt. A check that fails is not reported, and does not delay the next attempt.

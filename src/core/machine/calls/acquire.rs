@@ -1,0 +1,577 @@
+//! Acquires locks: makes attempts, counts the votes, deletes the keys of failed attempts, and pauses between attempts.
+//! This is the algorithm of the Redis "Distributed Locks" page, except that an attempt is decided as soon as the
+//! missing replies cannot change the result.
+
+use slotmap::SlotMap;
+
+use crate::core::causes::{Causes, FailureWithCauses};
+use crate::core::machine::leases::loss_cause::End;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{Completion, LeaseId, LockParams, Notice, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::report::{Failure, Status};
+use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply};
+use crate::core::state::auto_extend::Auto;
+use crate::core::state::by_node::ByNode;
+use crate::core::state::key_state::KeyState;
+use crate::core::state::lease::{Lease, Stage, Trace};
+use crate::core::state::ops::{LockOp, Op, Phase};
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::round::{Answer, Round};
+use crate::core::state::timers::Sleeper;
+use crate::core::time::Now;
+use crate::core::validity::{Life, lower_bound};
+use crate::core::waiting::pauses_ms;
+
+/// How many slots of a semaphore a lock operation tries in a row. If all of them are taken, it waits or gives up.
+const SLOTS_TRIED_MAX: u32 = 8;
+
+impl Machine {
+    pub(in crate::core::machine) fn submit_lock(&mut self, cx: &mut Context<'_>, mut params: LockParams) -> OpId {
+        let retries = params.retries.or(self.config.retry_count);
+        // If the caller limits the retries but not the waiting time, the retry limit is converted to a time limit. A
+        // waiter that relies on invalidation pushes makes no attempts while the lock is held, so it would never use up
+        // its retries.
+        let is_wait_from_retries = retries.is_some() && params.wait_ms.is_none();
+        if is_wait_from_retries {
+            params.wait_ms = retries.and_then(|retries| pauses_ms(&self.config, retries));
+        }
+
+        let claim = &params.claim;
+        // A semaphore starts at a random slot, so that clients that start together do not all ask for the same one.
+        let slot = if claim.limit() > 1 { cx.entropy.up_to(u64::from(claim.limit()) - 1) as u8 } else { 0 };
+        // Several clients can hold a read lock or a semaphore at once, so this handle's operations for such a lock need
+        // not queue behind each other. `waiting/permits.rs` has the exception for a semaphore that others wait for.
+        let is_queued = params.wait_ms != Some(0) && !claim.admits_others();
+        let attempts_left = retries.map(|retries| retries.saturating_add(1));
+
+        let op = self.ops.insert_with_key(|id| {
+            Op::Lock(LockOp {
+                id,
+                params,
+                submitted: cx.now,
+                attempts_left,
+                is_wait_from_retries,
+                is_queued,
+                slot,
+                free_slots: ByNode::default(),
+                tried_slots: 0,
+                spare_slots: u64::MAX,
+                is_invited: false,
+                is_token_in_use: false,
+                closed: NodeSet::EMPTY,
+                phase: Phase::Behind { not_before_mono_ns: 0 },
+                lost_races: 0,
+                lateness_ms: None,
+                tickets: Vec::new(),
+                key: KeyState::default(),
+                last_votes: Round::default(),
+                holder: ByNode::default(),
+            })
+        });
+
+        self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.begin(lock));
+        op
+    }
+
+    /// Continues a lock operation when its timer fires or another operation wakes it.
+    pub(in crate::core::machine) fn resume_lock(&mut self, cx: &mut Context<'_>, op: OpId) {
+        match self.ops.get(op) {
+            Some(Op::Lock(LockOp { phase: Phase::Voting(_) | Phase::Asking(_), .. })) => {
+                self.time_out_nodes_past_cutoff(cx, op)
+            }
+            _ => self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_woken(lock)),
+        }
+    }
+
+    /// Starts an attempt of a lock operation, by asking all nodes for the lock. Unless the caller chose the token, each
+    /// attempt has a new token, so that a late SET of an earlier attempt cannot be mistaken for one of this attempt.
+    ///
+    /// Also records whether other clients are competing for the lock. If they are, this handle lets them go first the
+    /// next time, after it has released the lock.
+    pub(super) fn start_attempt(&mut self, cx: &mut Context<'_>, op: OpId) {
+        if self.suspend_if_loop_blocked(cx, op, Phase::Pausing) || self.defer_attempt_if_avoided(cx, op) {
+            return;
+        }
+
+        let Some(Op::Lock(lock @ LockOp { params, .. })) = self.ops.get(op) else { return };
+        if !matches!(lock.phase, Phase::Behind { .. }) && self.is_waiting_for_holder(lock) {
+            self.resources.record_seen_held(&params.claim, cx.now);
+        }
+
+        let user = match &params.token {
+            Some(token) if params.claim.plain().is_none() => {
+                self.active_leases_with_token(cx.now, &params.claim, token).next()
+            }
+            _ => None,
+        };
+
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
+        let has_rivals = matches!(lock.phase, Phase::Watching | Phase::InLine) && !lock.is_first_in_line();
+        let is_callers_token = lock.params.token.is_some();
+        let token = lock.params.token.clone().unwrap_or_else(|| cx.entropy.token());
+        let mut claim = lock.params.claim.clone();
+        let mut ttl_ms = lock.params.ttl_ms;
+        if claim.plain().is_none() {
+            lock.is_token_in_use = user.is_some() && claim.admits_others();
+            // One token may hold only one slot of a semaphore. So if a lease or attempt of this handle (`user`) already
+            // has the token that the caller chose, ask for the same slot. The request may succeed, because any client
+            // may have released that slot by token, which only the nodes know.
+            if let Some(user) = user
+                && self.leases[user].claim.slot() < claim.limit()
+            {
+                lock.slot = self.leases[user].claim.slot();
+            }
+
+            // The keys are created with a TTL that covers the minimum hold time, so that the lock stays taken for that
+            // long even if the holder crashes.
+            let mut min_life_ms = self.config.least_ttl_ms(claim.min_hold_ms());
+            if let Some(lateness_ms) = lock.lateness_ms {
+                let longer_ms = self.config.least_ttl_ms(claim.min_hold_ms().saturating_add(lateness_ms));
+                min_life_ms = longer_ms.min(self.config.max_ttl_ms.unwrap_or(u64::MAX));
+            }
+            claim = claim.with_min_hold_ms(min_life_ms).in_slot(lock.slot);
+            ttl_ms = ttl_ms.max(min_life_ms);
+            lock.free_slots = ByNode::default();
+            lock.is_invited = matches!(lock.phase, Phase::Invited);
+        }
+
+        lock.attempts_left = lock.attempts_left.map(|left| left.saturating_sub(1));
+        let is_fenced = lock.params.fence;
+        let mut lease = Lease::attempt(op, claim, token, ttl_ms, self.quorum, cx.now);
+        lease.is_callers_token = is_callers_token;
+        lease.had_rivals = has_rivals;
+        lease.fencing = is_fenced.then(|| self.new_fencing_state(cx.now));
+        let attempt = self.leases.insert(lease);
+
+        if is_callers_token {
+            self.callers_tokens.attempts += 1;
+            self.callers_tokens.insert(&self.leases[attempt].claim, &self.leases[attempt].token, attempt);
+        }
+
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
+        lock.phase = Phase::Voting(attempt);
+        lock.key.begin_attempt();
+        self.timers.set(Sleeper::Op(op), None);
+        self.stats.attempts += 1;
+
+        let nodes = self.all_nodes();
+        let request = self.leases[attempt].vote_request();
+        let refused = self.send_or_park_each(cx.now, nodes, request, ReplyTo::Vote { lease: attempt, ttl_ms });
+        let are_asked = refused.is_empty();
+        self.leases[attempt].votes.mark_awaited(nodes, refused, cx.now);
+
+        if self.nodes.iter().any(|node| node.is_slow() || !node.parked.is_empty()) {
+            self.schedule_cutoff(op);
+        }
+        if !are_asked {
+            self.decide_attempt_if_ready(cx, op, attempt);
+        }
+    }
+
+    /// Returns true if the lock operation must not make an attempt yet, because the only node has restarted, and a
+    /// client that held the lock before that restart may still be running. A key set by the attempt would keep that
+    /// client from restoring its lost key. The operation then waits, or fails with this reason if its deadline has
+    /// passed.
+    fn defer_attempt_if_avoided(&mut self, cx: &mut Context<'_>, op: OpId) -> bool {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
+        let Some(why) = self.restart_guard.check_attempt(cx.now, &self.nodes, &lock.params) else { return false };
+
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return false };
+        let mut votes = Round::new(cx.now);
+        votes.record_answer(0, Answer::Guarded(why), cx.now);
+        lock.last_votes = votes;
+        // Discard what the operation has read about the lock's key, because the server has restarted since.
+        lock.key.clear_node_reports();
+
+        if lock.deadline_mono_ns().is_some_and(|deadline| deadline <= cx.now.mono_ns) {
+            self.fail_lock_operation(cx, op);
+        } else {
+            self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.await_release(lock));
+        }
+        true
+    }
+
+    /// Handles a node's answer to the SET of an attempt. A grant or refusal that arrives after the node timeout still
+    /// counts, because the key's lifetime is measured from the time of the request. But a late grant does not revive a
+    /// lease that has already expired.
+    #[inline(always)]
+    pub(in crate::core::machine) fn on_vote(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        lease_id: LeaseId,
+        life: Life,
+        reply: &Reply,
+        causes: Causes,
+    ) {
+        if let Reply::Fenced { counter, time_us } = *reply {
+            self.record_server_time(cx.now, from, life.since, time_us);
+            self.record_counter_lead(from, counter, time_us);
+        }
+
+        let Some(lease) = self.leases.get(lease_id) else { return };
+        if lease.stage.is_releasing() {
+            // The lease is being released, so this late vote can be ignored. Even if the node has set the key, the
+            // release was already sent to every node that got the SET.
+            return;
+        }
+
+        let is_granted = matches!(reply, Reply::Done | Reply::Fenced { .. });
+        let is_expired = lease.stage == Stage::Held && !lease.is_held(cx.now);
+        if is_expired {
+            self.publish_lease_state(cx.now, lease_id);
+            if is_granted {
+                // Ignore a grant that arrives after the lease's deadline, because another client may have had the lock
+                // before this node granted it. This applies even if the other nodes later confirm that the lease is
+                // still held.
+                return;
+            }
+        }
+
+        let Some(lease) = self.leases.get_mut(lease_id) else { return };
+        match reply {
+            _ if is_granted => {
+                lease.granted.insert(from);
+                lease.record_key_confirmed(from, life, &self.config);
+                if let Some(fencing) = &mut lease.fencing {
+                    match *reply {
+                        Reply::Fenced { counter, .. } => fencing.record_grant(from, counter),
+                        _ => fencing.record_counter_raised(from),
+                    }
+                }
+            }
+            // The node has refused to raise its fencing counter to the lease's fencing token. So the node does not
+            // count for the lease, although it still has the key that it granted earlier.
+            Reply::Refused(_) if lease.fencing.as_ref().is_some_and(|fencing| fencing.has_granted(from)) => {
+                lease.bounds.clear(from);
+            }
+            Reply::Unclear(_) => lease.mark_for_cleanup(NodeSet::of(from), Trace::LostSet),
+            _ => {
+                lease.record_set_refused(from);
+                record_refusal_details(&mut self.ops, lease, from, reply);
+            }
+        }
+
+        lease.votes.record_answer(from, if is_granted { Answer::Done } else { Answer::of(reply, causes) }, cx.now);
+        match lease.stage {
+            Stage::Attempt(op) => self.decide_attempt_if_ready(cx, op, lease_id),
+            _ => {
+                self.discard_invalid_votes(cx.now, lease_id, NodeSet::of(from));
+                self.raise_low_fencing_counters(cx, lease_id);
+                self.publish_lease_state(cx.now, lease_id);
+            }
+        }
+    }
+
+    /// Discards the vote of each node in `voters` that the restart guard excludes, or whose fencing counter is
+    /// implausibly far ahead of the nodes' clocks.
+    #[inline]
+    fn discard_invalid_votes(&mut self, now: Now, lease_id: LeaseId, voters: NodeSet) {
+        let Some(lease) = self.leases.get(lease_id) else { return };
+        if lease.fencing.is_none() && !self.restart_guard.may_exclude_votes(&lease.claim) {
+            return;
+        }
+
+        for node in voters.iter() {
+            let lease = &self.leases[lease_id];
+            if !lease.votes.done.contains(node) {
+                continue;
+            }
+
+            let answer = if let Some(why) = self.restart_guard.check_vote(now, &self.nodes, node, lease) {
+                Answer::Guarded(why)
+            } else if let Some(fault) = self.check_fencing_counter(now, lease_id, node) {
+                Answer::Failed(fault.into())
+            } else {
+                continue;
+            };
+
+            let lease = &mut self.leases[lease_id];
+            lease.bounds.clear(node);
+            lease.votes.replace_answer(node, answer);
+        }
+    }
+
+    /// Counts the node as failed in the undecided attempts that it has granted.
+    pub(in crate::core::machine) fn withdraw_attempt_votes(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        fault: &Fault,
+    ) {
+        for key in self.leases_matching(|lease| matches!(lease.stage, Stage::Attempt(_))) {
+            let Some(lease) = self.leases.get_mut(key) else { continue };
+            let Stage::Attempt(op) = lease.stage else { continue };
+
+            lease.bounds.clear(node);
+            if lease.votes.done.contains(node) {
+                lease.votes.record_answer(node, Answer::Failed(fault.clone().into()), cx.now);
+                self.decide_attempt_if_ready(cx, op, key);
+            }
+        }
+    }
+
+    /// Decides the attempt as soon as the missing replies cannot change the result.
+    pub(super) fn decide_attempt_if_ready(&mut self, cx: &mut Context<'_>, op: OpId, attempt: LeaseId) {
+        let Some(Lease { votes, .. }) = self.leases.get(attempt) else { return };
+        if !votes.is_undecided(self.quorum) {
+            self.decide_attempt(cx, op, attempt);
+        } else if !votes.not.is_empty() {
+            self.schedule_cutoff(op);
+        }
+    }
+
+    // Not inlined, because this runs for only one of an attempt's votes.
+    #[inline(never)]
+    fn decide_attempt(&mut self, cx: &mut Context<'_>, op: OpId, attempt: LeaseId) {
+        // Discard the votes that the restart guard excludes or whose fencing counter is implausibly high. This is done
+        // now, and not as each vote arrives, because both checks need the clocks of a quorum of nodes. The clock of
+        // every node that has voted is known by now.
+        self.discard_invalid_votes(cx.now, attempt, self.all_nodes());
+
+        let tally = self.leases[attempt].votes.tally();
+        if tally.done >= self.quorum {
+            if self.suspend_if_loop_blocked(cx, op, Phase::Voting(attempt)) {
+                return;
+            }
+            if !self.try_settle_fencing_token(cx, attempt) {
+                return self.decide_attempt_if_ready(cx, op, attempt);
+            }
+
+            let lease = &self.leases[attempt];
+            let is_in_time = lease.claim.min_hold_ms() == 0 || self.covers_min_hold(cx.now, op, lease);
+            if lease.valid_until_ns() > cx.now.lease_ns && is_in_time {
+                self.complete_acquisition(cx, op, attempt);
+            } else {
+                self.on_attempt_failed(cx, op, attempt);
+            }
+        } else if tally.done + tally.awaited < self.quorum {
+            self.on_attempt_failed(cx, op, attempt);
+        }
+    }
+
+    /// Whether a lock that was just granted will stay taken for the caller's whole minimum hold time from now on, even
+    /// if it is released at once. The protection on the nodes is counted from the request, so after a slow acquisition
+    /// too little of it may be left.
+    #[cold]
+    #[inline(never)]
+    fn covers_min_hold(&self, now: Now, op: OpId, lease: &Lease) -> bool {
+        let rests_until_ns = lower_bound(lease.votes.asked.lease_ns, lease.claim.min_hold_ms(), self.config.drift_ppm);
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
+        rests_until_ns >= now.lease_after_ms(lock.params.claim.min_hold_ms())
+    }
+
+    fn complete_acquisition(&mut self, cx: &mut Context<'_>, op: OpId, acquired: LeaseId) {
+        let lease = &mut self.leases[acquired];
+        lease.stage = Stage::Held;
+        lease.record_reported_deadline(cx.now);
+        let key = lease.claim.key().clone();
+        let token = lease.token.clone();
+        let fence = lease.fencing_token();
+        let view = lease.view(cx.now);
+
+        if let Some(earlier) = self.resources.add_holder(&lease.claim, acquired) {
+            // This handle still counted an earlier lease of the same lock as held. The new acquisition proves that the
+            // earlier lease has lost its quorum.
+            self.end_held_lease(cx.now, earlier, End::Replaced);
+        }
+        if self.resources.has_non_plain_locks() {
+            for other in self.conflicting_leases(acquired) {
+                self.end_held_lease(cx.now, other, End::Replaced);
+            }
+        }
+
+        self.stats.acquired += 1;
+        if let Some(Op::Lock(lock)) = self.ops.get(op) {
+            let lease = &mut self.leases[acquired];
+            lease.had_rivals |= lock.lost_races > 0 || lock.key.yields_until_mono_ns.is_some();
+            for ticket in lock.tickets.iter().rev() {
+                let was_free = lock.holder.values().all(|by| by.left_ms.is_none());
+                self.others.record_acquired_via_queue(&ticket.key, ticket.node, was_free);
+            }
+            self.stats.acquire_ns_sum += cx.now.mono_ns.saturating_sub(lock.submitted.mono_ns);
+
+            if lock.params.auto_extend {
+                let is_of_loop = lock.params.notice != Notice::Never;
+                let auto = Auto::new(lock.params.ttl_ms, lock.params.max_hold_ms, cx.now);
+                lease.auto = Some(Auto { is_of_loop, ..auto }.into());
+                self.watch_lease_later(cx.now, acquired, true);
+                self.start_auto_extension(cx.now, acquired);
+            } else if lock.params.notice != Notice::Never {
+                let asks_nodes = lock.params.notice == Notice::AtOnce;
+                self.watch_lease_later(cx.now, acquired, asks_nodes);
+            }
+        }
+
+        if self.leases[acquired].claim.limit() > 1 {
+            self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_permit_acquired(lock));
+        }
+        if self.leases[acquired].claim.admits_others() {
+            self.invite_after_grant(cx.now, op);
+        }
+        self.leave_all_queues(cx, op);
+        self.complete_op(op, Ok(Completion::Locked { lease: acquired, key, token, fence, view }));
+    }
+
+    /// The other leases of this handle that have a name in common with `lease` and cannot be held beside it.
+    #[cold]
+    #[inline(never)]
+    fn conflicting_leases(&self, lease: LeaseId) -> Vec<LeaseId> {
+        let claim = &self.leases[lease].claim;
+        let holders = claim.names().flat_map(|key| self.resources.holders(key));
+        let excludes = |other: &LeaseId| self.leases.get(*other).is_some_and(|other| claim.excludes(&other.claim));
+        holders.filter(|&holder| holder != lease).filter(excludes).collect()
+    }
+
+    pub(in crate::core::machine) fn on_attempt_failed(&mut self, cx: &mut Context<'_>, op: OpId, attempt: LeaseId) {
+        let votes = self.leases[attempt].votes.clone();
+        self.abandon_attempt(cx, attempt);
+        let tally = votes.tally();
+        let is_cut_off = self.has_failed_by_disconnect(&votes);
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
+        let is_first_attempt = !lock.has_failed_attempt();
+        lock.last_votes = votes;
+
+        if lock.is_wait_from_retries {
+            self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.make_time_for_retries(lock));
+        }
+        if is_cut_off && is_first_attempt {
+            // The attempt failed only because connections were closed, so it is retried without a pause. The retry goes
+            // through a timer that is already due, so that the engine first polls the other connections, which may have
+            // been closed as well.
+            return self.dispatch_to_waiter(cx, op, |waiting, lock| {
+                waiting.sleep(lock, Phase::Pausing, Some(waiting.now.mono_ns))
+            });
+        }
+
+        if tally.done >= self.quorum && self.prepare_late_grant_retry(cx.now, op) {
+            return self.start_attempt(cx, op);
+        }
+
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return };
+        lock.tried_slots |= 1 << lock.slot;
+        if let Some(slot) = lock.choose_next_semaphore_slot(cx, self.nodes.len() - self.quorum) {
+            lock.allow_extra_attempt();
+            lock.slot = slot;
+            return self.start_attempt(cx, op);
+        }
+
+        lock.tried_slots = 0;
+        lock.spare_slots = u64::MAX;
+        if tally.not > 0 {
+            self.stats.contended += 1;
+        }
+
+        let is_too_short = lock.is_ttl_too_short(self.config.drift_ppm);
+        let is_hopeless = is_too_short || tally.failure_status(self.nodes.len(), self.quorum) == Some(Status::Config);
+        let has_time = lock.deadline_mono_ns().is_none_or(|deadline| cx.now.mono_ns < deadline);
+        if lock.attempts_left.is_none_or(|left| left > 0) && has_time && !is_hopeless {
+            self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_attempt_failed(lock));
+        } else {
+            self.retry_split_vote_or_fail(cx, op);
+        }
+    }
+
+    /// Whether the attempt missed its quorum only because connections ended while its requests were in flight, and new
+    /// connections are being made. A connection may have been closed while idle, killed by an administrator, cut by a
+    /// middlebox, redirected, or dropped for a new master.
+    ///
+    /// If this happens to an operation's first attempt, the operation makes a second one, even if its caller does not
+    /// want to wait. That is equivalent to a lock call made a moment later. Repeating the same requests is not an
+    /// option, because the nodes may have executed them. Later attempts need no extra retry, because their operation is
+    /// waiting and tries again anyway.
+    fn has_failed_by_disconnect(&self, votes: &Round) -> bool {
+        let has_ended = |fault: &Fault| {
+            fault.kind == FaultKind::Unreachable || matches!(fault.cause, Cause::Moved | Cause::ReadOnly)
+        };
+        let is_unreachable = |node: NodeId| matches!(votes.answer_of(node), Answer::Failed(fault) if has_ended(fault));
+        let is_cut_off = |&node: &NodeId| self.nodes[node].expects_connection() && is_unreachable(node);
+
+        let node_count = self.nodes.len();
+        let tally = votes.tally();
+        let cut_off = (0..node_count).filter(is_cut_off).count();
+        tally.failure_status(node_count, self.quorum) == Some(Status::NoQuorum)
+            && tally.done + tally.awaited + cut_off >= self.quorum
+    }
+
+    /// Ends a lock operation with a failure that reports each node's answer to the last attempt.
+    pub(super) fn fail_lock_operation(&mut self, cx: &mut Context<'_>, op: OpId) {
+        self.leave_all_queues(cx, op);
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
+        self.complete_op(op, Err(self.why_not_acquired(lock)));
+    }
+
+    pub(super) fn why_not_acquired(&self, lock: &LockOp) -> FailureWithCauses {
+        if !lock.has_failed_attempt() {
+            return Failure::plain(Status::NotAcquired, "others in this process are waiting for it").into();
+        }
+
+        let votes = &lock.last_votes;
+        // If slow nodes made the grant too late, report `NoQuorum` instead of `NotAcquired`. Callers take `NotAcquired`
+        // to mean that another client holds the lock, and would skip their work.
+        let otherwise =
+            if self.late_grant_duration_ms(votes).is_some() { Status::NoQuorum } else { Status::NotAcquired };
+        let status = votes.tally().failure_status(self.nodes.len(), self.quorum).unwrap_or(otherwise);
+
+        let detail = votes.time_to_quorum_ms(self.quorum).map(|took_ms| {
+            let ttl_ms = lock.params.ttl_ms;
+            if lock.params.claim.min_hold_ms() > 0 && took_ms < ttl_ms {
+                return format!(
+                    "granted after {took_ms} ms, too late for its minimum hold time: raise the node timeout"
+                )
+                .into();
+            }
+            format!("granted after {took_ms} ms, too late for a ttl of {ttl_ms} ms").into()
+        });
+
+        let mut failure = lock.failure(status, votes, self.nodes.len());
+        failure.detail = detail;
+        failure
+    }
+}
+
+impl LockOp {
+    /// Chooses the semaphore slot to try next after a failed attempt: an untried slot that the fewest nodes have
+    /// reported as taken. It is tried at once, even if the lock call does not wait. The client chooses because all
+    /// nodes must grant the same slot. Otherwise more clients could reach a quorum than there are permits.
+    ///
+    /// Returns `None` if each untried slot is taken on more than `others_max` nodes, which rules out a quorum. Also
+    /// returns `None` if no node has reported its free slots, if `SLOTS_TRIED_MAX` slots have been tried, if the
+    /// caller's token is already in use for a slot, or if the operation was invited to try only one slot.
+    fn choose_next_semaphore_slot(&mut self, cx: &mut Context<'_>, others_max: usize) -> Option<u8> {
+        if self.is_token_in_use
+            || self.is_invited
+            || self.free_slots.values().next().is_none()
+            || self.tried_slots.count_ones() >= SLOTS_TRIED_MAX
+        {
+            return None;
+        }
+
+        let taken_on = |slot: &u8| self.free_slots.values().filter(|free| *free >> slot & 1 == 0).count();
+        let untried = || (0..self.params.claim.limit()).filter(|slot| self.tried_slots >> slot & 1 == 0);
+        let fewest = untried().map(|slot| taken_on(&slot)).min().filter(|&fewest| fewest <= others_max)?;
+        let free: Vec<u8> = untried().filter(|slot| taken_on(slot) == fewest).collect();
+        self.spare_slots = free.iter().map(|slot| 1 << slot).sum();
+        let choice = cx.entropy.up_to(free.len().checked_sub(1)? as u64);
+        free.get(usize::try_from(choice).ok()?).copied()
+    }
+}
+
+/// Records the details of a refusal: which name is taken, which slots are free, or that the attempt's own key is gone.
+#[cold]
+#[inline(never)]
+fn record_refusal_details(ops: &mut SlotMap<OpId, Op>, attempt: &mut Lease, from: NodeId, reply: &Reply) {
+    let Stage::Attempt(op) = attempt.stage else { return };
+    if attempt.fencing.as_ref().is_some_and(|fencing| fencing.has_granted(from)) {
+        attempt.votes.lapsed.insert(from);
+    }
+
+    if let Some(Op::Lock(lock)) = ops.get_mut(op) {
+        match reply {
+            Reply::Taken(place) => lock.holder.get_or_insert_default(from).resource = attempt.claim.resource(*place),
+            Reply::Free(slots) => lock.free_slots.set(from, Some(*slots)),
+            _ => {}
+        }
+    }
+}

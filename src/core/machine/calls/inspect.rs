@@ -1,0 +1,238 @@
+//! Queries that change nothing: who holds a lock, and for how long.
+
+use crate::core::causes::Causes;
+use crate::core::claim::{Claim, LIMIT_MAX, RESTING, SHARED};
+use crate::core::label::label_of;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{Completion, NodeView, OpId};
+use crate::core::report::{Failure, NodeReport, Outcome};
+use crate::core::request::{Bytes, Cause, KeyHolder, NodeId, Remaining, Reply, Request};
+use crate::core::state::by_node::ByNode;
+use crate::core::state::ops::{Explanation, InspectOp, LockOp, Op, Phase};
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::round::{Answer, Round};
+use crate::core::time::Now;
+
+impl Machine {
+    pub(in crate::core::machine) fn submit_inspect(&mut self, cx: &mut Context<'_>, key: &Bytes) -> OpId {
+        let nodes = 0..self.nodes.len();
+        let blank = |node| NodeView {
+            report: NodeReport { node, outcome: Outcome::NotAwaited, elapsed_ns: 0 },
+            token: None,
+            remaining: None,
+            holders: Vec::new(),
+        };
+        let views = nodes.clone().map(blank).collect();
+        let op = self.ops.insert(Op::Inspect(InspectOp { key: key.clone(), views, round: Round::new(cx.now) }));
+
+        for node in nodes {
+            let answer = self.send_holder_queries(cx, node, key, op, Some(Request::Holders { key: key.clone() }));
+            self.record_op_answer(cx.now, op, node, answer);
+        }
+        self.finish_inspection_if_answered(op);
+        op
+    }
+
+    /// After a failed acquisition, sends a query for the lock's holder to each node that refused the lock. The query
+    /// also reveals if the key has the wrong Redis type for a lock.
+    pub(super) fn query_refusing_nodes(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
+        let holders: Vec<_> =
+            lock.last_votes.not.iter().map(|node| (node, lock.key_held_by_other(node).clone())).collect();
+
+        let mut round = Round::new(cx.now);
+        let first = lock.params.claim.limit();
+        for (node, key) in holders {
+            if (2..LIMIT_MAX as u8).contains(&first) {
+                // Another client may use this semaphore with a higher limit, and hold a slot beyond this client's
+                // limit. The query for such slots is optional: if it fails, the error report just does not mention such
+                // a holder.
+                let _ =
+                    self.send_or_park(cx.now, node, Request::Slots { key: key.clone(), first }, ReplyTo::Question(op));
+            }
+            let answer = self.send_holder_queries(cx, node, &key, op, None);
+            round.record_answer(node, answer, cx.now);
+        }
+
+        if let Some(Op::Lock(lock)) = self.ops.get_mut(op) {
+            lock.phase = Phase::Asking(Box::new(Explanation { round, tokens: ByNode::default() }));
+        }
+        self.schedule_cutoff(op);
+        self.finish_holder_query_if_answered(cx, op);
+    }
+
+    /// Sends a node the queries for a key's value and TTL, followed by the optional extra query `more`. Returns
+    /// `Answer::Awaited` if all were queued, and `Answer::Failed` otherwise.
+    fn send_holder_queries(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        key: &Bytes,
+        op: OpId,
+        more: Option<Request>,
+    ) -> Answer {
+        let remaining = Request::Remaining { claim: key.clone().into(), closes: false };
+        for request in [Request::Holder { key: key.clone() }, remaining].into_iter().chain(more) {
+            if let Some(fault) = self.send_or_park(cx.now, node, request, ReplyTo::Question(op)) {
+                return Answer::Failed(fault.into());
+            }
+        }
+        Answer::Awaited
+    }
+
+    pub(in crate::core::machine) fn on_query_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        op: OpId,
+        asked: Now,
+        reply: Reply,
+        causes: Causes,
+    ) {
+        match self.ops.get_mut(op) {
+            Some(Op::Inspect(inspect)) => {
+                inspect.record_reply(cx, from, reply, causes);
+                self.finish_inspection_if_answered(op);
+            }
+            Some(Op::Lock(lock)) if !matches!(lock.phase, Phase::Asking(_)) => {
+                self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_key_read(lock, from, asked, &reply));
+            }
+            Some(Op::Lock(lock)) => {
+                lock.record_holder_reply(cx, from, reply);
+                self.finish_holder_query_if_answered(cx, op);
+            }
+            Some(Op::ByToken(_)) => self.on_token_names_reply(cx, from, op, &reply, causes),
+            _ => {}
+        }
+    }
+
+    fn finish_inspection_if_answered(&mut self, op: OpId) {
+        let Some(Op::Inspect(inspect)) = self.ops.get_mut(op) else { return };
+        let node_count = self.nodes.len();
+        let tally = inspect.round.tally();
+        if tally.awaited > 0 {
+            return;
+        }
+
+        let reports = inspect.round.node_reports(node_count);
+        let result = match tally.failure_status(node_count, self.quorum) {
+            Some(status) => Err(Failure::of(status, reports).with_causes(inspect.round.causes())),
+            None => {
+                let mut views = std::mem::take(&mut inspect.views);
+                let claim = Claim::from(inspect.key.clone());
+                for (view, report) in views.iter_mut().zip(reports) {
+                    view.report = report;
+                    for holder in &mut view.holders {
+                        holder.is_own = self.find_lease_by_token(&claim, &holder.token).is_some();
+                    }
+                }
+                Ok(Completion::Inspected(views))
+            }
+        };
+        self.complete_op(op, result);
+    }
+
+    pub(super) fn finish_holder_query_if_answered(&mut self, cx: &mut Context<'_>, op: OpId) {
+        if let Some(Op::Lock(lock)) = self.ops.get(op)
+            && let Phase::Asking(explanation) = &lock.phase
+            && explanation.round.awaited.is_empty()
+        {
+            self.on_holder_query_done(cx, op);
+        }
+    }
+}
+
+impl InspectOp {
+    /// Records a node's answer to one of an inspection's three queries: the key's value, its TTL, and the list of
+    /// holders. The list is queried last, so with that answer the node's result is complete. If the node refuses to
+    /// list the holders, the key's value is reported as the only holder.
+    fn record_reply(&mut self, cx: &Context<'_>, from: NodeId, reply: Reply, causes: Causes) {
+        if !self.round.awaited.contains(from) {
+            return;
+        }
+
+        let view = &mut self.views[from];
+        match reply {
+            Reply::Holder(token) | Reply::Claimant(token, _) => view.token = Some(token),
+            Reply::Remaining(remaining) => {
+                view.remaining = Some(remaining);
+                if remaining == Remaining::Absent {
+                    // Discard any token that the previous query read: the key has expired or been deleted since.
+                    view.token = None;
+                }
+            }
+            Reply::Holders(holders) => {
+                if let (None, Some(first)) = (&view.token, holders.first()) {
+                    // The lock's main key is missing, yet the node lists holders, because each further slot of a
+                    // semaphore has its own key. Report the first of these holders.
+                    view.token = Some(first.token.clone());
+                    view.remaining = Some(first.left);
+                }
+                view.holders = holders;
+                self.round.record_answer(from, Answer::Done, cx.now);
+            }
+            Reply::Refused(_) | Reply::Unclear(_) if view.remaining.is_some() => {
+                let known = view.token.clone().zip(view.remaining);
+                view.holders =
+                    known.map(|(token, left)| KeyHolder { token, left, is_own: false }).into_iter().collect();
+                self.round.record_answer(from, Answer::Done, cx.now);
+            }
+            Reply::Refused(fault) | Reply::Unclear(fault) => {
+                self.round.record_answer(from, Answer::failed(&fault, causes), cx.now);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl LockOp {
+    /// Returns the key of a multi-lock that this node has reported as held by somebody else. Falls back to the lock's
+    /// first key if the node did not say which one.
+    fn key_held_by_other(&self, node: NodeId) -> &Bytes {
+        let claim = &self.params.claim;
+        let resource = self.holder.get(node).and_then(|holder| holder.resource.as_ref());
+        let place = resource
+            .and_then(|name| (0..).zip(claim.names()).find(|(at, _)| claim.resource(*at).as_ref() == Some(name)));
+        place.map_or(claim.key(), |(_, key)| key)
+    }
+
+    fn record_holder_reply(&mut self, cx: &Context<'_>, from: NodeId, reply: Reply) {
+        let Phase::Asking(explanation) = &mut self.phase else { return };
+        let Explanation { round, tokens } = &mut **explanation;
+        if let Reply::Holder(token) | Reply::Claimant(token, _) = &reply {
+            tokens.set(from, Some(token.clone()).filter(|token| !token.is_empty()));
+        }
+
+        match reply {
+            Reply::Remaining(remaining) => {
+                match remaining {
+                    Remaining::Ms(left_ms) => self.holder.get_or_insert_default(from).left_ms = Some(left_ms),
+                    Remaining::Forever => self.holder.get_or_insert_default(from).never_expires = true,
+                    Remaining::Absent => {}
+                }
+                round.record_answer(from, Answer::Done, cx.now);
+            }
+            Reply::Refused(fault) if fault.cause == Cause::WrongType => {
+                round.record_answer(from, Answer::Done, cx.now);
+                self.last_votes.record_answer(from, Answer::Failed(fault.into()), cx.now);
+            }
+            Reply::Refused(_) | Reply::Unclear(_) => round.record_answer(from, Answer::Done, cx.now),
+            Reply::Holder(token) => {
+                let has_limit = self.params.claim.limit() > 0;
+                let holder = self.holder.get_or_insert_default(from);
+                holder.label = label_of(&token).map(Into::into);
+                holder.is_resting = *token == *RESTING;
+                holder.has_other_limit |= has_limit && ![RESTING, SHARED].contains(&&*token);
+            }
+            Reply::Claimant(token, next) => {
+                let is_in_slot = next.is_some_and(|next| next == *self.key_held_by_other(from));
+                let has_limit = self.params.claim.limit() > 0;
+                let holder = self.holder.get_or_insert_default(from);
+                holder.label = label_of(&token).map(Into::into);
+                holder.has_other_limit |= is_in_slot && !has_limit;
+            }
+            Reply::Names(_) => self.holder.get_or_insert_default(from).has_other_limit = true,
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Lets the refused operations in a handle's local queue try for a read lock or a permit before their turn.
+//!
+//! The queue on the nodes serves one waiter in a few round trips, which is too slow for a lock that admits many
+//! holders. So when there is probably room, operations behind the first one are *invited* to make a single attempt
+//! each. Those that fail keep their places. Those that succeed invite nobody, so the handle's next operation joins the
+//! queue on the nodes, and lets the other clients go first.
+
+use crate::core::claim::Claim;
+use crate::core::machine::Machine;
+use crate::core::operation::OpId;
+use crate::core::state::ops::{LockOp, Op, Phase};
+use crate::core::time::Now;
+
+impl Machine {
+    /// Invites the operations behind `op`, which has just got a read lock or a permit: all readers, or one
+    /// operation for each slot that may be free.
+    #[inline(never)]
+    pub(super) fn invite_after_grant(&mut self, now: Now, op: OpId) {
+        let Some(Op::Lock(lock @ LockOp { is_queued: true, is_invited: false, .. })) = self.ops.get(op) else { return };
+        if lock.params.claim.is_shared() {
+            self.invite(now, op, std::iter::repeat(0));
+        } else {
+            self.invite(now, op, self.slots_that_may_be_free(lock));
+        }
+    }
+
+    /// The slots that the nodes have reported to `lock` as free, without those that this handle holds. If `lock` has
+    /// guessed its slot, all others may be free, because a guess is rarely right unless many are. The list begins
+    /// behind the operation's own slot, so that clients choose different ones.
+    fn slots_that_may_be_free(&self, lock: &LockOp) -> Vec<u8> {
+        let claim = &lock.params.claim;
+        let own = self.resources.holders(claim.key()).filter_map(|lease| self.leases.get(lease));
+        let spare = own.fold(lock.spare_slots, |spare, lease| spare & !(1 << lease.claim.slot()));
+        let others = (1..claim.limit()).map(|step| (lock.slot + step) % claim.limit());
+        others.filter(|slot| spare >> slot & 1 == 1).collect()
+    }
+
+    /// Passes a permit that this handle is releasing to the next refused operation, if the first one cannot try for it
+    /// now. The attempt follows the release on each connection, so the permit does not stay free for a round trip, and
+    /// a caller that asks again does not overtake the waiters.
+    ///
+    /// This ends as soon as the handle learns that another client is ahead in the queue on the nodes. A handle without
+    /// a place in that queue could not learn that, so it passes nothing on.
+    #[inline(never)]
+    pub(super) fn pass_permit_on(&mut self, now: Now, released: &Claim) {
+        let can_pass = |first: &OpId| match self.ops.get(*first) {
+            Some(Op::Lock(lock)) => released.slot() < lock.params.claim.limit() && lock.is_busy_with_its_turn(),
+            _ => false,
+        };
+        if let Some(first) = self.resources.first_waiters_for_name(released.key()).into_iter().find(can_pass) {
+            self.invite(now, first, [released.slot()]);
+        }
+    }
+
+    /// Invites one refused operation behind `first` for each of `slots`, beginning with the one that has waited
+    /// longest. Does nothing unless `first` is the first operation in its local queue.
+    fn invite(&mut self, now: Now, first: OpId, slots: impl IntoIterator<Item = u8>) {
+        let Some(Op::Lock(lock)) = self.ops.get(first) else { return };
+        let is_ready = |op: &OpId| match self.ops.get(*op) {
+            Some(Op::Lock(lock @ LockOp { phase: Phase::Behind { not_before_mono_ns }, .. })) => {
+                lock.has_failed_attempt() && *not_before_mono_ns <= now.mono_ns
+            }
+            _ => false,
+        };
+        let ready = self.resources.waiters_behind(&lock.params.claim, first).filter(is_ready);
+
+        for (slot, op) in Vec::from_iter(slots.into_iter().zip(ready)) {
+            if let Some(Op::Lock(lock)) = self.ops.get_mut(op) {
+                lock.slot = slot;
+                lock.phase = Phase::Invited;
+                self.runnable.push_back(op);
+            }
+        }
+    }
+}
+
+impl LockOp {
+    /// Whether the operation is making an attempt as the first in the queue on the nodes, or is just joining that queue.
+    fn is_busy_with_its_turn(&self) -> bool {
+        match self.phase {
+            Phase::Voting(_) => self.is_first_in_line(),
+            Phase::InLine => self.tickets.last().is_some_and(|place| place.ahead == u64::MAX),
+            _ => false,
+        }
+    }
+}

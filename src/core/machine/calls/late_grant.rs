@@ -1,0 +1,83 @@
+//! Repeats an attempt that a quorum has granted too late for its TTL or its minimum hold time. The lock was free, but
+//! the caller would otherwise skip its work as if another client had it. The delay may be that of a node, a connection
+//! or the caller's own event loop.
+//!
+//! Nobody has used the late grant, and its release precedes the next attempt on each connection. So the repetition is
+//! equivalent to a lock call made a moment later.
+
+use crate::core::config::{NODE_TIMEOUT_MS, PATIENT_REPLY_MS};
+use crate::core::machine::Machine;
+use crate::core::operation::OpId;
+use crate::core::state::ops::{LockOp, Op};
+use crate::core::state::round::Round;
+use crate::core::time::{NS_PER_MS, Now};
+use crate::core::validity::lower_bound;
+
+impl Machine {
+    /// Handles an attempt that a quorum has granted too late for its TTL or minimum hold time. Returns whether to try
+    /// again at once.
+    #[cold]
+    pub(super) fn prepare_late_grant_retry(&mut self, now: Now, op: OpId) -> bool {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
+        let are_nodes_blamed = self.late_grant_duration_ms(&lock.last_votes).is_some();
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return false };
+        let has_retries = lock.attempts_left != Some(0);
+
+        if lock.params.claim.min_hold_ms() == 0 {
+            // Retry only once, because each late attempt takes a whole TTL. This retry is not needed for a waiting
+            // call, which retries anyway, or for a call that fails with `NoQuorum`, which the caller cannot mistake for
+            // a busy lock.
+            let would_skip = lock.params.wait_ms == Some(0) && !are_nodes_blamed;
+            let may_succeed = !lock.is_ttl_too_short(self.config.drift_ppm);
+            if !(would_skip && has_retries && may_succeed) {
+                return false;
+            }
+            let is_first_retry = lock.lateness_ms.is_none();
+            lock.lateness_ms = Some(0);
+            return is_first_retry;
+        }
+
+        let repeats =
+            (has_retries || are_nodes_blamed) && lock.try_grow_lateness_allowance(now, self.timeouts.reply_ms);
+        if repeats && are_nodes_blamed {
+            // The grant was late because the library waited beyond the node timeout, so the next attempt does not count
+            // toward the caller's retry limit.
+            lock.allow_extra_attempt();
+        }
+        repeats
+    }
+
+    /// How long it took a quorum to grant an attempt, if that exceeded the default node timeout. Otherwise `None`.
+    pub(super) fn late_grant_duration_ms(&self, votes: &Round) -> Option<u64> {
+        let took_ms = votes.time_to_quorum_ms(self.quorum)?;
+        (!self.timeouts.is_exact() && took_ms >= self.timeouts.reply_ms).then_some(took_ms)
+    }
+}
+
+impl LockOp {
+    /// Whether the TTL is so short that the drift allowance uses it up, even if the nodes answer at once.
+    pub(super) fn is_ttl_too_short(&self, drift_ppm: u64) -> bool {
+        lower_bound(0, self.params.ttl_ms, drift_ppm) == 0
+    }
+
+    /// Prepares a retry after an attempt was granted so late that its keys would not have lasted for the minimum hold
+    /// time. Returns false if no retry is allowed.
+    ///
+    /// The first retry uses the same TTL, because most delays are transient, and a longer TTL could block the next run
+    /// of a scheduled job. Each further retry lengthens the TTL by the last attempt's delay. Retries stop when this
+    /// allowance has reached `PATIENT_REPLY_MS`.
+    fn try_grow_lateness_allowance(&mut self, now: Now, node_timeout_ms: u64) -> bool {
+        if self.explicit_deadline_mono_ns().is_some_and(|limit| limit <= now.mono_ns) {
+            return false;
+        }
+
+        let took_ms = now.mono_ns.saturating_sub(self.last_votes.asked.mono_ns) / NS_PER_MS;
+        let step_ms = node_timeout_ms.max(NODE_TIMEOUT_MS);
+        self.lateness_ms = match self.lateness_ms {
+            None => Some(0),
+            Some(PATIENT_REPLY_MS..) => return false,
+            Some(last_ms) => Some(took_ms.max(last_ms.saturating_add(step_ms)).min(PATIENT_REPLY_MS)),
+        };
+        true
+    }
+}

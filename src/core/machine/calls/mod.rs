@@ -1,0 +1,24 @@
+//! Lock calls, from their submission until they have a lease or fail. Decides whether an attempt has won the lock, with
+//! which fencing token, and whether another attempt follows. A mistake here can give a lock two holders.
+//!
+//! - `acquire.rs`: starts an attempt, counts its votes against the quorum, and picks a semaphore's slot.
+//! - `cutoff.rs`: ends an attempt's wait for a node early, when the caller's time is up or the lock is contended.
+//! - `split_vote.rs`: retries a call without a wait when competing clients have split the votes.
+//! - `late_grant.rs`: retries an attempt that was granted too late for its TTL or minimum hold time.
+//! - `fence.rs`: chooses and checks fencing tokens. `server_clocks.rs` estimates the nodes' clocks for it.
+//! - `wait.rs`: wakes waiting calls after a release or an invalidation push, and passes events to `core/waiting/`,
+//!   which decides when each of them tries again.
+//! - `invitations.rs`: lets several of this handle's waiters for a read lock or a permit try before their turn.
+//! - `inspect.rs`: asks the nodes who holds a lock, for an inspection or for the error of a failed call.
+//! - `obstacle.rs`: explains for the log why a call is still waiting.
+
+mod acquire;
+mod cutoff;
+pub(super) mod fence;
+mod inspect;
+mod invitations;
+mod late_grant;
+pub mod obstacle;
+mod server_clocks;
+mod split_vote;
+mod wait;

@@ -1,0 +1,254 @@
+//! Passes events to waiting lock operations, and carries out the next step that the code in `waiting/` chooses.
+
+use slotmap::SlotMap;
+
+use crate::core::claim::Claim;
+use crate::core::invalidation::Invalidation;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::OpId;
+use crate::core::quorum::NodeSet;
+use crate::core::request::{Bytes, NodeId, Push};
+use crate::core::state::by_node::ByNode;
+use crate::core::state::ops::{LockOp, Op, Phase};
+use crate::core::state::resources::Holders;
+use crate::core::time::Now;
+use crate::core::waiting::{Next, Waiting};
+
+impl Machine {
+    /// Passes an event to a lock operation that is between attempts. Depending on what `event` returns, the operation
+    /// then keeps waiting, makes an attempt or gives up.
+    pub(in crate::core::machine) fn dispatch_to_waiter(
+        &mut self,
+        cx: &mut Context<'_>,
+        op: OpId,
+        event: impl FnOnce(&mut Waiting<'_>, &mut LockOp) -> Next,
+    ) {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
+        let guards = self.restart_guard.ends(cx.now, &self.nodes, &lock.params);
+
+        let (ops, waiting) = self.ops_and_waiting_context(cx);
+        let Some(Op::Lock(lock)) = ops.get_mut(op) else { return };
+        match event(&mut Waiting { guards, ..waiting }, lock) {
+            Next::Sleep => {}
+            Next::Try => self.start_attempt(cx, op),
+            Next::GiveUp => self.fail_lock_operation(cx, op),
+            Next::LeaveLine => self.on_local_queue_timeout(cx, op),
+        }
+    }
+
+    /// Handles an operation whose wait ends while it is queued behind other operations of this handle. The operations
+    /// ahead may be held up by nodes that do not answer, so the lock is reported as busy only if it is known to have
+    /// been taken during the wait. Otherwise the operation makes one attempt out of turn. So does a call for a permit
+    /// that has not tried yet, because the operations ahead do not show that all permits are taken.
+    #[cold]
+    fn on_local_queue_timeout(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
+        let claim = &lock.params.claim;
+        let first = self.resources.first_waiter(claim).and_then(|first| self.ops.get(first));
+        let is_busy = self.is_held_by_this_handle(cx.now, claim)
+            || self.resources.was_seen_held_since(claim, lock.submitted)
+            || matches!(first, Some(Op::Lock(first)) if self.is_waiting_for_holder(first));
+        if is_busy && claim.limit() == 0 || lock.has_failed_attempt() {
+            return self.fail_lock_operation(cx, op);
+        }
+
+        if let Some(Op::Lock(lock)) = self.ops.get_mut(op) {
+            lock.attempts_left = Some(1);
+        }
+        self.start_attempt(cx, op);
+    }
+
+    /// Whether the lock operation is waiting because the lock has been held until now, and not because nodes are slow
+    /// or unreachable.
+    #[inline(never)]
+    pub(super) fn is_waiting_for_holder(&self, lock: &LockOp) -> bool {
+        let is_behind_holder = match lock.phase {
+            Phase::Released => return true,
+            Phase::Watching | Phase::InLine => true,
+            Phase::Pausing | Phase::Yielding => !lock.last_votes.not.is_empty(),
+            Phase::Behind { .. } | Phase::Invited | Phase::Voting(_) | Phase::Asking(_) => false,
+        };
+        is_behind_holder && self.all_nodes().filter(|node| self.is_answering_in_time(node)).len() >= self.quorum
+    }
+
+    /// Whether this handle holds a lease that conflicts with `claim`. Always false for a semaphore, which may have
+    /// other free permits.
+    pub(super) fn is_held_by_this_handle(&self, now: Now, claim: &Claim) -> bool {
+        let mut own = claim.names().flat_map(|key| self.resources.holders(key)).filter_map(|own| self.leases.get(own));
+        claim.limit() == 0 && own.any(|lease| lease.is_held(now) && claim.excludes(&lease.claim))
+    }
+
+    /// Takes a lock operation that is about to end out of all queues, so that the waiters behind it move up.
+    pub(in crate::core::machine) fn leave_all_queues(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
+        if lock.is_queued
+            && let Some(next) = self.resources.leave_queue(&lock.params.claim, op)
+        {
+            self.runnable.push_back(next);
+        }
+
+        // Most operations have never waited, so they have no place in a queue to give up, and no flag that blocks new
+        // readers.
+        if !lock.tickets.is_empty() || lock.key.was_read {
+            self.dispatch_to_waiter(cx, op, |waiting, lock| {
+                waiting.withdraw(lock);
+                Next::Sleep
+            });
+        }
+    }
+
+    /// Borrows the parts of the machine that the code in `waiting/` may use.
+    pub(in crate::core::machine) fn waiting_context<'a>(&'a mut self, cx: &'a mut Context<'_>) -> Waiting<'a> {
+        self.ops_and_waiting_context(cx).1
+    }
+
+    /// Borrows the operations, and separately the parts of the machine that the code in `waiting/` may use.
+    fn ops_and_waiting_context<'a>(&'a mut self, cx: &'a mut Context<'_>) -> (&'a mut SlotMap<OpId, Op>, Waiting<'a>) {
+        let waiting = Waiting {
+            now: cx.now,
+            entropy: cx.entropy,
+            config: &self.config,
+            timeouts: &self.timeouts,
+            quorum: self.quorum,
+            nodes: &mut self.nodes,
+            out: &mut self.out,
+            timers: &mut self.timers,
+            runnable: &mut self.runnable,
+            resources: &mut self.resources,
+            others: &mut self.others,
+            holders: Holders(&self.leases),
+            guards: ByNode::default(),
+        };
+        (&mut self.ops, waiting)
+    }
+
+    /// Passes `event` to every lock operation that `is_meant` selects.
+    fn dispatch_to_waiters(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_meant: impl Fn(&LockOp) -> bool,
+        event: impl Fn(&mut Waiting<'_>, &mut LockOp) -> Next,
+    ) {
+        for op in self.ops_matching(|op| matches!(op, Op::Lock(lock) if is_meant(lock))) {
+            self.dispatch_to_waiter(cx, op, &event);
+        }
+    }
+
+    /// Handles an invalidation push: wakes the operations that wait for the changed lock key or for their turn in its
+    /// queue, and checks the leases that may have lost their keys.
+    pub(in crate::core::machine) fn on_push(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        Invalidation { push, slot }: Invalidation,
+    ) {
+        match push {
+            Push::Key(key) => {
+                let key = Bytes::from(key);
+                self.restart_guard.forget_holder_sighting(&key);
+                // The waiting operations are woken before this handle's leases are checked, because the waiters race
+                // with other clients for the lock, while the check is not urgent.
+                for op in self.resources.first_waiters_for_name(&key) {
+                    self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_key_changed(lock, from));
+                }
+                self.on_held_key_invalidated(cx, &key, slot, from);
+            }
+            Push::Turn(key) => {
+                let key = Bytes::from(key);
+                let all = self.resources.first_waiters_for_name(&key);
+                // In a cluster, the invalidation need not mean that the waiter is first: a slot migration also
+                // invalidates the queue's keys.
+                let is_certain = all.len() == 1 && !self.nodes[from].is_shard;
+                for &op in &all {
+                    self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_turn_announced(lock, &key, is_certain));
+                }
+            }
+            Push::Flush => {
+                self.dispatch_to_waiters(cx, is_watching, |waiting, lock| waiting.on_key_changed(lock, from));
+                self.on_database_flushed(cx, from);
+            }
+        }
+    }
+
+    /// Catches up on a node that has reconnected, or answers in time again. Turns client tracking back on for the keys
+    /// that lock operations wait for, and sends the postponed requests that check or restore the keys of held leases.
+    pub(in crate::core::machine) fn resume_tracking_at(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        let may_be_armed = |lock: &LockOp| lock.key.was_read || is_watching(lock);
+        self.dispatch_to_waiters(cx, may_be_armed, |waiting, lock| {
+            lock.key.armed.remove(node);
+            if is_watching(lock) && waiting.is_out_of_line(lock) {
+                return waiting.line_up(lock);
+            }
+
+            // Client tracking does not survive a reconnection. If the operation is waiting for an invalidation push,
+            // turn tracking on again now. Any other operation turns it on when it next waits for a push.
+            if is_watching(lock) {
+                waiting.track_key(lock, node);
+            }
+            Next::Sleep
+        });
+        self.send_queued_renewals(cx, node);
+    }
+
+    /// After a node has reconnected, renews this handle's places in the lock queues on that node. Waiters learn of
+    /// their turn through client tracking, which ended with the old connection, and the renewal turns it back on. Also
+    /// tells the node which waiters have left their queues in the meantime.
+    pub(in crate::core::machine) fn resume_queues_at(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        self.waiting_context(cx).send_leave_requests(|place| place.node == node);
+        self.dispatch_to_waiters(cx, has_queue_place_at(node), |waiting, lock| waiting.renew_places(lock, usize::MAX));
+    }
+
+    /// Called when the connection to a node has ended or failed. Informs the waiters that have a place in a lock queue
+    /// on that node, because the node can no longer notify them of their turn.
+    pub(in crate::core::machine) fn on_queue_node_down(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        self.dispatch_to_waiters(cx, has_queue_place_at(node), |waiting, lock| waiting.on_queue_node_down(lock, node));
+    }
+
+    /// Wakes this handle's operations that wait for any name of `claim`, a lock that the handle is releasing or has
+    /// lost. `waiting` is woken first: it is the next operation in line for exactly this claim, if there is one. The
+    /// operations can try at once, because each connection sends their SETs after the release.
+    pub(in crate::core::machine) fn wake_waiters_after_release(
+        &mut self,
+        now: Now,
+        claim: &Claim,
+        waiting: Option<OpId>,
+    ) {
+        if claim.limit() > 1 {
+            self.pass_permit_on(now, claim);
+        }
+        if let Some(op) = waiting {
+            self.wake_waiter_for_attempt(op);
+        }
+
+        if claim.plain().is_none() || self.resources.has_non_plain_locks() {
+            for key in claim.names() {
+                for other in self.resources.first_waiters_for_name(key) {
+                    if Some(other) != waiting {
+                        self.wake_waiter_for_attempt(other);
+                    }
+                }
+            }
+        }
+    }
+
+    fn wake_waiter_for_attempt(&mut self, op: OpId) {
+        if let Some(Op::Lock(lock)) = self.ops.get_mut(op)
+            && matches!(lock.phase, Phase::Watching | Phase::InLine | Phase::Yielding | Phase::Pausing)
+        {
+            lock.phase = Phase::Released;
+            // If the attempt fails, the wait begins anew, so the key must be read again. That renews a writer's flag.
+            lock.key.armed = NodeSet::EMPTY;
+            // The lock may turn out not to be free, so the next attempt does not count toward the caller's retry limit.
+            lock.allow_extra_attempt();
+            self.runnable.push_back(op);
+        }
+    }
+}
+
+fn is_watching(lock: &LockOp) -> bool {
+    matches!(lock.phase, Phase::Watching)
+}
+
+fn has_queue_place_at(node: NodeId) -> impl Fn(&LockOp) -> bool {
+    move |lock| lock.tickets.iter().any(|place| place.node == node)
+}

@@ -1,0 +1,168 @@
+//! Tracks whether the application's event loop is running. With the option `extend_while_busy`, the driver thread
+//! extends the leases of a blocked loop. Lock operations that the loop has submitted are suspended meanwhile, because
+//! the application could not use a new lease. Without the option, the driver leaves those extensions to the loop, so
+//! that a loop that hangs loses its locks.
+
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{LeaseId, Notice, OpId};
+use crate::core::state::ops::{LockOp, Op, Phase};
+use crate::core::state::timers::Sleeper;
+use crate::core::time::Now;
+
+/// How long after the event loop's last turn a suspended operation may keep its places in the queues. A place that
+/// nobody renews lasts just as long, so other clients wait no longer than they would without the driver thread.
+const PLACES_KEPT_MS: u64 = 2_000;
+
+/// Whether the application's event loop is running, and the work that depends on it.
+#[derive(Debug, Clone, Default, Hash)]
+pub(in crate::core::machine) struct ProgramLoop {
+    /// The wait-clock time of the earliest automatic extension among newly acquired leases. The engine takes this value
+    /// to schedule the driver thread, which leaves `None` until another lease starts auto-extending.
+    pub(super) first_extension_mono_ns: Option<u64>,
+    /// The lock operations that are suspended because the event loop is blocked. `None`: the loop runs.
+    waiting: Option<Vec<OpId>>,
+    has_ended: bool,
+    /// The wait-clock time until which suspended operations keep their places in the queues. `None`: they never do.
+    places_kept_until_mono_ns: Option<u64>,
+    /// Whether the thread that runs the machine at the moment must not extend the loop's leases.
+    are_extensions_reserved: bool,
+    /// The leases whose extensions have become due on such a thread, and wait for the loop.
+    due_extensions: Vec<LeaseId>,
+}
+
+impl ProgramLoop {
+    /// Copies whether the event loop is running, for the machine of a new cluster master. Suspended operations and
+    /// scheduled extensions are not copied.
+    pub(in crate::core::machine) fn clone_without_work(&self) -> ProgramLoop {
+        let waiting = self.waiting.as_ref().map(|_| Vec::new());
+        ProgramLoop { first_extension_mono_ns: None, waiting, due_extensions: Vec::new(), ..*self }
+    }
+}
+
+impl Machine {
+    /// Records that the event loop is blocked and misses its deadlines.
+    pub fn loop_stands_still(&mut self) {
+        self.program_loop.waiting.get_or_insert_default();
+    }
+
+    /// Lets the event loop's lock operations keep their places in the queues while that loop is only slow.
+    pub(crate) fn keep_places_of_slow_loop(&mut self) {
+        self.program_loop.places_kept_until_mono_ns = Some(0);
+    }
+
+    /// Records that the driver thread is about to run the machine. If the event loop's lock operations keep their places,
+    /// they lose nothing by waiting for the loop, so the driver never acquires a lock for them.
+    pub(crate) fn driver_runs(&mut self) {
+        if self.program_loop.places_kept_until_mono_ns.is_some() {
+            self.loop_stands_still();
+        }
+    }
+
+    /// Records that the application's event loop has ended for good. The leases that were acquired through it are not
+    /// extended automatically until another event loop runs.
+    pub fn loop_ended(&mut self, now: Now) {
+        self.loop_stands_still();
+        self.program_loop.has_ended = true;
+        self.set_loop_extensions_paused(now, true);
+    }
+
+    /// Whether any lock operation or extension waits until the application's event loop runs again.
+    #[must_use]
+    pub fn needs_loop(&self) -> bool {
+        self.program_loop.waiting.as_ref().is_some_and(|waiting| !waiting.is_empty())
+            || !self.program_loop.due_extensions.is_empty()
+    }
+
+    /// Records that the event loop runs, and resumes the operations and extensions that waited for it.
+    #[inline(always)]
+    pub fn loop_runs(&mut self, now: Now) {
+        if let Some(until_mono_ns) = &mut self.program_loop.places_kept_until_mono_ns {
+            *until_mono_ns = now.mono_after_ms(PLACES_KEPT_MS);
+        }
+        if self.program_loop.waiting.is_some() {
+            self.resume_after_blocked_loop(now);
+        }
+        while let Some(lease) = self.program_loop.due_extensions.pop() {
+            self.update_lease_timer(now, lease);
+        }
+    }
+
+    /// Sets whether the automatic extensions of the event loop's leases must wait for that loop when they become due.
+    pub(crate) fn reserve_extensions_for_loop(&mut self, are_reserved: bool) {
+        self.program_loop.are_extensions_reserved = are_reserved;
+    }
+
+    /// Whether a lease extends itself and was acquired through the event loop.
+    pub(super) fn is_extended_by_loop(&self, lease_id: LeaseId) -> bool {
+        self.leases.get(lease_id).and_then(|lease| lease.auto.as_ref()).is_some_and(|auto| auto.is_of_loop)
+    }
+
+    /// Postpones a due extension until the event loop runs, if it is reserved for that loop, and returns true in that
+    /// case. Until then, the lease's timer only watches the deadline.
+    pub(super) fn leave_extension_to_loop(&mut self, now: Now, lease_id: LeaseId) -> bool {
+        if !(self.program_loop.are_extensions_reserved && self.is_extended_by_loop(lease_id)) {
+            return false;
+        }
+
+        self.program_loop.due_extensions.push(lease_id);
+        self.timers.set(Sleeper::Lease(lease_id), Some(now.mono_at_lease(self.leases[lease_id].valid_until_ns())));
+        true
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn resume_after_blocked_loop(&mut self, now: Now) {
+        for op in self.program_loop.waiting.take().into_iter().flatten() {
+            // An operation that has kept its places may be waiting for something else by now, with a timer of its own.
+            if matches!(self.ops.get(op), Some(Op::Lock(LockOp { phase: Phase::Pausing | Phase::Voting(_), .. }))) {
+                self.timers.set(Sleeper::Op(op), Some(now.mono_ns));
+            }
+        }
+
+        if std::mem::take(&mut self.program_loop.has_ended) {
+            self.set_loop_extensions_paused(now, false);
+        }
+    }
+
+    fn set_loop_extensions_paused(&mut self, now: Now, is_paused: bool) {
+        let mut of_loop: Vec<LeaseId> = Vec::new();
+        for (id, lease) in &mut self.leases {
+            let Some(auto) = lease.auto.as_mut().filter(|auto| auto.is_of_loop) else { continue };
+            if auto.is_paused && !is_paused {
+                auto.resumed_mono_ns = now.mono_ns;
+            }
+            auto.is_paused = is_paused;
+            of_loop.push(id);
+        }
+
+        for lease in of_loop {
+            self.start_auto_extension(now, lease);
+        }
+    }
+
+    /// Suspends a lock operation if the event loop that submitted it is blocked, and returns true in that case. The
+    /// operation stays in `phase` until the loop runs again. It gives up its places in the lock's queues, so that other
+    /// waiters need not wait for it: at once, or after [`PLACES_KEPT_MS`] if a slow loop keeps its places.
+    pub(in crate::core::machine) fn suspend_if_loop_blocked(
+        &mut self,
+        cx: &mut Context<'_>,
+        op: OpId,
+        phase: Phase,
+    ) -> bool {
+        let Some(waiting) = &mut self.program_loop.waiting else { return false };
+        let Some(Op::Lock(lock)) = self.ops.get_mut(op) else { return false };
+        if lock.params.notice == Notice::Never {
+            return false;
+        }
+
+        waiting.push(op);
+        let kept_until_mono_ns = self.program_loop.places_kept_until_mono_ns.filter(|&until| cx.now.mono_ns < until);
+        if kept_until_mono_ns.is_some() {
+            lock.phase = phase;
+            self.timers.set(Sleeper::Op(op), kept_until_mono_ns);
+        } else {
+            self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.suspend(lock, phase));
+        }
+        true
+    }
+}

@@ -1,0 +1,247 @@
+//! Releasing locks: compare-and-delete on every node that may have the key, successful if a quorum has deleted it.
+//!
+//! Only the owner of a lease deletes its keys: by unlocking, by closing the handle in a way that releases its locks, or
+//! by freeing a lost lease whose keys may still block the lock. No release is sent when a lease expires or its state is
+//! read, because the lease's token may have been given to another process that has extended the lock.
+
+use std::sync::Arc;
+
+use super::loss_cause::End;
+use crate::core::causes::Causes;
+use crate::core::claim::Claim;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{Completion, LeaseId, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::report::{Failure, Status};
+use crate::core::request::{Bytes, NodeId, Reply};
+use crate::core::state::lease::{Lease, Stage};
+use crate::core::state::ops::{Op, UnlockOp};
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::releases::PendingRelease;
+use crate::core::state::round::Round;
+use crate::core::state::timers::Sleeper;
+use crate::core::time::Now;
+
+impl Machine {
+    pub(in crate::core::machine) fn submit_unlock(&mut self, cx: &mut Context<'_>, lease_id: LeaseId) -> OpId {
+        if self.nodes.iter().any(|node| node.search.is_moving) {
+            self.renew_before_release(cx.now, lease_id);
+        }
+
+        // A lease whose deadline has passed unexpectedly, as after a pause of the process (`missed_deadline.rs`), is
+        // released like a held one. The nodes' answers then tell whether the lock was held until now.
+        let has_expired = self.leases.get(lease_id).is_some_and(|lease| !lease.is_held(cx.now));
+        let op = self.ops.insert(Op::Unlock(UnlockOp { round: Round::new(cx.now), has_expired }));
+        let is_over = has_expired && self.inquiry_targets(cx.now, lease_id).is_none();
+        let Some(lease) = self.leases.get_mut(lease_id) else {
+            self.complete_op(op, Err(Failure::plain(Status::Closed, "the lease is no longer known").into()));
+            return op;
+        };
+        if is_over {
+            self.end_held_lease(cx.now, lease_id, End::Expired);
+            self.release_lost_lease_keys(cx.now, lease_id);
+            self.complete_op(op, Err(self.why_lease_ended(lease_id)));
+            return op;
+        }
+
+        lease.stage = Stage::Released;
+        let claim = lease.claim.clone();
+        let callers_token = lease.is_callers_token.then(|| lease.token.clone());
+        let releases = lease.build_releases(cx.now, &self.config);
+        let had_rivals = lease.had_rivals;
+        let held_ns = cx.now.mono_ns.saturating_sub(lease.votes.asked.mono_ns);
+
+        self.stop_restoring_lease_keys(lease_id);
+        for (nodes, release) in releases {
+            self.send_release_for_op(cx.now, op, nodes, &release);
+        }
+        if let Some(token) = callers_token {
+            self.fail_attempts_with_token(cx, &claim, &token);
+        }
+
+        self.waiting_context(cx).on_released(&claim, had_rivals, held_ns);
+        let next = self.resources.remove_holder(&claim, lease_id);
+        self.wake_waiters_after_release(cx.now, &claim, next);
+        self.wake_loss_waiters(lease_id);
+        self.publish_lease_state(cx.now, lease_id);
+        if !self.leases[lease_id].bounds.doubted().is_empty() {
+            self.wake_extensions_of(lease_id);
+        }
+
+        self.decide_unlock_if_ready(op);
+        op
+    }
+
+    /// Deletes the keys of this attempt on all nodes that may have them.
+    pub(in crate::core::machine) fn abandon_attempt(&mut self, cx: &mut Context<'_>, attempt: LeaseId) {
+        // If the caller chose the token, a held lock may have the same token, and restoring that lock's keys must go
+        // on.
+        if self.leases.get(attempt).is_some_and(|lease| !lease.is_callers_token) {
+            self.stop_restoring_lease_keys(attempt);
+        }
+
+        let Some(lease) = self.remove_lease(attempt) else { return };
+        if lease.is_callers_token {
+            return self.abandon_with_callers_token(cx.now, attempt, &lease);
+        }
+        for (nodes, release) in lease.build_releases(cx.now, &self.config) {
+            self.release_on_nodes(cx.now, nodes, &release, None);
+        }
+    }
+
+    /// Whether the keys of an ended lease may still keep other clients from acquiring the lock. This is so if the lease
+    /// ended before the deadline that was last reported to its owner. It is also so if unanswered extensions may have
+    /// prolonged the key on so many nodes that the remaining nodes are fewer than a quorum. Otherwise the lease has
+    /// simply expired.
+    fn may_ended_lease_block_lock(&self, now: Now, lease_id: LeaseId) -> bool {
+        let lease = &self.leases[lease_id];
+        let mut unanswered = lease.nodes_with_unknown_expiry();
+        if lease.reported_remaining_ms(now) > 0 || self.rules_out_quorum(unanswered.len()) {
+            return true;
+        }
+
+        for &op in &lease.ops {
+            if let Some(Op::Extend(extend)) = self.ops.get(op) {
+                unanswered.insert_all(extend.round.awaited);
+            }
+        }
+        self.rules_out_quorum(unanswered.len())
+    }
+
+    /// Returns the leases that have ended, but whose remaining keys may still block other clients. A closing handle
+    /// releases them along with the held leases.
+    #[must_use]
+    pub fn leases_cut_short(&self, now: Now) -> Vec<LeaseId> {
+        let has_ended = |lease: &Lease| matches!(lease.stage, Stage::Held | Stage::Lost) && !lease.is_held(now);
+        let mut leases = self.leases_matching(has_ended);
+        leases.retain(|&lease| self.may_ended_lease_block_lock(now, lease));
+        leases
+    }
+
+    /// Deletes the remaining keys of a lost lease on behalf of its owner. Later calls do nothing.
+    pub(in crate::core::machine) fn release_lost_lease_keys(&mut self, now: Now, lease_id: LeaseId) {
+        let Some(lease) = self.leases.get_mut(lease_id).filter(|lease| lease.stage == Stage::Lost) else { return };
+        lease.stage = Stage::Cleared;
+        for (nodes, release) in lease.build_releases(now, &self.config) {
+            self.release_leftover_keys(now, nodes, &release);
+        }
+        self.stop_restoring_lease_keys(lease_id);
+    }
+
+    /// Drops the minimum hold time of a lease that nobody has used, so that its release frees the names at once.
+    pub fn void(&mut self, lease_id: LeaseId) {
+        if let Some(lease) = self.leases.get_mut(lease_id) {
+            lease.claim = lease.claim.clone().void();
+        }
+    }
+
+    /// Returns this handle's lease for the lock `claim` with the token `token`, or `None` if it has no such lease.
+    pub(in crate::core::machine) fn find_lease_by_token(&self, claim: &Claim, token: &Bytes) -> Option<LeaseId> {
+        let has_token = |&lease: &LeaseId| self.leases.get(lease).is_some_and(|lease| lease.token == *token);
+        let others = claim.names().flat_map(|key| self.resources.non_plain_holders(key)).copied();
+        self.resources.plain_holder(claim).into_iter().chain(others).find(has_token)
+    }
+
+    pub(in crate::core::machine) fn send_release_for_op(
+        &mut self,
+        now: Now,
+        op: OpId,
+        nodes: NodeSet,
+        release: &Arc<PendingRelease>,
+    ) {
+        let refused = self.release_on_nodes(now, nodes, release, Some(op));
+        if let Some(round) = self.ops.get_mut(op).and_then(Op::round_mut) {
+            round.mark_awaited(nodes, refused, now);
+        }
+    }
+
+    #[inline(always)]
+    pub(in crate::core::machine) fn on_release_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        op: OpId,
+        claim: &Claim,
+        reply: &Reply,
+        causes: Causes,
+    ) {
+        match self.ops.get_mut(op) {
+            Some(Op::Unlock(UnlockOp { round, .. })) => {
+                round.record_answer(from, round.answer_to_release(from, reply, causes), cx.now);
+                if !round.is_undecided(self.quorum) {
+                    self.decide_unlock_if_ready(op);
+                }
+            }
+            Some(_) => self.on_token_op_reply(cx, from, op, claim.plain().is_some(), reply, causes),
+            None => {}
+        }
+    }
+
+    /// Completes an unlock once the missing answers cannot change its result. Whether it succeeds or fails, the release
+    /// is still retried on the nodes that have not confirmed it.
+    // Not inlined, because this usually runs for only one of an unlock's replies.
+    #[inline(never)]
+    fn decide_unlock_if_ready(&mut self, op: OpId) {
+        if let Some(Op::Unlock(UnlockOp { round, .. })) = self.ops.get(op)
+            && let Some(result) = round.result_if_decided(self.nodes.len(), self.quorum)
+        {
+            self.stats.released += u64::from(result.is_ok());
+            self.complete_op(op, result.map(|()| Completion::Done));
+        }
+    }
+
+    /// Removes a lease that the caller has freed, and completes the operations that wait for its end. The lease's keys
+    /// normally stay until their TTL expires. They are deleted only if the lease is lost and they may still block the
+    /// lock. `now` is a closure so that the clock is not read for a lease that was already released.
+    pub fn forget(&mut self, now: impl Fn() -> Now, lease_id: LeaseId) {
+        match self.leases.get(lease_id).map(|lease| lease.stage) {
+            Some(Stage::Held) => self.detach_parked_grants(lease_id),
+            Some(Stage::Lost) if self.may_ended_lease_block_lock(now(), lease_id) => {
+                self.release_lost_lease_keys(now(), lease_id)
+            }
+            _ => {}
+        }
+
+        let Some(lease) = &self.remove_lease(lease_id) else { return };
+        self.timers.set(Sleeper::Lease(lease_id), None);
+        if lease.stage == Stage::Held {
+            self.resources.remove_holder(&lease.claim, lease_id);
+            if lease.is_held(now()) {
+                self.is_used_by_token = true;
+            } else {
+                self.stats.lost += 1;
+            }
+        }
+
+        for &op in &lease.ops {
+            if matches!(self.ops.get(op), Some(Op::WaitLost { .. })) {
+                self.complete_op(op, Err(Failure::of(Status::Lost, Vec::new()).into()));
+            } else if !lease.bounds.doubted().is_empty() {
+                // Wake this extension so that it fails. It may be waiting for a node to confirm that it still has the
+                // key, which would never happen, because the keys of a freed lease are no longer checked.
+                self.runnable.push_back(op);
+            }
+        }
+    }
+
+    /// Called when the owner frees a lease without releasing it. Requests that set or extend its keys may still be
+    /// waiting for a connection, and would be discarded once the lease is gone. This detaches them from the lease, so
+    /// that they are still sent and those nodes get the keys too.
+    pub(super) fn detach_parked_grants(&mut self, left: LeaseId) {
+        for node in 0..self.nodes.len() {
+            for at in 0..self.nodes[node].parked.len() {
+                let reply_to = &self.nodes[node].parked[at].reply_to;
+                let is_its = match *reply_to {
+                    ReplyTo::Vote { lease, .. } => lease == left,
+                    // A request is not detached while its extension is still in progress: the reply to a detached
+                    // request is ignored, and the extension needs that reply to reach a quorum.
+                    ReplyTo::Extension { lease, op, .. } => lease == left && !self.ops.contains_key(op),
+                    _ => false,
+                };
+                if is_its && self.should_still_send(reply_to) {
+                    self.nodes[node].parked[at].reply_to = ReplyTo::Nobody;
+                }
+            }
+        }
+    }
+}

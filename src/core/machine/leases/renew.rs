@@ -1,0 +1,331 @@
+//! Keeps held leases alive on nodes that may have lost their keys.
+//!
+//! After a restart or a failover, a different server process answers at a node's address. That process may have all
+//! keys, none, or slightly outdated ones. The holder of a lease need not find out which. Its first request to the new
+//! process is a renewal, which atomically extends the key, or sets it again if it is missing. A renewal fails if
+//! another client has the key by now. Until the server answers that the lease does not have the key, the node keeps
+//! counting toward the lease's quorum. After an error, the renewal is repeated until the lease ends.
+//!
+//! Setting a missing key again is safe because of the restart guard: no other client counts the vote of a restarted
+//! node as long as a lease that the node has forgotten may be valid. The guard does not apply to the renewal itself,
+//! because while this lease is still held, no other client can have a valid lease for the lock.
+
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::LeaseId;
+use crate::core::quorum::NodeSet;
+use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply};
+use crate::core::state::connection::Connection;
+use crate::core::state::lease::{Alert, Stage, Trace};
+use crate::core::state::node::LinkState;
+use crate::core::state::node_timers::NodeTimer;
+use crate::core::state::ops::{ExtendOp, Op};
+use crate::core::state::pending::{Pending, ReplyTo};
+use crate::core::state::renewals::Question;
+use crate::core::state::round::Answer;
+use crate::core::time::{NS_PER_MS, Now};
+use crate::core::validity::{Life, lower_bound, ttl_until};
+
+/// Maximum number of requests to restore or check a lease's key that are in flight to one node at once. A server
+/// answers this many within a few milliseconds.
+const BATCH_MAX: usize = 256;
+
+/// The pause before another try to restore a lease's key, after the node has refused the last try for a lasting reason,
+/// such as a missing permission.
+const REFUSED_PAUSE_NS: u64 = 1_000 * NS_PER_MS;
+
+/// The interval at which a lock holder tests whether its only server is listening again. It is short, because another
+/// client can take a lock that a restart has lost until the holder has restored the key.
+const PORT_CHECK_INTERVAL_MS: u64 = 50;
+
+impl Machine {
+    /// How often the engine should test, during the reconnection back-off, whether a server that has refused a
+    /// connection is listening again. `None` means no such tests.
+    ///
+    /// With a single node, a client that starts during a restart knows nothing of the locks that the server has lost. A
+    /// holder must therefore restore its key before that client requests the lock.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn port_check_interval_ms(&mut self) -> Option<u64> {
+        (self.nodes.len() == 1 && self.has_leases_that_extend()).then_some(PORT_CHECK_INTERVAL_MS)
+    }
+
+    /// Marks all keys of this handle on a node as possibly lost, as after a restart or a flush. Attempts and extensions
+    /// in progress cannot count the node until it confirms their keys again. The keys of held leases are checked on the
+    /// node, at the latest when it is connected again. Releases that the node has not confirmed stay pending, because
+    /// the node may just as well have kept all its keys.
+    pub(in crate::core::machine) fn mark_keys_possibly_lost(
+        &mut self,
+        cx: &mut Context<'_>,
+        doubted: NodeId,
+        why: &str,
+    ) {
+        let fault = Fault::new(FaultKind::Refused, why);
+        for lease in self.leases.values_mut().filter(|lease| lease.stage == Stage::Held) {
+            // Forget the node's vote, because the server that cast it may have been replaced or flushed. The node keeps
+            // counting toward the lease's validity until the key turns out to be lost.
+            lease.votes.replace_answer(doubted, Answer::Unasked);
+            lease.bounds.doubt(doubted);
+        }
+
+        self.withdraw_attempt_votes(cx, doubted, &fault);
+        self.revoke_token_extension_votes(cx, doubted, &fault);
+    }
+
+    /// Stops counting a node for all leases, because it has certainly lost its keys or must not vote any more.
+    pub(in crate::core::machine) fn stop_counting_node(&mut self, cx: &mut Context<'_>, node: NodeId, why: &str) {
+        self.mark_keys_possibly_lost(cx, node, why);
+        for lease in self.leases_possibly_lost_on(node) {
+            self.stop_counting_node_for_lease(cx, lease, node);
+        }
+    }
+
+    /// Checks the keys of all leases on a node whose invalidation push reports a FLUSHDB or FLUSHALL. The keys may
+    /// still exist, because the push does not say which database was flushed.
+    pub(in crate::core::machine) fn on_database_flushed(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        self.mark_keys_possibly_lost(cx, node, "was flushed in the meantime");
+        if self.nodes[node].link_state() == LinkState::Leaving {
+            // This connection is being closed in search of a new master, so the keys are restored on the next
+            // connection instead. The flush may only mean that the old master has become a replica, which discards its
+            // data to resynchronize.
+            return;
+        }
+
+        self.nodes[node].connection.renewals.to_verify = self.leases_possibly_lost_on(node).into_iter().collect();
+        self.send_queued_renewals(cx, node);
+    }
+
+    /// Asks an available node whether the lease's key has survived a flush, and returns whether the query was sent. If
+    /// the query cannot be sent, the node stops counting toward the lease's quorum.
+    fn check_key_after_flush(&mut self, cx: &mut Context<'_>, lease_id: LeaseId, node: NodeId) -> bool {
+        let is_asked = self.send_key_check(cx, lease_id, node);
+        if !is_asked {
+            self.stop_counting_node_for_lease(cx, lease_id, node);
+        }
+        is_asked
+    }
+
+    /// Starts to restore the keys of held leases that the node may have lost, as in a restart. Called when a new
+    /// connection is ready.
+    pub(in crate::core::machine) fn start_restoring_keys(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        self.nodes[node].connection.renewals.to_renew = self.leases_possibly_lost_on(node).into_iter().collect();
+        self.send_queued_renewals(cx, node);
+    }
+
+    /// After a node has reconnected, schedules a check of every lease that uses client tracking. Tracking ends with its
+    /// connection, and the checks turn it on again.
+    pub(in crate::core::machine) fn queue_key_checks(&mut self, node: NodeId) {
+        self.nodes[node].connection.renewals.to_check =
+            self.leases_matching(|lease| lease.alert == Alert::Armed).into_iter().collect();
+    }
+
+    /// Sends the node the next queued requests that restore or check the keys of leases, as far as its connection has
+    /// room.
+    #[cold]
+    pub(in crate::core::machine) fn send_queued_renewals(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        let batch_max = BATCH_MAX.min(self.config.limits.in_flight.div_ceil(4));
+        while self.nodes[node].is_up() && !self.nodes[node].is_full() {
+            let is_paused = self.nodes[node].timers.is_set(NodeTimer::RenewalRetry);
+            let Some(question) = self.nodes[node].connection.renewals.pop_next_request(batch_max, is_paused) else {
+                break;
+            };
+            let (Question::Renew(lease_id) | Question::Check(lease_id) | Question::Verify(lease_id)) = question;
+            let Some(lease) = self.leases.get(lease_id) else { continue };
+
+            let is_sent = match question {
+                Question::Renew(_) if lease.bounds.doubted().contains(node) => self.restore_key(cx.now, lease_id, node),
+                Question::Verify(_) if lease.bounds.doubted().contains(node) => {
+                    self.check_key_after_flush(cx, lease_id, node)
+                }
+                _ => lease.alert == Alert::Armed && self.check_key_unless_restoring(cx, lease_id, node),
+            };
+            if is_sent {
+                let in_flight = self.nodes[node].connection.in_flight.len();
+                self.nodes[node].connection.renewals.record_sent(in_flight);
+            }
+        }
+    }
+
+    /// Before a lease is extended on these nodes, sends them any queued renewals (requests that restore a lost key) of
+    /// that lease. An extension does not set a missing key, so it must not overtake the renewal.
+    pub(in crate::core::machine) fn renew_before_extension(&mut self, now: Now, lease_id: LeaseId, nodes: NodeSet) {
+        let doubted = self.leases.get(lease_id).map_or(NodeSet::EMPTY, |lease| lease.bounds.doubted());
+        for node in doubted.filter(|node| nodes.contains(node)).iter() {
+            if self.nodes[node].connection.renewals.remove_renewal(lease_id) {
+                self.restore_key(now, lease_id, node);
+            }
+        }
+    }
+
+    /// Restores a lease's key before the lease is released during a switch to a new master. That master may never have
+    /// had the key, so the release would wrongly report a loss. After the renewal, the release fails only if another
+    /// client has the lock.
+    #[cold]
+    pub(super) fn renew_before_release(&mut self, now: Now, lease_id: LeaseId) {
+        let limit = self.fencing_counter_limit(now);
+        for at in 0..self.nodes.len() {
+            let Some(lease) = self.leases.get(lease_id) else { return };
+            // Skip leases with a caller-chosen token, whose renewal would have to wait until earlier releases with that
+            // token are confirmed (`tokens/reused_tokens.rs`).
+            let is_renewable = lease.is_held(now) && lease.bounds.holds(at) && !lease.is_callers_token;
+            // Both requests must fit into the queue of parked requests, or the release would overtake the renewal.
+            let has_room = self.nodes[at].parked.len() + 2 <= self.nodes[at].limits.in_flight;
+
+            if self.nodes[at].search.is_moving && is_renewable && has_room {
+                let ttl_ms = ttl_until(now.lease_ns, lease.bounds.of(at), self.config.drift_ppm);
+                let renewal = lease.extend_request(ttl_ms, limit, Some(now));
+                self.send_or_park(now, at, renewal, ReplyTo::Nobody);
+            }
+        }
+    }
+
+    /// Called when an extension finds the lease's key missing on a node. If the key is yet to be restored there, as
+    /// after a restart, returns a fault that replaces the node's answer, so that the key does not count as lost. Only
+    /// the request that restores the key can tell whether another client has taken the lock. `None`: the key is lost.
+    pub(super) fn pending_restore_fault(&self, node: NodeId, lease_id: LeaseId) -> Option<Fault> {
+        let is_doubted = self.leases.get(lease_id)?.bounds.doubted().contains(node);
+        let Connection { renewals, in_flight, .. } = &self.nodes[node].connection;
+        let link = self.nodes[node].link_state();
+
+        // After a flush, the key is only checked and is not restored. A missing key is then really lost.
+        let is_check = |sent: &Pending| matches!(sent.reply_to, ReplyTo::Check(lease) if lease == lease_id);
+        let is_checked = || renewals.to_verify.contains(&lease_id) || in_flight.iter().any(is_check);
+        if !is_doubted || link == LinkState::Up && is_checked() {
+            return None;
+        }
+        Some(Fault::new(FaultKind::Refused, "has lost the key, which is not restored yet"))
+    }
+
+    fn leases_possibly_lost_on(&self, node: NodeId) -> Vec<LeaseId> {
+        self.leases_matching(|lease| lease.bounds.doubted().contains(node))
+    }
+
+    /// Asks the node to extend the lease's key, or to set it again if it is missing, up to the expiry time that the
+    /// node had confirmed earlier. Returns whether the request was sent. If not, and the lease is still held, schedules
+    /// a retry.
+    fn restore_key(&mut self, now: Now, lease_id: LeaseId, node: NodeId) -> bool {
+        let ttl_ms = ttl_until(now.lease_ns, self.confirmed_until_ns(lease_id, node), self.config.drift_ppm);
+        let is_sent = self.send_renewal(now, lease_id, node, ttl_ms);
+        if !is_sent && self.leases[lease_id].is_held(now) {
+            self.schedule_renewal_retry(now, lease_id, node, true);
+        }
+        is_sent
+    }
+
+    /// Until when the node has confirmed that it keeps the lease's key, on the lease clock. That includes its vote in
+    /// an undecided extension, which `nodes/address_swaps.rs` removes from the lease's bounds until the key is
+    /// restored.
+    fn confirmed_until_ns(&self, lease_id: LeaseId, node: NodeId) -> u64 {
+        let lease = &self.leases[lease_id];
+        let extended_until_ns = lease.ops.iter().filter_map(|&op| match self.ops.get(op)? {
+            Op::Extend(ExtendOp { round, ttl_ms, .. }) if round.done.contains(node) => {
+                Some(lower_bound(round.asked.lease_ns, *ttl_ms, self.config.drift_ppm))
+            }
+            _ => None,
+        });
+        extended_until_ns.fold(lease.bounds.of(node), u64::max)
+    }
+
+    /// Schedules another try to restore the lease's key on the node, after a pause. `is_passing` means that the last
+    /// try failed for a temporary reason. The pause is then short, because other clients could take the missing key as
+    /// soon as the node works again.
+    pub(super) fn schedule_renewal_retry(&mut self, now: Now, lease_id: LeaseId, node: NodeId, is_passing: bool) {
+        let pause_ns =
+            if is_passing { (self.timeouts.reply_timeout_ns() / 2).max(NS_PER_MS) } else { REFUSED_PAUSE_NS };
+        self.nodes[node].connection.renewals.queue_for_retry(lease_id);
+        self.nodes[node].timers[NodeTimer::RenewalRetry].within(now, pause_ns);
+    }
+
+    /// Sets the key again on a node that lacked it during an extension. A quorum must have confirmed that extension,
+    /// because otherwise two clients that both believe they hold the lock could each set their keys on more nodes.
+    pub(super) fn restore_key_after_extension(&mut self, cx: &mut Context<'_>, lease_id: LeaseId, node: NodeId) {
+        let Some(lease) = self.leases.get(lease_id) else { return };
+        // Skip a node that has confirmed the key by now: another extension of the lease may have restored it.
+        if !lease.bounds.holds(node) && self.is_connected(node) {
+            let ttl_ms = lease.ttl_ms;
+            self.send_renewal(cx.now, lease_id, node, ttl_ms);
+        }
+    }
+
+    /// Asks one node to extend the lease's key, or to set it again if it is missing. Returns whether the node will
+    /// answer. Sends nothing unless the lease is still held, because a key that is set after the lease's release would
+    /// block the lock until it expires.
+    fn send_renewal(&mut self, now: Now, lease_id: LeaseId, node: NodeId, ttl_ms: u64) -> bool {
+        let limit = self.fencing_counter_limit(now);
+        let Some(lease) = self.leases.get_mut(lease_id) else { return false };
+        if !lease.is_held(now) {
+            return false;
+        }
+
+        lease.record_counter_raise_requested(node);
+        let request = lease.extend_request(ttl_ms, limit, Some(now));
+        if self.send_or_park(now, node, request, ReplyTo::Renewal { lease: lease_id, ttl_ms }).is_some() {
+            return false;
+        }
+
+        // Record that this request may create the key on the node. The lease's release then goes to this node even if
+        // the answer to an earlier request says that the key is missing.
+        self.leases[lease_id].mark_for_cleanup(NodeSet::of(node), Trace::LostSet);
+        true
+    }
+
+    pub(in crate::core::machine) fn on_renewal_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        lease_id: LeaseId,
+        life: Life,
+        reply: &Reply,
+    ) {
+        let Some(lease) = self.leases.get_mut(lease_id) else { return };
+        let is_lagging = *reply == Reply::Done
+            && self.restart_guard.recent_failover_fault(cx.now, &self.nodes, from, lease).is_some();
+        if lease.stage.is_releasing() {
+            return;
+        }
+        let was_doubted = lease.bounds.doubted().contains(from);
+        if !was_doubted && is_lagging {
+            return;
+        }
+
+        match reply {
+            Reply::Done if lease.is_held(cx.now) => {
+                lease.record_key_confirmed(from, life, &self.config);
+                if let Some(fencing) = &mut lease.fencing {
+                    fencing.record_counter_raised(from);
+                }
+                if was_doubted && lease.alert == Alert::Armed {
+                    self.nodes[from].connection.renewals.to_check.insert(lease_id);
+                }
+            }
+            Reply::Refused(fault) if was_doubted && fault.cause == Cause::WrongType => lease.record_key_missing(from),
+            Reply::Refused(fault) | Reply::Unclear(fault) => {
+                if matches!(reply, Reply::Unclear(_)) {
+                    lease.mark_for_cleanup(NodeSet::of(from), Trace::LostSet);
+                }
+                // Schedule another try to restore the key only after an error reply. After a timeout, the node's answer
+                // will still arrive, and after a disconnection, the request is sent again on the next connection
+                // anyway.
+                if was_doubted && fault.kind != FaultKind::Timeout && self.is_connected(from) {
+                    self.schedule_renewal_retry(cx.now, lease_id, from, fault.is_of_busy_server());
+                }
+            }
+            Reply::Not => lease.record_key_missing(from),
+            _ => {}
+        }
+
+        self.publish_lease_state(cx.now, lease_id);
+        if was_doubted {
+            self.reevaluate_extensions_of(cx, lease_id);
+        }
+    }
+
+    /// Stops counting a node for a lease, because the node does not confirm that it still has the key.
+    pub(super) fn stop_counting_node_for_lease(&mut self, cx: &mut Context<'_>, lease_id: LeaseId, node: NodeId) {
+        if let Some(lease) = self.leases.get_mut(lease_id) {
+            lease.bounds.clear(node);
+            lease.trouble_mut().missing.insert(node);
+            self.publish_lease_state(cx.now, lease_id);
+            self.reevaluate_extensions_of(cx, lease_id);
+        }
+    }
+}

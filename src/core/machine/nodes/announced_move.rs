@@ -1,0 +1,45 @@
+//! Switches to a new master as soon as a Sentinel announces a failover, even if the old master still answers.
+//!
+//! The announcement comes about a second after the promotion, so the new master lacks the old master's writes of that
+//! second. The client repeats its own writes: it resends its recent releases (`replication/releases.rs`), and restores
+//! the keys of its leases as after any failover (`leases/renew.rs`).
+//!
+//! With `min_replicas`, the client does not subscribe to announcements, because `WAIT` fails on a replaced master.
+
+use crate::core::causes::FaultWithCauses;
+use crate::core::machine::{Context, Machine};
+use crate::core::quorum::NodeSet;
+use crate::core::request::{FaultKind, NodeId};
+use crate::core::state::node::LinkState;
+
+impl Machine {
+    /// Sets the nodes whose failovers Sentinels announce. The machine keeps the releases that these nodes have answered,
+    /// to repeat them on a new master.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_announcements(mut self, nodes: NodeSet) -> Machine {
+        for at in nodes.iter() {
+            self.nodes[at].search.expects_announcements = true;
+        }
+        self
+    }
+
+    /// Begins to close the node's connection gracefully, because a Sentinel has announced another master.
+    #[cold]
+    pub(in crate::core::machine) fn leave_replaced_master(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let node = &mut self.nodes[at];
+        if node.link_state() != LinkState::Up {
+            return;
+        }
+
+        node.begin_graceful_close(cx.now, self.timeouts.needed_reply_timeout_ns());
+        node.last_fault = Some(FaultWithCauses::new(FaultKind::Refused, "the Sentinels have replaced the master"));
+        node.search.keep_retrying_for(cx.now, self.timeouts.connection_wait_ns());
+        node.search.is_moving = true;
+        self.replication(cx.now).queue_releases_for_announced_master(at);
+
+        if self.nodes[at].connection.in_flight.is_empty() || self.nodes[at].is_suspect() {
+            self.finish_graceful_close(cx, at);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Holds back requests while a node's master is *in doubt*: the client's subscription has ended, so it may have missed
+//! a failover, and it is asking the Sentinels (`engine/connection/subscription.rs`).
+//!
+//! The connection stays in use. The requests are parked as if they waited for a connection, but they never fail for
+//! that reason: when their time is up, they go to the master that the client has.
+
+use crate::core::machine::{Context, Machine};
+use crate::core::request::NodeId;
+use crate::core::state::node::LinkState;
+use crate::core::state::ops::Op;
+use crate::core::state::pending::ReplyTo;
+use crate::core::time::Now;
+
+impl Machine {
+    pub(crate) fn is_master_in_doubt(&self, at: NodeId) -> bool {
+        self.nodes[at].connection.is_in_doubt
+    }
+
+    /// How long a doubt can last without harm, which is until the first lease ends. There is no time to spare if a call
+    /// waits, or if the program may hold a lock by its token, because that lock may be about to expire.
+    pub(crate) fn spare_ms(&self, now: Now, at: NodeId) -> u64 {
+        if !self.nodes[at].parked.is_empty() || self.is_used_by_token {
+            return 0;
+        }
+        let held = self.leases.values().filter(|lease| lease.may_still_be_held(now));
+        held.map(|lease| lease.reported_remaining_ms(now)).min().unwrap_or(u64::MAX)
+    }
+
+    /// Whether this request waits while the master is in doubt. That applies if a caller would act on a replaced
+    /// master's answer. An extension waits only if its lease is known to outlast the longest wait.
+    ///
+    /// An automatic extension does not wait, because that would use up a leader's margin. Its client keeps listening,
+    /// and renews the lease on a new master as soon as it hears of one.
+    ///
+    /// Releases do not wait, because their process may be about to end. Nor do the requests by which holders and
+    /// waiters watch their keys, because [`Machine::should_still_send`] would drop those.
+    pub(super) fn waits_out_doubt(&self, now: Now, reply_to: &ReplyTo) -> bool {
+        match *reply_to {
+            ReplyTo::Vote { .. } | ReplyTo::ForcedUnlock { .. } => true,
+            ReplyTo::Question(op) => matches!(self.ops.get(op), Some(Op::Inspect(_))),
+            ReplyTo::Extension { op, .. } if matches!(self.ops.get(op), Some(Op::Extend(it)) if it.is_automatic) => {
+                false
+            }
+            ReplyTo::Extension { lease, .. } => {
+                self.leases.get(lease).is_some_and(|it| it.reported_remaining_ms(now) > self.timeouts.connection_ms)
+            }
+            _ => false,
+        }
+    }
+
+    /// Sends the requests that have waited for a Sentinel, unless the client is leaving the master by now.
+    #[cold]
+    pub(in crate::core::machine) fn end_doubt(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let node = &mut self.nodes[at];
+        node.connection.is_in_doubt = false;
+        if node.link_state() == LinkState::Up {
+            self.send_parked_requests(cx, at);
+            self.schedule_all_cutoffs();
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Takes a new connection to a node into use. The server behind it may have restarted, or may be a new master that lacks
+//! the last writes, so this happens in five phases:
+//!
+//! 1. **Compare** the server with the previous one, to find out what it may lack.
+//! 2. **Open** the connection for requests.
+//! 3. **Catch up**: repeat releases, and restore the keys of held leases.
+//! 4. **Send the parked requests** of the calls that have waited for the connection.
+//! 5. **Resume watching** the keys and queues that were tracked on the previous connection.
+//!
+//! These orders matter, and `tests/mutants/` has an injected bug that swaps each of them:
+//!
+//! - Comparing precedes opening, which overwrites the previous server's `run_id`. Otherwise no restart would be noticed.
+//! - Releases are queued before the new process is recorded, which overwrites the previous server's promotion.
+//!   Otherwise a server that has been a replica in between would get none.
+//! - A lock's earlier releases precede the request that restores its key. Otherwise a key that this handle has released
+//!   would end its later lease, and the release would then let a rival in.
+//! - Catching up precedes the parked requests. Otherwise an extension would not find its key, and a lock call would
+//!   meet a key that this handle has released.
+//! - Requests that set a key with a token that the caller chose follow the other parked requests, because one of those
+//!   may be a release with the same token, which would delete the new key.
+//!
+//! Watching comes last only because it is the least urgent.
+
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::Output;
+use crate::core::quorum::NodeSet;
+use crate::core::request::{Fault, FaultKind, Lineage, NodeId, ServerInfo};
+use crate::core::state::lease::Stage;
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::server_time::ServerTime;
+use crate::core::time::Now;
+
+impl Machine {
+    pub(in crate::core::machine) fn on_node_up(
+        &mut self,
+        cx: &mut Context<'_>,
+        up: NodeId,
+        info: ServerInfo,
+        lineage: Lineage,
+    ) {
+        let has_inherited = self.restart_guard.record_lineage(&info, lineage);
+        if let Some(fault) = self.unusable_server_fault(up, &info) {
+            return self.reject_server(cx, up, &info, fault);
+        }
+
+        self.compare_with_previous_server(cx, up, &info, has_inherited);
+        self.open_connection(cx.now, up, info);
+        self.catch_up(cx, up);
+        self.send_parked_requests(cx, up);
+        self.resume_watching(cx, up);
+        self.wake_ready_ops();
+    }
+
+    /// Drops the connection to a server that cannot serve as this node.
+    fn reject_server(&mut self, cx: &mut Context<'_>, up: NodeId, info: &ServerInfo, fault: Fault) {
+        self.emit(|| Output::Reset { node: up });
+        if info.is_replica {
+            // The server is a replica, so a failover may have lost this handle's keys. The node still counts for held
+            // leases until their keys are checked, because its address may lead to the new master later.
+            self.mark_keys_possibly_lost(cx, up, &fault.text);
+        } else if !self.nodes[up].is_same_process(info) {
+            // The server is unusable, and it has replaced the process that granted this handle's leases at this
+            // address. So the node no longer counts toward the quorum of those leases.
+            self.stop_counting_node(cx, up, &fault.text);
+        }
+        self.on_node_down(cx, up, fault.into(), None);
+    }
+
+    /// Records which releases and keys the server may lack. Nothing is sent to it yet. `has_inherited` says that
+    /// the server was a replica of the previous master.
+    fn compare_with_previous_server(
+        &mut self,
+        cx: &mut Context<'_>,
+        up: NodeId,
+        info: &ServerInfo,
+        has_inherited: bool,
+    ) {
+        self.replication(cx.now).queue_releases_for_new_master(up, info);
+        self.record_server_process(cx, up, info, has_inherited);
+    }
+
+    fn open_connection(&mut self, now: Now, up: NodeId, info: ServerInfo) {
+        let node = &mut self.nodes[up];
+        let is_other_process = !info.run_id.is_empty() && info.run_id != node.run_id;
+        // If the same server process as before does not report its time on this connection, the earlier estimate of its
+        // clock is kept. Fencing counters can be checked for plausibility only while the clocks of a quorum are known.
+        if info.time_us != 0 || is_other_process {
+            node.time = ServerTime::new(info.time_us, now.mono_ns);
+        }
+        node.on_connected(info);
+    }
+
+    /// Sends the server what it may have missed. The pending releases of locks that are not held come last, because
+    /// there may be very many, and a lost key is open to rivals until it is restored.
+    fn catch_up(&mut self, cx: &mut Context<'_>, up: NodeId) {
+        if self.nodes[up].search.is_moving {
+            self.replication(cx.now).finish_announced_move(up);
+        }
+        self.replication(cx.now).resend_releases_to_new_master(up);
+        self.replication(cx.now).release_earlier_keys_of_held_locks(up);
+
+        self.start_restoring_keys(cx, up);
+        self.send_pending_releases(cx.now, up);
+    }
+
+    pub(super) fn send_parked_requests(&mut self, cx: &mut Context<'_>, up: NodeId) {
+        let parked = std::mem::take(&mut self.nodes[up].parked);
+        let (in_turn, others): (Vec<_>, Vec<_>) =
+            parked.into_iter().partition(|it| self.may_set_key_with_callers_token(&it.reply_to));
+
+        for parked in others.into_iter().chain(in_turn) {
+            if let Some(fault) = self.avoided_lock_fault(cx.now, &parked.reply_to) {
+                self.fail_parked_request(cx, up, parked, fault.into());
+            } else if self.may_set_key_with_callers_token(&parked.reply_to) {
+                self.retry_parked_grant(cx, up, parked);
+            } else if self.should_still_send(&parked.reply_to) {
+                let request = match &parked.reply_to {
+                    ReplyTo::Release { release, .. } => release.to_request(cx.now),
+                    _ => parked.request,
+                };
+                self.send(cx.now, NodeSet::of(up), request, parked.reply_to);
+            }
+        }
+    }
+
+    /// Checks a lock request that was queued while the only node was reconnecting. Returns a fault if it must not be
+    /// sent, because the server has restarted and the lock's holder from before the restart may still be running. New
+    /// attempts get the same check in `defer_attempt_if_avoided`.
+    fn avoided_lock_fault(&self, now: Now, reply_to: &ReplyTo) -> Option<Fault> {
+        let ReplyTo::Vote { lease, .. } = reply_to else { return None };
+        let attempt = self.leases.get(*lease).filter(|lease| matches!(lease.stage, Stage::Attempt(_)))?;
+        let why = self.restart_guard.avoidance_reason(now, &attempt.claim)?;
+        Some(Fault::new(FaultKind::Refused, why))
+    }
+
+    /// Client tracking ends with its connection, so holders and waiters read their keys again.
+    fn resume_watching(&mut self, cx: &mut Context<'_>, up: NodeId) {
+        self.nodes[up].connection.read_all_mono_ns = cx.now.mono_ns;
+        self.queue_key_checks(up);
+        self.resume_tracking_at(cx, up);
+        self.resume_queues_at(cx, up);
+        self.track_avoided_locks(cx.now, up);
+    }
+}

@@ -1,0 +1,67 @@
+//! Passes the messages of nodes with `min_replicas` through `core/replication/`, and processes them when it allows.
+
+use crate::core::causes::{Causes, FaultWithCauses};
+use crate::core::machine::{Context, Machine};
+use crate::core::replication::{Next, Replication};
+use crate::core::request::{NodeId, Reply};
+use crate::core::state::replicas::Heard;
+use crate::core::time::Now;
+
+impl Machine {
+    /// Borrows the parts of the machine that the code in `replication/` may use.
+    pub(in crate::core::machine) fn replication(&mut self, now: Now) -> Replication<'_> {
+        Replication {
+            now,
+            config: &self.config,
+            timeouts: &self.timeouts,
+            replicated: self.replicated,
+            nodes: &mut self.nodes,
+            out: &mut self.out,
+            leases: &self.leases,
+            ops: &self.ops,
+            resources: &self.resources,
+        }
+    }
+
+    /// Handles a reply or push from a node with `min_replicas`.
+    #[inline(never)]
+    pub(super) fn on_replicated_node_message(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
+        match self.replication(cx.now).on_message(from, heard) {
+            Next::Hold => {}
+            Next::Process(heard) => self.process_message(cx, from, heard),
+            Next::ReportRelease { op, release } => {
+                self.on_release_reply(cx, from, op, &release.claim, &Reply::Done, Causes::NONE);
+            }
+            Next::ProcessHeld { shortfall } => {
+                self.process_held_messages(cx, from, shortfall.as_ref());
+                self.replication(cx.now).finish_wait(from);
+            }
+            Next::Overflow(fault) => self.process_held_messages(cx, from, Some(&fault)),
+        }
+
+        self.replication(cx.now).resend_releases_to_new_master(from);
+    }
+
+    fn process_held_messages(&mut self, cx: &mut Context<'_>, from: NodeId, shortfall: Option<&FaultWithCauses>) {
+        while let Some(heard) = self.replication(cx.now).pop_held(from, shortfall) {
+            self.process_message(cx, from, heard);
+        }
+    }
+
+    fn process_message(&mut self, cx: &mut Context<'_>, node: NodeId, heard: Heard) {
+        match heard {
+            Heard::Reply(reply, causes) => {
+                self.replication(cx.now).track_release_replication(node, &reply);
+                let wanted = self.replication(cx.now).key_for_due_replica_probe(node, &reply);
+                self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &reply, causes));
+                if let Some(key) = wanted {
+                    self.replication(cx.now).check_master_has_replicas(node, &key, cx.entropy);
+                }
+            }
+            Heard::Retry(fault) => {
+                self.process_reply_with(cx, node, |machine, cx| machine.resend_with_other_command(cx, node, fault))
+            }
+            Heard::Push(push) => self.on_push(cx, node, push),
+        }
+    }
+}

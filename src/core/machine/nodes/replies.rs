@@ -1,0 +1,210 @@
+//! Matches a node's replies to its requests, and passes each one to the operation, lease or waiter that it is meant
+//! for.
+
+use crate::core::causes::Causes;
+use crate::core::invalidation::Invalidation;
+use crate::core::machine::{Context, Machine};
+use crate::core::quorum::NodeSet;
+use crate::core::refusal::Refusal;
+use crate::core::request::{Fault, NodeId, Reply};
+use crate::core::state::node::LinkState;
+use crate::core::state::pending::{Pending, ReplyTo};
+use crate::core::state::replicas::Heard;
+use crate::core::time::Now;
+use crate::core::validity::Life;
+
+impl Machine {
+    #[inline(always)]
+    pub(in crate::core::machine) fn on_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        reply: Reply,
+        refusal: Option<Refusal>,
+        causes: Causes,
+    ) {
+        if let Some(refusal) = refusal {
+            self.on_refusal(cx.now, node, refusal);
+        }
+        if self.replicated.contains(node) {
+            return self.on_replicated_node_message(cx, node, Heard::Reply(reply, causes));
+        }
+
+        self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &reply, causes));
+        if matches!(reply, Reply::Done) {
+            // `Reply::Done`, the usual reply, owns no memory, so `mem::forget` leaks nothing and saves a call to the
+            // destructor.
+            std::mem::forget(reply);
+        }
+    }
+
+    /// Handles a node's rejection of a command, after which the request must be sent again as another command.
+    pub(in crate::core::machine) fn on_rephrase(&mut self, cx: &mut Context<'_>, node: NodeId, fault: Fault) {
+        if self.replicated.contains(node) {
+            return self.on_replicated_node_message(cx, node, Heard::Retry(fault));
+        }
+        self.process_reply_with(cx, node, |machine, cx| machine.resend_with_other_command(cx, node, fault));
+    }
+
+    pub(in crate::core::machine) fn on_invalidation(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        invalidation: Invalidation,
+    ) {
+        if self.replicated.contains(node) {
+            return self.on_replicated_node_message(cx, node, Heard::Push(invalidation));
+        }
+        self.on_push(cx, node, invalidation);
+    }
+
+    /// Processes a node's answer with the closure `handle`, and then resumes work that was waiting for the node. If
+    /// this was the node's last overdue reply, the operations that wait for a lock turn on client tracking there again.
+    /// Otherwise, the node is sent the next queued requests that restore or check the keys of leases.
+    #[inline(always)]
+    pub(super) fn process_reply_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        handle: impl FnOnce(&mut Machine, &mut Context<'_>),
+    ) {
+        let was_suspect = self.nodes[node].is_suspect();
+        handle(self, cx);
+        if was_suspect && self.nodes[node].is_up() {
+            self.resume_tracking_at(cx, node);
+        } else if !self.nodes[node].connection.renewals.is_empty() {
+            self.send_queued_renewals(cx, node);
+        }
+    }
+
+    pub(super) fn on_node_reply(&mut self, cx: &mut Context<'_>, from: NodeId, reply: &Reply, causes: Causes) {
+        let node = &mut self.nodes[from];
+        let Some(pending) = node.connection.in_flight.pop_front() else {
+            debug_assert!(false, "the host lets no reply through that nobody awaits");
+            return;
+        };
+
+        let is_late = node.is_suspect();
+        let Pending { ref reply_to, queued, sent_mono_ns, .. } = pending;
+        node.record_reply(queued);
+        let took_ns = cx.now.mono_ns.saturating_sub(sent_mono_ns);
+        node.record_response_time(took_ns);
+        if node.is_slow() {
+            node.update_pace_on_reply(took_ns < self.timeouts.reply_timeout_ns());
+        }
+
+        if let Reply::Refused(fault) | Reply::Unclear(fault) = reply {
+            if self.handle_failover_error(cx, from, &pending, reply, causes, is_late) {
+                return self.close_or_send_pending_releases(cx, from);
+            }
+            self.nodes[from].record_error_reply(reply_to, fault, queued, cx.now);
+            self.record_partial_grant(from, reply_to, reply);
+            self.schedule_read_retry_if_busy(cx.now, from, &pending, fault);
+        }
+
+        self.route_reply(cx, from, reply_to, queued, reply, causes);
+        if reply_to.pending_release().is_some_and(|release| release.is_callers_token) {
+            self.record_release_answer(from, reply_to, Some(reply));
+            self.on_token_cleanup_reply(cx, from, reply_to, queued, reply);
+        }
+        if self.nodes[from].search.expects_announcements {
+            self.replication(cx.now).remember_and_resend_releases(from, reply_to, reply);
+        }
+        self.close_or_send_pending_releases(cx, from);
+    }
+
+    /// Called after a node has answered a request. If the connection was only kept open for its outstanding answers and
+    /// this was the last, closes it. Otherwise sends the releases that had to wait because too many requests were in
+    /// flight.
+    // Inlined because this function runs after every reply, and usually has nothing to do.
+    #[inline(always)]
+    fn close_or_send_pending_releases(&mut self, cx: &mut Context<'_>, at: NodeId) {
+        let node = &self.nodes[at];
+        if node.link_state() == LinkState::Leaving && node.connection.in_flight.is_empty() {
+            self.finish_graceful_close(cx, at);
+        } else if node.can_send_release() {
+            self.send_releases_that_fit(cx.now, at);
+        }
+    }
+
+    /// Repeats the node's oldest unanswered request with a different Redis command, after the node has refused the
+    /// first command, such as `EVALSHA`.
+    pub(super) fn resend_with_other_command(&mut self, cx: &mut Context<'_>, to: NodeId, fault: Fault) {
+        let node = &mut self.nodes[to];
+        let Some(pending) = node.connection.in_flight.pop_front() else { return };
+        node.record_reply(pending.queued);
+        self.resend_or_fail(cx, to, pending, fault.into());
+        self.close_or_send_pending_releases(cx, to);
+    }
+
+    /// Sends the releases that were stored because the connection had too many requests in flight, as far as there is
+    /// room now. Releases that the node has refused are not sent here, but wait for their retry timer.
+    #[cold]
+    fn send_releases_that_fit(&mut self, now: Now, to: NodeId) {
+        while self.nodes[to].can_send_release()
+            && let Some(release) = self.nodes[to].releases.take_first()
+        {
+            self.release_on_nodes(now, NodeSet::of(to), &release, None);
+        }
+    }
+
+    /// Passes a failure, such as a timeout, to the operation or lease that waits for the request's answer. Failures are
+    /// rare, so this function is not inlined.
+    #[inline(never)]
+    pub(super) fn deliver_failure(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        reply_to: &ReplyTo,
+        queued: Now,
+        reply: &Reply,
+        causes: Causes,
+    ) {
+        self.route_reply(cx, from, reply_to, queued, reply, causes);
+    }
+
+    /// Passes a node's answer to the operation, lease or waiter that `reply_to` names. `causes` are those of an error,
+    /// and go wherever the error can become a node's outcome in a failure.
+    // Inlined because this is a hot path: one lock and unlock on five nodes calls it ten times.
+    #[inline(always)]
+    fn route_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        reply_to: &ReplyTo,
+        queued: Now,
+        reply: &Reply,
+        causes: Causes,
+    ) {
+        self.restart_guard.observe_reply(cx.now, reply_to, reply, &self.leases, &self.ops);
+        let life = |ttl_ms: u64| Life { since: queued, ttl_ms };
+        match *reply_to {
+            ReplyTo::Vote { lease, ttl_ms } => self.on_vote(cx, from, lease, life(ttl_ms), reply, causes),
+            ReplyTo::Renewal { lease, ttl_ms } => self.on_renewal_reply(cx, from, lease, life(ttl_ms), &reply.brief()),
+            ReplyTo::Extension { op, lease, ttl_ms } => {
+                self.on_extension_reply(cx, from, op, lease, life(ttl_ms), (reply.brief(), causes));
+            }
+            ReplyTo::TokenExtension { op, is_plain } => self.on_token_op_reply(cx, from, op, is_plain, reply, causes),
+            ReplyTo::Release { op: Some(op), ref release } => {
+                self.on_release_reply(cx, from, op, &release.claim, reply, causes)
+            }
+            // No operation waits for these answers. The restart guard has already recorded what they say about a lock's
+            // holder.
+            ReplyTo::Release { op: None, .. } | ReplyTo::Sighting(_) | ReplyTo::Nobody => {}
+            // The request was the SET of a failed attempt with a token that the caller chose. Whether its key must be
+            // deleted depends on the node's real answer, but `reply` may only be a timeout. So the cleanup is left to
+            // `on_token_cleanup_reply`, which is called only for real answers.
+            ReplyTo::Abandoned(_) => {}
+            ReplyTo::Question(op) => self.on_query_reply(cx, from, op, queued, reply.clone(), causes),
+            ReplyTo::ForcedUnlock { op, number } => self.on_forced_unlock_reply(cx, from, op, number, reply, causes),
+            ReplyTo::Check(lease) => self.on_key_check_reply(cx, from, lease, reply),
+            ReplyTo::Tracking => self.on_tracking_reply(cx.now, from, reply),
+            ReplyTo::Ticket { op, ref id } => {
+                self.waiting_context(cx).record_queue_refusal(from, reply);
+                self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_place_reply(lock, from, id, reply));
+            }
+            ReplyTo::LeftPlace(ref id) => self.waiting_context(cx).on_leave_reply(from, id, reply),
+            ReplyTo::Waiters(ref key) => self.waiting_context(cx).on_waiters_counted(from, key, reply),
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Finds out which server process answers for a node: whether it can serve as a node at all, and whether it has
+//! replaced the previous one. Every node must be an independent master. `core/restart_guard/` decides when a new
+//! process may vote.
+
+use crate::core::config::RestartGuard;
+use crate::core::machine::{Context, Machine};
+use crate::core::request::{Fault, FaultKind, NodeId, Request, ServerInfo};
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::process::{Past, Process, Succession, is_evicting_policy, missing_run_id_reason};
+use crate::core::time::Now;
+
+/// How many importing masters (the targets of ASK redirections) are remembered for each node. Beyond this number, the
+/// oldest record is dropped.
+const IMPORTERS_MAX: usize = 128;
+
+impl Machine {
+    /// Checks whether a newly connected server can be used as `node`, and returns the reason if not. It must be a
+    /// master, and not the same server as another node. The strict restart guard also requires that the server has a
+    /// known `run_id` and does not evict keys.
+    pub(in crate::core::machine) fn unusable_server_fault(&self, node: NodeId, info: &ServerInfo) -> Option<Fault> {
+        let permanent = |text: String| Some(Fault::new(FaultKind::Permanent, text));
+        if info.is_replica {
+            if self.nodes[node].connections > 0 {
+                // Earlier connections reached a master, so there has probably been a failover, after which the address
+                // may lead to the demoted master for a while. The fault is therefore temporary, not a configuration
+                // error.
+                return Some(Fault::new(FaultKind::Refused, "has become a replica"));
+            }
+            return permanent("is a replica; every node must be an independent master".to_owned());
+        }
+
+        let is_twin =
+            |&other: &NodeId| other != node && self.is_connected(other) && self.nodes[other].run_id == info.run_id;
+        if !info.run_id.is_empty()
+            && let Some(twin) = (0..self.nodes.len()).find(is_twin)
+        {
+            return permanent(format!("is the same server as node {}", twin + 1));
+        }
+
+        if self.config.restart_guard != RestartGuard::Strict {
+            return None;
+        }
+        if let Some(why) = missing_run_id_reason(info) {
+            return permanent(format!("{why}, which the strict restart guard requires"));
+        }
+        if is_evicting_policy(&info.maxmemory_policy) {
+            let policy = &info.maxmemory_policy;
+            return permanent(format!(
+                "evicts keys when its memory is full (maxmemory-policy {policy}, not noeviction)"
+            ));
+        }
+        None
+    }
+
+    /// Sets the threshold above which a TTL counts as long, which is normally one minute. The restart guard applies a
+    /// long TTL only to the lock names that it was used with. Simulations with short leases lower the threshold.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_ordinary_ttl_max_ms(mut self, ordinary_max_ms: u64) -> Machine {
+        self.restart_guard.set_ordinary_ttl_max_ms(ordinary_max_ms);
+        self
+    }
+
+    /// Records which server process answers on a new connection to this node, before any request is sent there. A new
+    /// process may lack the keys of held leases, so those keys are then checked, even if the restart guard is off.
+    /// `has_inherited` says that the server was a replica of the previous master.
+    pub(super) fn record_server_process(
+        &mut self,
+        cx: &mut Context<'_>,
+        at: NodeId,
+        info: &ServerInfo,
+        has_inherited: bool,
+    ) {
+        for twin in 0..self.nodes.len() {
+            if twin == at || info.run_id.is_empty() || self.nodes[twin].run_id != info.run_id {
+                continue;
+            }
+            // Another node, `twin`, was last connected to this same server, and must stop counting so that the server
+            // does not vote twice. `twin` is disconnected now, because otherwise the new connection would have been
+            // rejected as a duplicate.
+            self.stop_counting_node(cx, twin, &format!("is the same server as node {}", at + 1));
+        }
+
+        let connect_timeout_ns = self.timeouts.needed_connection_wait_ns();
+        let node = &mut self.nodes[at];
+        let is_known = node.connections > 0 && node.is_same_process(info);
+        let past = node.process_history();
+        // Update the latest time at which the server was certainly running. Its handshake only proves that it ran at
+        // some point during this connection attempt, which began up to one connect timeout ago.
+        node.alive_mono_ns = node.alive_mono_ns.max(cx.now.mono_ns.saturating_sub(connect_timeout_ns));
+        if is_known {
+            return;
+        }
+
+        let may_have_rival = matches!(past, Past::Replaced { .. }) && !node.process.has_handed_slot_to(info);
+        // A member of a cluster that restarts with its data looks promoted too, but it keeps its ID.
+        let is_restarted_member =
+            !info.member_id.is_empty() && info.member_id == node.process.member_id && info.run_id != node.run_id;
+        let is_failover = may_have_rival && !info.promotion.is_empty() && !is_restarted_member;
+        let is_other_member = !info.member_id.is_empty() && info.member_id != node.process.member_id;
+        let succession = if is_failover {
+            Succession::Failover
+        } else if is_other_member && node.process.has_handed_slot_to(info) {
+            Succession::SlotMove
+        } else {
+            Succession::Restart
+        };
+
+        node.process = Process::from_handshake(cx.now, info, past);
+        node.process.succession = succession;
+        node.process.may_have_rival = may_have_rival;
+        node.importers.clear();
+        self.restart_guard.on_new_process(at);
+        self.withdraw_unbacked_confirmations(cx, at);
+
+        if matches!(past, Past::Replaced { .. }) {
+            let process = &self.nodes[at].process;
+            self.restart_guard.avoid_seen_locks_after_restart(
+                cx.now,
+                at,
+                process,
+                info,
+                has_inherited,
+                &self.resources,
+            );
+            self.mark_keys_possibly_lost(cx, at, &format!("{} in the meantime", succession.verb()));
+        }
+    }
+
+    /// Records the importer: the cluster server to which node `at` redirects requests with ASK while a hash slot
+    /// migrates. The importer answers on the node's behalf, so the node's votes count only if both servers have passed
+    /// the restart guard. A master with many slots can have several importers, which are told apart by `member_id`.
+    pub(in crate::core::machine) fn record_importing_server(
+        &mut self,
+        cx: &mut Context<'_>,
+        at: NodeId,
+        info: &ServerInfo,
+    ) {
+        let node = &mut self.nodes[at];
+        let known = node.importers.iter().position(|(_, process)| process.member_id == info.member_id);
+        let past = match known.map(|known| &node.importers[known]) {
+            Some((run_id, process)) if *run_id == info.run_id && !process.was_promoted_since_first_contact(info) => {
+                return;
+            }
+            Some((_, process)) => Past::Replaced { alive_mono_ns: process.met_mono_ns },
+            None => Past::Found,
+        };
+
+        if let Some(replaced) = known {
+            node.importers.remove(replaced);
+        } else if node.importers.len() == IMPORTERS_MAX {
+            node.importers.remove(0);
+        }
+        node.importers.push((info.run_id.clone(), Process::from_handshake(cx.now, info, past)));
+
+        self.restart_guard.on_new_process(at);
+        if past != Past::Found {
+            self.mark_keys_possibly_lost(cx, at, "restarted in the meantime");
+            self.start_restoring_keys(cx, at);
+        }
+    }
+
+    /// Turns on client tracking for the locks that this handle avoids after a restart of its only node. It avoids them
+    /// because their holders from before the restart may still be running. Tracking lets it stop avoiding a lock as
+    /// soon as any client sets the key, instead of waiting until the old lease has expired.
+    pub(super) fn track_avoided_locks(&mut self, now: Now, node: NodeId) {
+        if !self.nodes[node].connection.tracks {
+            return;
+        }
+
+        for (number, key) in self.restart_guard.select_keys_to_track(now).into_iter().enumerate() {
+            self.send_or_park(now, node, Request::Track, ReplyTo::Tracking);
+            let request = Request::Remaining { claim: key.into(), closes: false };
+            self.send_or_park(now, node, request, ReplyTo::Sighting(number));
+        }
+    }
+}

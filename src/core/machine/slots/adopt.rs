@@ -1,0 +1,261 @@
+//! Continues the leases, releases and calls of hash slots that a cluster has moved to this master.
+//!
+//! The order matters. Releases go first, because they would otherwise delete or block a newer key. Then the keys of
+//! held leases are renewed, as after a failover. The calls come last, and begin again with the time that they have
+//! left.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use foldhash::fast::RandomState;
+
+use super::slot_state::{MovedCall, Renamed, SlotState};
+use crate::core::causes::FaultWithCauses;
+use crate::core::config::RestartGuard;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{LeaseId, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::request::{FaultKind, RequestKind};
+use crate::core::state::lease::{Lease, Stage};
+use crate::core::state::node::LinkState;
+use crate::core::state::node_timers::NodeTimer;
+use crate::core::state::ops::{ExtendOp, LockOp, Op, TokenOp};
+use crate::core::state::pending::{Pending, ReplyTo};
+use crate::core::state::releases::PendingRelease;
+use crate::core::state::round::Answer;
+use crate::core::state::search::SEARCH_INTERVAL_NS;
+use crate::core::state::timers::Sleeper;
+use crate::core::time::Now;
+
+/// Maps each moved lease's id in the old master's machine to its id in this machine.
+type LeaseIds = HashMap<LeaseId, LeaseId, RandomState>;
+
+impl Machine {
+    /// Resumes the leases, releases and calls of moved hash slots, which [`Machine::take_slot_state`] has removed from
+    /// a machine (possibly this one). Returns their old and new ids.
+    #[cold]
+    pub(crate) fn adopt_slot_state(&mut self, cx: &mut Context<'_>, state: SlotState) -> Renamed {
+        let needs_server = self.restart_guard_needs_connection() || state.has_work();
+        let SlotState {
+            has_all_keys,
+            leases,
+            releases,
+            answered_releases,
+            calls,
+            token_releases,
+            others,
+            restart_guard,
+            highest_fence,
+        } = state;
+
+        let now = cx.now;
+        let mut renamed = Renamed::default();
+        self.token_releases.append(token_releases);
+        self.highest_fence = self.highest_fence.max(highest_fence);
+        self.callers_tokens.has_adopted = true;
+        // If keys may have been lost, this master may have replaced the slots' old master in a failover, and the old
+        // master may still be granting locks.
+        self.nodes[0].process.may_have_rival |= !has_all_keys;
+
+        if self.restart_guard.append(now, restart_guard) {
+            self.nodes[0].timers[NodeTimer::ReadRetry].within(now, 0);
+        }
+        if needs_server {
+            self.reconnect_if_below_quorum(now);
+        }
+
+        for (old, lease) in leases {
+            let new = self.adopt_lease(now, lease, has_all_keys);
+            renamed.leases.push((old, new));
+        }
+        for (release, call) in releases {
+            if let Some(ids) = self.adopt_release(cx, release, call) {
+                renamed.ops.push(ids);
+            }
+        }
+
+        self.nodes[0].answered_releases.append(answered_releases);
+        if self.nodes[0].answered_releases.has_more_to_repeat() {
+            self.nodes[0].timers[NodeTimer::ReleaseWait].within(now, SEARCH_INTERVAL_NS);
+            self.replication(now).resend_releases_to_new_master(0);
+            self.replication(now).release_earlier_keys_of_held_locks(0);
+        }
+
+        let left: Vec<_> = others.left_places.iter().map(|place| place.id.clone()).collect();
+        self.others.append(others);
+        self.waiting_context(cx).send_leave_requests(|place| left.contains(&place.id));
+        self.send_queued_renewals(cx, 0);
+
+        let lease_ids: LeaseIds = renamed.leases.iter().copied().collect();
+        for call in calls {
+            let old = call.id;
+            if let Some(new) = self.adopt_call(cx, call, &lease_ids) {
+                renamed.ops.push((old, new));
+            }
+        }
+
+        self.resume_woken_ops(cx);
+        renamed
+    }
+
+    /// Whether the restart guard needs an early connection to each master. `Seen` can only notice restarts after the
+    /// first connection, and `Strict` may have to count its waiting time from that connection.
+    fn restart_guard_needs_connection(&self) -> bool {
+        matches!(self.config.restart_guard, RestartGuard::Seen | RestartGuard::Strict)
+    }
+
+    /// Whether the first connection to this master is in progress, and the restart guard needs that connection. The
+    /// connection attempt must then be completed even if no call waits for it.
+    pub(crate) fn is_connecting_for_restart_guard(&self) -> bool {
+        self.restart_guard_needs_connection() && self.nodes[0].connections == 0 && self.is_connecting()
+    }
+
+    /// Adds a lease whose hash slot has moved here. If the lease is held, its key counts as possibly lost until this
+    /// master has renewed it.
+    fn adopt_lease(&mut self, now: Now, lease: Lease, has_all_keys: bool) -> LeaseId {
+        // The pattern lists every field, so that whoever adds a field must decide whether it stays valid in the new
+        // master's machine.
+        let Lease {
+            // These fields hold operation ids of the old machine, and are reset below.
+            ops: _,
+            inquiry: _,
+            confirmed_extension: _,
+            // The remaining fields stay valid on any master.
+            claim: _,
+            token: _,
+            is_callers_token: _,
+            stage: _,
+            votes: _,
+            ttl_ms: _,
+            largest_ttl_ms: _,
+            bounds: _,
+            told_until_mono_ns: _,
+            traces: _,
+            fencing: _,
+            granted: _,
+            had_rivals: _,
+            alert: _,
+            auto: _,
+            trouble: _,
+        } = &lease;
+
+        // Keep the record that the lease was granted after a failover, so that its extensions need not wait for the
+        // replaced master to stop (`restart_guard/old_master.rs`).
+        let keeps_vote = has_all_keys && self.restart_guard.inherited_old_master_left_ns(now, &lease.claim) > 0;
+        let id = self.leases.insert(Lease { ops: Vec::new(), inquiry: None, confirmed_extension: None, ..lease });
+        let lease = &mut self.leases[id];
+        if lease.is_callers_token {
+            self.callers_tokens.insert(&lease.claim, &lease.token, id);
+        }
+
+        if lease.stage != Stage::Held {
+            return id;
+        }
+
+        if !keeps_vote {
+            lease.votes.replace_answer(0, Answer::Unasked);
+        }
+        lease.bounds.doubt(0);
+        self.resources.add_holder(&lease.claim, id);
+        if self.nodes[0].link_state() == LinkState::Up {
+            self.nodes[0].connection.renewals.to_renew.insert(id);
+        }
+
+        self.register_auto_extension(id);
+        if self.leases[id].is_held(now) {
+            self.update_lease_timer(now, id)
+        } else {
+            self.publish_lease_state(now, id)
+        }
+        id
+    }
+
+    /// Sends the release of a moved hash slot to this master. Returns the old and the new id of the call that waits for
+    /// it, if there is one.
+    fn adopt_release(
+        &mut self,
+        cx: &mut Context<'_>,
+        release: Arc<PendingRelease>,
+        call: Option<(OpId, Op)>,
+    ) -> Option<(OpId, OpId)> {
+        let now = cx.now;
+        let Some((old, mut op)) = call else {
+            if !release.is_obsolete(now) {
+                self.release_leftover_keys(now, NodeSet::of(0), &release);
+            }
+            return None;
+        };
+
+        if let Op::ByToken(call) = &mut op {
+            call.own_lease = None;
+        }
+        let new = self.ops.insert(op);
+
+        let reply_to = ReplyTo::Release { op: Some(new), release };
+        let pending = Pending { reply_to, kind: RequestKind::Release, queued: now, sent_mono_ns: now.mono_ns };
+        self.resend_or_fail(cx, 0, pending, FaultWithCauses::new(FaultKind::Refused, "the slot has moved"));
+        Some((old, new))
+    }
+
+    /// Restarts a call whose hash slot has moved to this master, and returns its new id.
+    fn adopt_call(&mut self, cx: &mut Context<'_>, call: MovedCall, lease_ids: &LeaseIds) -> Option<OpId> {
+        // If the owner has already freed the lease, the call gets a null id, which is treated as an unknown lease.
+        let renamed = |lease| lease_ids.get(&lease).copied().unwrap_or_default();
+        Some(match call.op {
+            Op::Lock(lock) => self.adopt_lock(cx, lock, call.due_mono_ns),
+            Op::Extend(ExtendOp { lease, ttl_ms, .. }) => self.submit_extend(cx, renamed(lease), ttl_ms, false),
+            Op::ByToken(call) => self.adopt_token_call(cx, *call),
+            Op::Inspect(inspect) => self.submit_inspect(cx, &inspect.key),
+            Op::ForcedUnlock(unlock) => self.adopt_forced_unlock(cx, unlock, call.due_mono_ns),
+            Op::WaitLost { lease, is_due } => {
+                let op = self.add_loss_waiter(cx.now, renamed(lease), is_due.then_some(0));
+                self.timers.set(Sleeper::Op(op), call.due_mono_ns);
+                op
+            }
+            Op::Unlock(_) | Op::Ready { .. } => return None,
+        })
+    }
+
+    fn adopt_token_call(&mut self, cx: &mut Context<'_>, call: TokenOp) -> OpId {
+        let op = self.submit_by_token(cx, call.claim.key().clone(), call.token, call.ttl_ms);
+        // An unanswered release may have deleted the key on the old master, so a missing key proves no loss here either.
+        if call.may_lack_key
+            && let Some(round) = self.ops.get_mut(op).and_then(Op::round_mut)
+        {
+            round.repeated.insert(0);
+        }
+        op
+    }
+
+    fn adopt_lock(&mut self, cx: &mut Context<'_>, lock: LockOp, due_mono_ns: Option<u64>) -> OpId {
+        // The pattern lists every field, so that whoever adds a field must decide whether it stays valid in the new
+        // master's machine.
+        let LockOp {
+            id: _,
+            // `Waiting::on_slot_moved` updates these fields for the new master.
+            phase: _,
+            key: _,
+            tickets: _,
+            // The remaining fields stay valid on any master.
+            params: _,
+            submitted: _,
+            attempts_left: _,
+            is_wait_from_retries: _,
+            is_queued: _,
+            slot: _,
+            free_slots: _,
+            tried_slots: _,
+            spare_slots: _,
+            is_invited: _,
+            is_token_in_use: _,
+            closed: _,
+            lost_races: _,
+            lateness_ms: _,
+            last_votes: _,
+            holder: _,
+        } = &lock;
+        let op = self.ops.insert_with_key(|id| Op::Lock(LockOp { id, ..lock }));
+        self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_slot_moved(lock, due_mono_ns));
+        op
+    }
+}

@@ -1,0 +1,333 @@
+//! Releases or extends a lock by its name and token, without a lease. Usually another process has acquired the lock, so
+//! this handle knows nothing about it, and the result depends only on the nodes' answers.
+//!
+//! The caller passes one name, and does not say which kind of lock it is or whether it has more names. Nearly always it
+//! is a plain lock (exclusive, with one name), so the first request assumes that. Only if too few nodes have a plain
+//! lock with this token does the call ask the nodes for the names that the token holds. The call then releases or
+//! extends all of those names. If too few nodes answer that query, the lock may still be held, so the call fails with
+//! the query's error instead of reporting a loss.
+
+use crate::core::causes::Causes;
+use crate::core::claim::{Claim, RESTING};
+use crate::core::machine::leases::loss_cause::End;
+use crate::core::machine::{Context, Machine};
+use crate::core::operation::{LeaseId, OpId};
+use crate::core::quorum::NodeSet;
+use crate::core::report::Status;
+use crate::core::request::{Bytes, Fault, FaultKind, How, NodeId, Reply, Request};
+use crate::core::state::lease::{Lease, Trace};
+use crate::core::state::ops::{Op, Search, TokenOp};
+use crate::core::state::pending::ReplyTo;
+use crate::core::state::releases::PendingRelease;
+use crate::core::state::round::{Answer, Round};
+use crate::core::state::timers::Sleeper;
+use crate::core::time::Now;
+use crate::core::validity::upper_bound;
+
+/// For how long, at least, a release by token is kept for an unreachable node, to be sent when the node is back. Used
+/// if `max_ttl` is not set, because this handle then cannot know when the key expires.
+const UNKNOWN_TTL_MS: u64 = 3_600_000;
+
+impl Machine {
+    /// Starts an operation on the lock that `token` holds under `key`: an extension to `ttl_ms`, or a release if
+    /// `ttl_ms` is `None`.
+    pub(in crate::core::machine) fn submit_by_token(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: Bytes,
+        token: Bytes,
+        ttl_ms: Option<u64>,
+    ) -> OpId {
+        self.is_used_by_token = true;
+        let plain = Claim::from(key);
+        let claim = self.find_lease_by_token(&plain, &token).map_or(plain, |lease| self.leases[lease].claim_at(cx.now));
+        let op = self.ops.insert(self.new_token_op(cx.now, claim, token, ttl_ms));
+        self.start_token_op(cx, op);
+        op
+    }
+
+    fn new_token_op(&self, now: Now, claim: Claim, token: Bytes, ttl_ms: Option<u64>) -> Op {
+        let round = Round::new(now);
+        let own_lease = self.find_lease_by_token(&claim, &token);
+        let not_again = NodeSet::EMPTY;
+        let call = TokenOp { claim, token, ttl_ms, round, own_lease, not_again, may_lack_key: false, search: None };
+        Op::ByToken(call.into())
+    }
+
+    fn start_token_op(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
+        let call = TokenOp::clone(call);
+        match call.ttl_ms {
+            Some(ttl_ms) => self.send_extension_by_token(cx, op, call, ttl_ms),
+            None => self.send_release_by_token(cx, op, call),
+        }
+        self.decide_token_op_if_ready(cx, op);
+    }
+
+    /// Releases a lock by its token. If a lease of this handle has the token, the lease's owner is told that it is
+    /// lost.
+    fn send_release_by_token(
+        &mut self,
+        cx: &mut Context<'_>,
+        op: OpId,
+        TokenOp { claim, token, own_lease, .. }: TokenOp,
+    ) {
+        self.stop_restoring_token_keys(&claim, &token);
+        let release = self.release_for_token(cx.now, &claim, &token);
+        self.token_releases.record_call(cx.now, &claim, &token);
+        self.send_release_for_op(cx.now, op, self.all_nodes(), &release.into());
+
+        self.end_uses_of_token(cx, &claim, &token, own_lease);
+        self.wake_waiters_after_release(cx.now, &claim, self.resources.first_waiter(&claim));
+    }
+
+    /// Describes the release of a lock whose TTL this handle does not know.
+    pub(super) fn release_for_token(&self, now: Now, claim: &Claim, token: &Bytes) -> PendingRelease {
+        let ttl_ms = match self.config.max_ttl_ms {
+            // `RESTING` is not the token of one holder, but the value of every key that was released within its minimum
+            // hold time. So this release is retried only briefly: a late retry could end the minimum hold time of the
+            // next holder.
+            _ if **token == *RESTING => self.timeouts.connection_ms,
+            max_ttl_ms => max_ttl_ms.unwrap_or(self.restart_guard.largest_ttl_ms().max(UNKNOWN_TTL_MS)),
+        };
+
+        PendingRelease {
+            claim: claim.clone(),
+            token: token.clone(),
+            is_callers_token: true,
+            expiry_mono_ns: upper_bound(now.mono_ns, ttl_ms, self.config.drift_ppm),
+            is_open_ended: false,
+            since_mono_ns: now.mono_ns,
+            lease_end_mono_ns: 0,
+            is_of_attempt: false,
+        }
+    }
+
+    /// Ends this handle's lease and attempts with a token that is being released.
+    pub(super) fn end_uses_of_token(
+        &mut self,
+        cx: &mut Context<'_>,
+        claim: &Claim,
+        token: &Bytes,
+        own_lease: Option<LeaseId>,
+    ) {
+        if let Some(lease) = own_lease {
+            // The caller knows the token and may lock with it again. So the lease's release must not be repeated after
+            // a failover, where it could delete that new lock.
+            self.mark_token_as_caller_chosen(claim, token);
+            self.end_held_lease(cx.now, lease, End::Released);
+            // The token belongs to a lease of this handle, so the lease's own release is sent as well. Unlike the
+            // release by token, it takes into account the nodes on which an unanswered SET may still create the key.
+            self.release_lost_lease_keys(cx.now, lease);
+        }
+        self.fail_attempts_with_token(cx, claim, token);
+    }
+
+    fn send_extension_by_token(&mut self, cx: &mut Context<'_>, op: OpId, call: TokenOp, ttl_ms: u64) {
+        self.restart_guard.record_extension_by_token(&call.claim, ttl_ms);
+        if let Some(lease) = call.own_lease.map(|lease| &mut self.leases[lease]) {
+            // This extension may make the key live longer. The lease records the TTL, because a later release of the
+            // lease must be retried for as long as the key may exist.
+            lease.largest_ttl_ms = lease.largest_ttl_ms.max(ttl_ms);
+        }
+
+        if self.token_extensions.len() == self.token_extensions.capacity() {
+            self.token_extensions.retain(|&other| self.ops.contains_key(other));
+            self.token_extensions.reserve(self.token_extensions.len() + 1);
+        }
+        self.token_extensions.push(op);
+
+        let reply_to = ReplyTo::TokenExtension { op, is_plain: call.claim.plain().is_some() };
+        let request = Request::grant(How::Extend, call.claim, call.token, ttl_ms);
+        self.send_round(cx.now, op, self.all_nodes(), request, reply_to);
+    }
+
+    /// Handles a node's answer to a release or extension by token. Such a call usually first assumes a plain lock, and
+    /// sends new requests if that was wrong. `is_plain` says whether the answered request was for a plain lock, so that
+    /// late answers to the first requests can be ignored.
+    pub(in crate::core::machine) fn on_token_op_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        op: OpId,
+        is_plain: bool,
+        reply: &Reply,
+        causes: Causes,
+    ) {
+        let Some(Op::ByToken(call)) = self.ops.get(op) else { return };
+        if call.search.is_none() && call.claim.plain().is_some() == is_plain {
+            let reply = if *reply == Reply::Not && self.has_earlier_vote(call, from) { &Reply::Done } else { reply };
+            let answer = if call.ttl_ms.is_none() {
+                call.round.answer_to_release(from, reply, causes)
+            } else {
+                Answer::of(reply, causes)
+            };
+
+            // Unlike the extension of a lease, an extension by token is subject to the restart guard, because a caller
+            // that has only the token cannot know whether the lock is still held.
+            let guard = match call.ttl_ms {
+                Some(ttl_ms) if *reply == Reply::Done => {
+                    self.restart_guard.check_extension_by_token(cx.now, &self.nodes, from, &call.claim, ttl_ms)
+                }
+                _ => None,
+            };
+
+            if let (Reply::Not, Answer::Failed(_), Some(Op::ByToken(call))) = (reply, &answer, self.ops.get_mut(op)) {
+                call.may_lack_key = true;
+            }
+            self.record_op_answer(cx.now, op, from, guard.map_or(answer, Answer::Guarded));
+            self.decide_token_op_if_ready(cx, op);
+        }
+    }
+
+    /// Handles a node's reply that lists the lock names held by a token. A release or extension by token asks for this
+    /// list if it has not found a plain lock.
+    pub(in crate::core::machine) fn on_token_names_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        op: OpId,
+        reply: &Reply,
+        causes: Causes,
+    ) {
+        let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return };
+        let Some(Search { found, .. }) = &mut call.search else { return };
+        // The longest list wins, because a node that has lost one of the keys reports fewer names.
+        if let Reply::Names(known) = reply
+            && known.names.len() > found.as_ref().map_or(0, |found| found.names.len())
+        {
+            *found = Some(known.clone());
+        }
+
+        let answer = match reply {
+            Reply::Names(_) => Answer::Done,
+            // An ACL that permits only plain locks may forbid this query. The refusal counts as "no other lock", so
+            // that the caller still learns that its plain lock is lost.
+            Reply::Refused(fault) if fault.kind == FaultKind::Permanent && self.nodes[from].is_up() => Answer::Not,
+            _ => Answer::of(reply, causes),
+        };
+        call.round.record_answer(from, answer, cx.now);
+        self.decide_token_op_if_ready(cx, op);
+    }
+
+    pub(in crate::core::machine) fn decide_token_op_if_ready(&mut self, cx: &mut Context<'_>, op: OpId) {
+        let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return };
+        if let Some(Search { found, failure }) = &call.search {
+            if call.round.awaited.is_empty() || call.round.done.len() >= self.quorum {
+                let token = call.token.clone();
+                let ttl_ms = call.ttl_ms;
+                let failure = failure.clone();
+                match found.as_ref().and_then(|found| Claim::known(found.names.clone(), found.how)) {
+                    Some(claim) => {
+                        self.ops[op] = self.new_token_op(cx.now, claim, token, ttl_ms);
+                        self.start_token_op(cx, op);
+                    }
+                    None => {
+                        let error = call.round.result_if_decided(self.nodes.len(), self.quorum).and_then(Result::err);
+                        let failure = error.filter(|error| error.status != Status::Lost).unwrap_or(failure);
+                        self.settle_token_failure(op, failure);
+                    }
+                }
+            }
+            return;
+        }
+
+        match (call.round.result_if_decided(self.nodes.len(), self.quorum), call.ttl_ms) {
+            (None, _) => {}
+            (Some(Err(failure)), _)
+                if (failure.status == Status::Lost || call.may_lack_key) && call.claim.plain().is_some() =>
+            {
+                call.round = Round::new(cx.now);
+                call.search = Some(Search { found: None, failure });
+                let request = Request::Names { claim: call.claim.clone(), token: call.token.clone() };
+                self.send_round(cx.now, op, self.all_nodes(), request, ReplyTo::Question(op));
+                self.decide_token_op_if_ready(cx, op);
+            }
+            (Some(Err(failure)), _) => self.settle_token_failure(op, failure),
+            (Some(Ok(())), None) => {
+                self.stats.released += 1;
+                self.succeed_by_token(op);
+            }
+            (Some(Ok(())), Some(ttl_ms)) => {
+                if !self.restore_keys_by_token(cx, op, ttl_ms) {
+                    self.stats.extended += 1;
+                    self.succeed_by_token(op);
+                }
+            }
+        }
+    }
+
+    /// After a quorum has confirmed an extension by token, sets the key again on the nodes that lacked it. Otherwise
+    /// the lock could lose its quorum as soon as one more node restarts. Returns whether the call must still wait for
+    /// the answers of these nodes. It waits for up to the node timeout, because the calling process may exit as soon as
+    /// the call returns.
+    fn restore_keys_by_token(&mut self, cx: &mut Context<'_>, op: OpId, ttl_ms: u64) -> bool {
+        let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
+        let due = call.round.asked.mono_after_ms(self.timeouts.reply_ms);
+        if due <= cx.now.mono_ns {
+            return false;
+        }
+
+        let lacking = call.round.not.without(call.not_again);
+        call.not_again.insert_all(lacking);
+        let claim = call.claim.clone();
+        let token = call.token.clone();
+        let own_lease = call.own_lease;
+        for node in lacking.iter() {
+            // If a lease of this handle has this token, its release must also delete the key that is set here. The
+            // lease is looked up again, because it is not found at the start of the call if its acquisition is
+            // unfinished.
+            let has_token = |lease: &Lease| lease.token == token && lease.claim.overlaps(&claim);
+            let own_lease = own_lease.or_else(|| self.leases_matching(has_token).first().copied());
+            if let Some(lease) = own_lease.and_then(|lease| self.leases.get_mut(lease)) {
+                lease.mark_for_cleanup(NodeSet::of(node), Trace::LostSet);
+            }
+
+            let request = Request::grant(How::Renew, claim.clone(), token.clone(), ttl_ms);
+            let reply_to = ReplyTo::TokenExtension { op, is_plain: claim.plain().is_some() };
+            if self.send_or_park(cx.now, node, request, reply_to).is_none() {
+                self.record_op_answer(cx.now, op, node, Answer::Awaited);
+            }
+        }
+
+        self.timers.set(Sleeper::Op(op), Some(due));
+        self.ops[op].round().is_some_and(|round| !round.awaited.is_empty())
+    }
+
+    /// Called when the lock with this token is being released. Prevents unfinished extensions by token from restoring
+    /// its key on nodes that lack it, which would undo the release.
+    pub(super) fn stop_restoring_token_keys(&mut self, claim: &Claim, token: &Bytes) {
+        self.token_extensions.retain(|&op| {
+            let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
+            let is_released = call.claim.overlaps(claim) && call.token == *token;
+            if is_released {
+                call.not_again = NodeSet::first(self.nodes.len());
+            }
+            !is_released
+        });
+    }
+
+    /// Called when a lease is being released. Prevents unfinished extensions by token from restoring its key on nodes
+    /// that lack it, which would undo the release.
+    pub(in crate::core::machine) fn stop_restoring_lease_keys(&mut self, lease: LeaseId) {
+        if !self.token_extensions.is_empty() {
+            self.stop_restoring_token_keys(&self.leases[lease].claim.clone(), &self.leases[lease].token.clone());
+        }
+    }
+
+    /// Counts the node as failed in every unfinished extension by token that it has already confirmed, because the node
+    /// may have lost its keys since.
+    pub(in crate::core::machine) fn revoke_token_extension_votes(
+        &mut self,
+        cx: &mut Context<'_>,
+        restarted: NodeId,
+        fault: &Fault,
+    ) {
+        let is_hit =
+            |call: &TokenOp| call.ttl_ms.is_some() && call.search.is_none() && call.round.done.contains(restarted);
+        for op in self.ops_matching(|op| matches!(op, Op::ByToken(call) if is_hit(call))) {
+            self.record_op_answer(cx.now, op, restarted, Answer::Failed(fault.clone().into()));
+            self.decide_token_op_if_ready(cx, op);
+        }
+    }
+}
