@@ -1,12 +1,13 @@
-//! Why a node has failed, as values that travel from where the failure arises to the caller's error. [`Fault`] and
-//! [`Failure`] are released and cannot get a field, so the causes travel beside them. Not a stable interface.
+//! Why a node has failed, as values that travel from where the failure arises to the caller's error. [`Fault`],
+//! [`Reply`] and [`Failure`] are released and cannot get a field, so each has a counterpart here that adds the causes.
+//! Not a stable interface.
 //!
 //! The algorithm only passes causes on. They are for callers, who would otherwise have to search the messages.
 
 use std::ops::{BitOr, Deref, DerefMut};
 
 use super::report::{Failure, Outcome};
-use super::request::{Cause, Fault, FaultKind, MAX_NODES, NodeId};
+use super::request::{Cause, Fault, FaultKind, MAX_NODES, NodeId, Reply};
 
 /// A set of reasons for a fault. There can be several, because a server with two hosts can fail at each in another way.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -103,6 +104,37 @@ impl Deref for FaultWithCauses {
 impl DerefMut for FaultWithCauses {
     fn deref_mut(&mut self) -> &mut Fault {
         &mut self.fault
+    }
+}
+
+/// A [`Reply`] and the causes of its error, if it is one.
+#[derive(Debug, Clone, Hash)]
+pub(crate) struct ReplyWithCauses {
+    pub(crate) reply: Reply,
+    pub(crate) causes: Causes,
+}
+
+impl ReplyWithCauses {
+    /// An error after which the request has certainly had no effect.
+    pub(crate) fn refused(FaultWithCauses { fault, causes }: FaultWithCauses) -> ReplyWithCauses {
+        ReplyWithCauses { reply: Reply::Refused(fault), causes }
+    }
+
+    /// An error after which the request may or may not have been applied.
+    pub(crate) fn unclear(FaultWithCauses { fault, causes }: FaultWithCauses) -> ReplyWithCauses {
+        ReplyWithCauses { reply: Reply::Unclear(fault), causes }
+    }
+
+    /// The error, if the reply is one.
+    pub(crate) fn fault(&self) -> Option<FaultWithCauses> {
+        let (Reply::Refused(fault) | Reply::Unclear(fault)) = &self.reply else { return None };
+        Some(fault.clone().with_causes(self.causes))
+    }
+}
+
+impl From<Reply> for ReplyWithCauses {
+    fn from(reply: Reply) -> ReplyWithCauses {
+        ReplyWithCauses { reply, causes: Causes::NONE }
     }
 }
 

@@ -3,15 +3,15 @@
 
 use std::collections::VecDeque;
 
-use crate::core::causes::Causes;
+use crate::core::causes::ReplyWithCauses;
 use crate::core::invalidation::Invalidation;
 use crate::core::request::{Fault, Reply};
 
 /// A message from a node, in a form that can be stored until the node's replicas have confirmed a granted lock.
 #[derive(Debug, Clone, Hash)]
 pub enum Heard {
-    /// The answer to a request, and the causes of an error.
-    Reply(Reply, Causes),
+    /// The answer to a request.
+    Reply(ReplyWithCauses),
     /// The node refused the command used for a request, such as `EVALSHA`, so the request can be sent again as another
     /// command.
     Retry(Fault),
@@ -91,7 +91,7 @@ impl Confirmations {
     /// The answers that are held back, oldest first. `None` stands for a command that the node has refused.
     pub fn held_replies(&self) -> impl Iterator<Item = Option<&Reply>> {
         self.held.iter().filter_map(|heard| match heard {
-            Heard::Reply(reply, _) => Some(Some(reply)),
+            Heard::Reply(response) => Some(Some(&response.reply)),
             Heard::Retry(_) => Some(None),
             Heard::Push(_) => None,
         })

@@ -4,7 +4,7 @@
 
 use slotmap::SlotMap;
 
-use crate::core::causes::{Causes, FailureWithCauses};
+use crate::core::causes::{FailureWithCauses, ReplyWithCauses};
 use crate::core::machine::leases::loss_cause::End;
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Completion, LeaseId, LockParams, Notice, OpId};
@@ -202,9 +202,9 @@ impl Machine {
         from: NodeId,
         lease_id: LeaseId,
         life: Life,
-        reply: &Reply,
-        causes: Causes,
+        response: &ReplyWithCauses,
     ) {
+        let reply = &response.reply;
         if let Reply::Fenced { counter, time_us } = *reply {
             self.record_server_time(cx.now, from, life.since, time_us);
             self.record_counter_lead(from, counter, time_us);
@@ -253,7 +253,7 @@ impl Machine {
             }
         }
 
-        lease.votes.record_answer(from, if is_granted { Answer::Done } else { Answer::of(reply, causes) }, cx.now);
+        lease.votes.record_answer(from, if is_granted { Answer::Done } else { Answer::of(response) }, cx.now);
         match lease.stage {
             Stage::Attempt(op) => self.decide_attempt_if_ready(cx, op, lease_id),
             _ => {

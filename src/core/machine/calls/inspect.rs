@@ -1,6 +1,6 @@
 //! Queries that change nothing: who holds a lock, and for how long.
 
-use crate::core::causes::Causes;
+use crate::core::causes::ReplyWithCauses;
 use crate::core::claim::{Claim, LIMIT_MAX, RESTING, SHARED};
 use crate::core::label::label_of;
 use crate::core::machine::{Context, Machine};
@@ -86,22 +86,23 @@ impl Machine {
         from: NodeId,
         op: OpId,
         asked: Now,
-        reply: Reply,
-        causes: Causes,
+        response: &ReplyWithCauses,
     ) {
         match self.ops.get_mut(op) {
             Some(Op::Inspect(inspect)) => {
-                inspect.record_reply(cx, from, reply, causes);
+                inspect.record_reply(cx, from, response);
                 self.finish_inspection_if_answered(op);
             }
             Some(Op::Lock(lock)) if !matches!(lock.phase, Phase::Asking(_)) => {
-                self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_key_read(lock, from, asked, &reply));
+                self.dispatch_to_waiter(cx, op, |waiting, lock| {
+                    waiting.on_key_read(lock, from, asked, &response.reply)
+                });
             }
             Some(Op::Lock(lock)) => {
-                lock.record_holder_reply(cx, from, reply);
+                lock.record_holder_reply(cx, from, response.reply.clone());
                 self.finish_holder_query_if_answered(cx, op);
             }
-            Some(Op::ByToken(_)) => self.on_token_names_reply(cx, from, op, &reply, causes),
+            Some(Op::ByToken(_)) => self.on_token_names_reply(cx, from, op, response),
             _ => {}
         }
     }
@@ -146,13 +147,13 @@ impl InspectOp {
     /// Records a node's answer to one of an inspection's three queries: the key's value, its TTL, and the list of
     /// holders. The list is queried last, so with that answer the node's result is complete. If the node refuses to
     /// list the holders, the key's value is reported as the only holder.
-    fn record_reply(&mut self, cx: &Context<'_>, from: NodeId, reply: Reply, causes: Causes) {
+    fn record_reply(&mut self, cx: &Context<'_>, from: NodeId, response: &ReplyWithCauses) {
         if !self.round.awaited.contains(from) {
             return;
         }
 
         let view = &mut self.views[from];
-        match reply {
+        match response.reply.clone() {
             Reply::Holder(token) | Reply::Claimant(token, _) => view.token = Some(token),
             Reply::Remaining(remaining) => {
                 view.remaining = Some(remaining);
@@ -177,9 +178,7 @@ impl InspectOp {
                     known.map(|(token, left)| KeyHolder { token, left, is_own: false }).into_iter().collect();
                 self.round.record_answer(from, Answer::Done, cx.now);
             }
-            Reply::Refused(fault) | Reply::Unclear(fault) => {
-                self.round.record_answer(from, Answer::failed(&fault, causes), cx.now);
-            }
+            Reply::Refused(_) | Reply::Unclear(_) => self.round.record_answer(from, Answer::of(response), cx.now),
             _ => {}
         }
     }

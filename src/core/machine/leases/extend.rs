@@ -2,7 +2,7 @@
 //! extension succeeds if a quorum confirms it in time. `tokens/by_token.rs` extends locks for callers that know only a
 //! token.
 
-use crate::core::causes::Causes;
+use crate::core::causes::ReplyWithCauses;
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{Completion, LeaseId, OpId};
 use crate::core::quorum::NodeSet;
@@ -75,8 +75,9 @@ impl Machine {
         op: OpId,
         lease: LeaseId,
         life: Life,
-        (reply, causes): (Reply, Causes),
+        response: &ReplyWithCauses,
     ) {
+        let reply = response.reply.brief();
         let fault = match reply {
             Reply::Done => self
                 .leases
@@ -85,10 +86,10 @@ impl Machine {
             Reply::Not => self.pending_restore_fault(from, lease),
             _ => None,
         };
-        let reply = fault.map_or(reply, Reply::Refused);
+        let response = ReplyWithCauses { reply: fault.map_or(reply, Reply::Refused), ..*response };
 
-        self.apply_extension_reply(cx, from, op, lease, life, &reply);
-        self.record_op_answer(cx.now, op, from, Answer::of(&reply, causes));
+        self.apply_extension_reply(cx, from, op, lease, life, &response.reply);
+        self.record_op_answer(cx.now, op, from, Answer::of(&response));
         self.decide_extension_if_ready(cx, op);
     }
 

@@ -13,7 +13,7 @@
 //! timeout. A lock call makes a new attempt instead of repeating a request, because an earlier command of the attempt
 //! may have been executed.
 
-use crate::core::causes::Causes;
+use crate::core::causes::ReplyWithCauses;
 use crate::core::machine::{Context, Machine};
 use crate::core::quorum::NodeSet;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Reply};
@@ -32,11 +32,11 @@ impl Machine {
         cx: &mut Context<'_>,
         from: NodeId,
         pending: &Pending,
-        reply: &Reply,
-        causes: Causes,
+        response: &ReplyWithCauses,
         is_late: bool,
     ) -> bool {
-        let (Reply::Refused(fault) | Reply::Unclear(fault)) = reply else { return false };
+        let Some(fault) = response.fault() else { return false };
+        let reply = &response.reply;
         let is_replica = fault.cause == Cause::ReadOnly;
         // The server has refused the command because it lacks replicas or its cluster is down, so it may have been
         // replaced as the master, and the client reconnects. `Unclear` replies are left out on purpose: they include a
@@ -77,7 +77,7 @@ impl Machine {
         {
             lease.mark_for_cleanup(NodeSet::of(from), Trace::LostExtension);
         }
-        self.resend_or_fail(cx, from, pending.clone(), fault.clone().with_causes(causes));
+        self.resend_or_fail(cx, from, pending.clone(), fault);
         true
     }
 

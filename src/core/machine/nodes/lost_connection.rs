@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::core::causes::FaultWithCauses;
+use crate::core::causes::{FaultWithCauses, ReplyWithCauses};
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::Output;
-use crate::core::request::{Cause, FaultKind, NodeId, Reply};
+use crate::core::request::{Cause, FaultKind, NodeId};
 use crate::core::state::node::LinkState;
 use crate::core::state::pending::ReplyTo;
 
@@ -58,8 +58,8 @@ impl Machine {
             self.resend_or_fail(cx, down, pending, fault.clone());
         }
         for pending in in_flight.into_iter().skip(judged) {
-            let reply = Reply::Unclear(fault.fault.clone());
-            self.deliver_failure(cx, down, &pending.reply_to, pending.queued, &reply, fault.causes);
+            let response = ReplyWithCauses::unclear(fault.clone());
+            self.deliver_failure(cx, down, &pending.reply_to, pending.queued, &response);
         }
         for parked in parked {
             self.fail_parked_request(cx, down, parked, fault.clone());

@@ -5,12 +5,12 @@
 //! A call also repeats its request once if the connection ends before the answer. An idle connection may have died long
 //! ago, which only the next request reveals. In this case the node may have executed the first request.
 
-use crate::core::causes::FaultWithCauses;
+use crate::core::causes::{FaultWithCauses, ReplyWithCauses};
 use crate::core::claim::RESTING;
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::OpId;
 use crate::core::quorum::NodeSet;
-use crate::core::request::{How, NodeId, Reply, Request, RequestKind};
+use crate::core::request::{How, NodeId, Request, RequestKind};
 use crate::core::state::ops::Op;
 use crate::core::state::pending::{Pending, ReplyTo};
 use crate::core::time::Now;
@@ -106,7 +106,7 @@ impl Machine {
                 let refusal =
                     self.release_on_nodes(cx.now, NodeSet::of(to), &release, op).pop().map(|(_, fault)| fault);
                 if let (Some(op), Some(fault)) = (op, refusal) {
-                    self.on_release_reply(cx, to, op, &release.claim, &Reply::Refused(fault.fault), fault.causes);
+                    self.on_release_reply(cx, to, op, &release.claim, &ReplyWithCauses::refused(fault));
                 }
             }
             ReplyTo::Ticket { op, .. } => {
@@ -122,7 +122,7 @@ impl Machine {
                     _ => Some(fault),
                 };
                 if let Some(fault) = refusal {
-                    self.deliver_failure(cx, to, reply_to, pending.queued, &Reply::Refused(fault.fault), fault.causes);
+                    self.deliver_failure(cx, to, reply_to, pending.queued, &ReplyWithCauses::refused(fault));
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Passes the messages of nodes with `min_replicas` through `core/replication/`, and processes them when it allows.
 
-use crate::core::causes::{Causes, FaultWithCauses};
+use crate::core::causes::FaultWithCauses;
 use crate::core::machine::{Context, Machine};
 use crate::core::replication::{Next, Replication};
 use crate::core::request::{NodeId, Reply};
@@ -30,7 +30,7 @@ impl Machine {
             Next::Hold => {}
             Next::Process(heard) => self.process_message(cx, from, heard),
             Next::ReportRelease { op, release } => {
-                self.on_release_reply(cx, from, op, &release.claim, &Reply::Done, Causes::NONE);
+                self.on_release_reply(cx, from, op, &release.claim, &Reply::Done.into());
             }
             Next::ProcessHeld { shortfall } => {
                 self.process_held_messages(cx, from, shortfall.as_ref());
@@ -50,10 +50,10 @@ impl Machine {
 
     fn process_message(&mut self, cx: &mut Context<'_>, node: NodeId, heard: Heard) {
         match heard {
-            Heard::Reply(reply, causes) => {
-                self.replication(cx.now).track_release_replication(node, &reply);
-                let wanted = self.replication(cx.now).key_for_due_replica_probe(node, &reply);
-                self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &reply, causes));
+            Heard::Reply(response) => {
+                self.replication(cx.now).track_release_replication(node, &response.reply);
+                let wanted = self.replication(cx.now).key_for_due_replica_probe(node, &response.reply);
+                self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &response));
                 if let Some(key) = wanted {
                     self.replication(cx.now).check_master_has_replicas(node, &key, cx.entropy);
                 }

@@ -1,7 +1,7 @@
 //! Matches a node's replies to its requests, and passes each one to the operation, lease or waiter that it is meant
 //! for.
 
-use crate::core::causes::Causes;
+use crate::core::causes::ReplyWithCauses;
 use crate::core::invalidation::Invalidation;
 use crate::core::machine::{Context, Machine};
 use crate::core::quorum::NodeSet;
@@ -19,22 +19,21 @@ impl Machine {
         &mut self,
         cx: &mut Context<'_>,
         node: NodeId,
-        reply: Reply,
+        response: ReplyWithCauses,
         refusal: Option<Refusal>,
-        causes: Causes,
     ) {
         if let Some(refusal) = refusal {
             self.on_refusal(cx.now, node, refusal);
         }
         if self.replicated.contains(node) {
-            return self.on_replicated_node_message(cx, node, Heard::Reply(reply, causes));
+            return self.on_replicated_node_message(cx, node, Heard::Reply(response));
         }
 
-        self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &reply, causes));
-        if matches!(reply, Reply::Done) {
+        self.process_reply_with(cx, node, |machine, cx| machine.on_node_reply(cx, node, &response));
+        if matches!(response.reply, Reply::Done) {
             // `Reply::Done`, the usual reply, owns no memory, so `mem::forget` leaks nothing and saves a call to the
             // destructor.
-            std::mem::forget(reply);
+            std::mem::forget(response);
         }
     }
 
@@ -77,7 +76,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn on_node_reply(&mut self, cx: &mut Context<'_>, from: NodeId, reply: &Reply, causes: Causes) {
+    pub(super) fn on_node_reply(&mut self, cx: &mut Context<'_>, from: NodeId, response: &ReplyWithCauses) {
         let node = &mut self.nodes[from];
         let Some(pending) = node.connection.in_flight.pop_front() else {
             debug_assert!(false, "the host lets no reply through that nobody awaits");
@@ -93,8 +92,9 @@ impl Machine {
             node.update_pace_on_reply(took_ns < self.timeouts.reply_timeout_ns());
         }
 
+        let reply = &response.reply;
         if let Reply::Refused(fault) | Reply::Unclear(fault) = reply {
-            if self.handle_failover_error(cx, from, &pending, reply, causes, is_late) {
+            if self.handle_failover_error(cx, from, &pending, response, is_late) {
                 return self.close_or_send_pending_releases(cx, from);
             }
             self.nodes[from].record_error_reply(reply_to, fault, queued, cx.now);
@@ -102,7 +102,7 @@ impl Machine {
             self.schedule_read_retry_if_busy(cx.now, from, &pending, fault);
         }
 
-        self.route_reply(cx, from, reply_to, queued, reply, causes);
+        self.route_reply(cx, from, reply_to, queued, response);
         if reply_to.pending_release().is_some_and(|release| release.is_callers_token) {
             self.record_release_answer(from, reply_to, Some(reply));
             self.on_token_cleanup_reply(cx, from, reply_to, queued, reply);
@@ -157,14 +157,12 @@ impl Machine {
         from: NodeId,
         reply_to: &ReplyTo,
         queued: Now,
-        reply: &Reply,
-        causes: Causes,
+        response: &ReplyWithCauses,
     ) {
-        self.route_reply(cx, from, reply_to, queued, reply, causes);
+        self.route_reply(cx, from, reply_to, queued, response);
     }
 
-    /// Passes a node's answer to the operation, lease or waiter that `reply_to` names. `causes` are those of an error,
-    /// and go wherever the error can become a node's outcome in a failure.
+    /// Passes a node's answer to the operation, lease or waiter that `reply_to` names.
     // Inlined because this is a hot path: one lock and unlock on five nodes calls it ten times.
     #[inline(always)]
     fn route_reply(
@@ -173,20 +171,20 @@ impl Machine {
         from: NodeId,
         reply_to: &ReplyTo,
         queued: Now,
-        reply: &Reply,
-        causes: Causes,
+        response: &ReplyWithCauses,
     ) {
+        let reply = &response.reply;
         self.restart_guard.observe_reply(cx.now, reply_to, reply, &self.leases, &self.ops);
         let life = |ttl_ms: u64| Life { since: queued, ttl_ms };
         match *reply_to {
-            ReplyTo::Vote { lease, ttl_ms } => self.on_vote(cx, from, lease, life(ttl_ms), reply, causes),
+            ReplyTo::Vote { lease, ttl_ms } => self.on_vote(cx, from, lease, life(ttl_ms), response),
             ReplyTo::Renewal { lease, ttl_ms } => self.on_renewal_reply(cx, from, lease, life(ttl_ms), &reply.brief()),
             ReplyTo::Extension { op, lease, ttl_ms } => {
-                self.on_extension_reply(cx, from, op, lease, life(ttl_ms), (reply.brief(), causes));
+                self.on_extension_reply(cx, from, op, lease, life(ttl_ms), response);
             }
-            ReplyTo::TokenExtension { op, is_plain } => self.on_token_op_reply(cx, from, op, is_plain, reply, causes),
+            ReplyTo::TokenExtension { op, is_plain } => self.on_token_op_reply(cx, from, op, is_plain, response),
             ReplyTo::Release { op: Some(op), ref release } => {
-                self.on_release_reply(cx, from, op, &release.claim, reply, causes)
+                self.on_release_reply(cx, from, op, &release.claim, response)
             }
             // No operation waits for these answers. The restart guard has already recorded what they say about a lock's
             // holder.
@@ -195,8 +193,8 @@ impl Machine {
             // deleted depends on the node's real answer, but `reply` may only be a timeout. So the cleanup is left to
             // `on_token_cleanup_reply`, which is called only for real answers.
             ReplyTo::Abandoned(_) => {}
-            ReplyTo::Question(op) => self.on_query_reply(cx, from, op, queued, reply.clone(), causes),
-            ReplyTo::ForcedUnlock { op, number } => self.on_forced_unlock_reply(cx, from, op, number, reply, causes),
+            ReplyTo::Question(op) => self.on_query_reply(cx, from, op, queued, response),
+            ReplyTo::ForcedUnlock { op, number } => self.on_forced_unlock_reply(cx, from, op, number, response),
             ReplyTo::Check(lease) => self.on_key_check_reply(cx, from, lease, reply),
             ReplyTo::Tracking => self.on_tracking_reply(cx.now, from, reply),
             ReplyTo::Ticket { op, ref id } => {

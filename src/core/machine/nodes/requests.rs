@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::core::causes::FaultWithCauses;
+use crate::core::causes::{FaultWithCauses, ReplyWithCauses};
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::{OpId, Output};
 use crate::core::quorum::NodeSet;
-use crate::core::request::{How, NodeId, Reply, Request};
+use crate::core::request::{How, NodeId, Request};
 use crate::core::state::lease::{Lease, Stage, Trace};
 use crate::core::state::ops::Op;
 use crate::core::state::pending::{Parked, ReplyTo};
@@ -181,6 +181,6 @@ impl Machine {
         if let ReplyTo::Release { release, .. } = &parked.reply_to {
             self.nodes[from].releases.queue_for_retry(cx.now, release.clone());
         }
-        self.deliver_failure(cx, from, &parked.reply_to, parked.since, &Reply::Refused(fault.fault), fault.causes);
+        self.deliver_failure(cx, from, &parked.reply_to, parked.since, &ReplyWithCauses::refused(fault));
     }
 }

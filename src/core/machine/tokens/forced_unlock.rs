@@ -8,12 +8,12 @@
 //! therefore deleted before anything else is freed, only on the nodes that have listed it, and never again after a
 //! lost reply.
 
-use crate::core::causes::Causes;
+use crate::core::causes::ReplyWithCauses;
 use crate::core::effect::{Effect, Removal};
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::OpId;
 use crate::core::report::Status;
-use crate::core::request::{Bytes, NodeId, Reply};
+use crate::core::request::{Bytes, NodeId};
 use crate::core::state::forced_unlock::{ForcedUnlock, Step, Target};
 use crate::core::state::ops::Op;
 use crate::core::state::pending::ReplyTo;
@@ -64,13 +64,12 @@ impl Machine {
         from: NodeId,
         op: OpId,
         number: usize,
-        reply: &Reply,
-        causes: Causes,
+        response: &ReplyWithCauses,
     ) {
         if let Some(unlock) = self.forced_unlock_mut(op)
             && unlock.round.awaited.contains(from)
         {
-            unlock.record_reply(cx.now, from, number, reply, causes);
+            unlock.record_reply(cx.now, from, number, response);
             self.advance_forced_unlock(cx, op);
         }
     }
