@@ -13,7 +13,7 @@ impl Machine {
     /// wake the next one, and there may be thousands.
     #[inline(always)]
     pub(super) fn resume_woken_ops(&mut self, cx: &mut Context<'_>) {
-        if !(self.runnable.is_empty() && self.extended_alone.is_empty()) {
+        if !(self.runnable.is_empty() && self.auto_extensions.finished.is_empty()) {
             self.drain_woken_ops(cx);
         }
     }
@@ -22,7 +22,7 @@ impl Machine {
     #[inline(never)]
     fn drain_woken_ops(&mut self, cx: &mut Context<'_>) {
         loop {
-            if let Some((lease, result)) = self.extended_alone.pop_front() {
+            if let Some((lease, result)) = self.auto_extensions.finished.pop_front() {
                 self.on_auto_extension_result(cx.now, lease, result);
                 continue;
             }
@@ -77,7 +77,7 @@ impl Machine {
         }
 
         if let Op::Extend(ExtendOp { lease, is_automatic: true, ttl_ms, .. }) = ended {
-            self.extended_alone.push_back((*lease, result.map(|_| *ttl_ms)));
+            self.auto_extensions.finished.push_back((*lease, result.map(|_| *ttl_ms)));
             return;
         }
 

@@ -42,7 +42,7 @@ impl Machine {
     /// leases would end before their timers expire.
     #[must_use]
     pub fn is_due(&self, now: Now) -> bool {
-        self.next_deadline().is_some_and(|due| due <= now.mono_ns) || self.has_lease_clock_jumped(now)
+        self.next_deadline().is_some_and(|due| due <= now.mono_ns) || self.clock_jumps.is_due(now)
     }
 
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {

@@ -1,6 +1,8 @@
 //! Extends leases automatically, each time a third of the remaining validity has passed, until the lease ends or
 //! reaches its maximum hold time.
 
+use std::collections::VecDeque;
+
 use slotmap::SlotMap;
 
 use crate::core::causes::FailureWithCauses;
@@ -18,23 +20,35 @@ const EXTENSION_PAUSE_MIN_NS: u64 = 10 * NS_PER_MS;
 /// extension must succeed soon after the servers have recovered.
 const RETRY_MAX_MS: u64 = 1_000;
 
+/// The automatic extensions of all leases.
+#[derive(Debug, Clone, Default)]
+pub(in crate::core::machine) struct AutoExtensions {
+    /// The auto-extending leases, first those of the event loop and then the others. Entries of leases that have ended
+    /// or stopped extending are removed lazily.
+    leases: VecDeque<LeaseId>,
+    /// The extensions that have finished, but whose results are yet to be processed. `Ok` contains the requested TTL in
+    /// milliseconds.
+    pub(in crate::core::machine) finished: VecDeque<(LeaseId, Result<u64, FailureWithCauses>)>,
+}
+
 impl Machine {
     /// Whether any held lease extends itself, so that timers must run even if no call is in progress. Takes amortised
     /// constant time.
     #[must_use]
     pub fn has_leases_that_extend(&mut self) -> bool {
-        while let Some(&last) = self.extending.back() {
+        while let Some(&last) = self.auto_extensions.leases.back() {
             if extension_due_mono_ns(&self.leases, last).is_some() {
                 return true;
             }
-            self.extending.pop_back();
+            self.auto_extensions.leases.pop_back();
         }
         false
     }
 
     /// Like [`Machine::has_leases_that_extend`], but ignores the leases that were acquired through the event loop.
     pub(crate) fn has_leases_that_extend_without_loop(&mut self) -> bool {
-        self.has_leases_that_extend() && self.extending.back().is_some_and(|&last| !self.is_extended_by_loop(last))
+        self.has_leases_that_extend()
+            && self.auto_extensions.leases.back().is_some_and(|&last| !self.is_extended_by_loop(last))
     }
 
     /// Schedules the automatic extension of a lease that was just acquired. For a lease that was acquired through the
@@ -47,15 +61,15 @@ impl Machine {
 
     /// Adds a lease to the list of auto-extending leases, without changing when its next extension is due.
     pub(in crate::core::machine) fn register_auto_extension(&mut self, lease_id: LeaseId) {
-        if self.extending.len() >= 2 * self.leases.len() {
+        if self.auto_extensions.leases.len() >= 2 * self.leases.len() {
             let leases = &self.leases;
-            self.extending.retain(|&lease| extension_due_mono_ns(leases, lease).is_some());
+            self.auto_extensions.leases.retain(|&lease| extension_due_mono_ns(leases, lease).is_some());
         }
 
         if self.is_extended_by_loop(lease_id) {
-            self.extending.push_front(lease_id);
+            self.auto_extensions.leases.push_front(lease_id);
         } else {
-            self.extending.push_back(lease_id);
+            self.auto_extensions.leases.push_back(lease_id);
         }
         let due = extension_due_mono_ns(&self.leases, lease_id);
         let first = &mut self.program_loop.first_extension_mono_ns;
@@ -72,7 +86,7 @@ impl Machine {
     /// extend themselves.
     #[must_use]
     pub fn next_extension(&self) -> Option<u64> {
-        self.extending.iter().filter_map(|&lease| extension_due_mono_ns(&self.leases, lease)).min()
+        self.auto_extensions.leases.iter().filter_map(|&lease| extension_due_mono_ns(&self.leases, lease)).min()
     }
 
     /// Turns off the automatic extension of a lease. The lease stays held until its current TTL expires.

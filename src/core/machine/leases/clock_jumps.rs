@@ -14,21 +14,32 @@ const LEAP_NS: u64 = NS_PER_MS;
 /// itself.
 const LEAP_PAUSE_NS: u64 = 10 * NS_PER_MS;
 
-impl Machine {
+/// How the lease clock stood against the wait clock when the leases' timers were last adjusted.
+#[derive(Debug, Clone, Default, Hash)]
+pub(in crate::core::machine) struct ClockJumps {
+    /// The lease clock minus the wait clock. If the difference has grown since, the lease clock has jumped forward.
+    lease_ahead_ns: u64,
+    /// When a jump was last handled, on the wait clock.
+    leapt_mono_ns: u64,
+}
+
+impl ClockJumps {
     /// Whether the timers of the leases must be adjusted now, because the lease clock has jumped ahead of the wait
     /// clock, so that leases would end before their timers expire.
-    pub(in crate::core::machine) fn has_lease_clock_jumped(&self, now: Now) -> bool {
+    pub(in crate::core::machine) fn is_due(&self, now: Now) -> bool {
         let leap_ns = now.lease_ns.saturating_sub(now.mono_ns).saturating_sub(self.lease_ahead_ns);
         let is_time = now.mono_ns >= self.leapt_mono_ns.saturating_add(LEAP_PAUSE_NS);
         leap_ns > LEAP_PAUSE_NS || leap_ns > LEAP_NS && is_time
     }
+}
 
+impl Machine {
     /// After a forward jump of the lease clock, notifies the owners of the leases that the jump has ended, and brings
     /// the automatic extensions of the other leases forward.
     pub(in crate::core::machine) fn handle_lease_clock_jump(&mut self, now: Now) {
-        if self.has_lease_clock_jumped(now) {
-            self.lease_ahead_ns = now.lease_ns.saturating_sub(now.mono_ns);
-            self.leapt_mono_ns = now.mono_ns;
+        if self.clock_jumps.is_due(now) {
+            self.clock_jumps.lease_ahead_ns = now.lease_ns.saturating_sub(now.mono_ns);
+            self.clock_jumps.leapt_mono_ns = now.mono_ns;
             for lease in self.leases_matching(|_| true) {
                 self.reschedule_extension_earlier(now, lease);
                 self.publish_lease_state(now, lease);

@@ -13,8 +13,8 @@
 //! - `loss_cause.rs`: words the error that says why a lease was lost or not extended.
 //! - `health.rs`: tells the log whether a lease is held, failing or lost.
 
-mod auto_extend;
-mod clock_jumps;
+pub(super) mod auto_extend;
+pub(super) mod clock_jumps;
 mod extend;
 pub mod health;
 mod loss;

@@ -206,7 +206,7 @@ impl Machine {
         if lease.stage == Stage::Held {
             self.resources.remove_holder(&lease.claim, lease_id);
             if lease.is_held(now()) {
-                self.is_used_by_token = true;
+                self.token_calls.are_used = true;
             } else {
                 self.stats.lost += 1;
             }

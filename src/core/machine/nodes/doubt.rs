@@ -19,7 +19,7 @@ impl Machine {
     /// How long a doubt can last without harm, which is until the first lease ends. There is no time to spare if a call
     /// waits, or if the program may hold a lock by its token, because that lock may be about to expire.
     pub(crate) fn spare_ms(&self, now: Now, at: NodeId) -> u64 {
-        if !self.nodes[at].parked.is_empty() || self.is_used_by_token {
+        if !self.nodes[at].parked.is_empty() || self.token_calls.are_used {
             return 0;
         }
         let held = self.leases.values().filter(|lease| lease.may_still_be_held(now));

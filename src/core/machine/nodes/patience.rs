@@ -141,7 +141,7 @@ impl Machine {
     #[doc(hidden)]
     #[must_use]
     pub fn may_hold_or_release_lock(&self, now: Now) -> bool {
-        self.is_used_by_token || self.holds_or_releases_lock(now)
+        self.token_calls.are_used || self.holds_or_releases_lock(now)
     }
 
     /// Whether an overdue connection attempt should make way for another: the client may have a lease to save, or the

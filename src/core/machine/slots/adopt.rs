@@ -50,7 +50,7 @@ impl Machine {
 
         let now = cx.now;
         let mut renamed = Renamed::default();
-        self.token_releases.append(token_releases);
+        self.token_calls.releases.append(token_releases);
         self.highest_fence = self.highest_fence.max(highest_fence);
         self.callers_tokens.has_adopted = true;
         // If keys may have been lost, this master may have replaced the slots' old master in a failover, and the old

@@ -40,7 +40,7 @@ impl Machine {
 
         // The pattern lists every field, so that whoever adds a field must decide whether it moves with a hash slot.
         let Machine {
-            token_releases,
+            token_calls,
             others,
             highest_fence,
             // The slots' entries in these fields were taken above.
@@ -53,10 +53,8 @@ impl Machine {
             resources: _,
             timers: _,
             callers_tokens: _,
-            extending: _,
-            token_extensions: _,
+            auto_extensions: _,
             runnable: _,
-            extended_alone: _,
             // The router keeps these settings equal in all machines.
             config: _,
             timeouts: _,
@@ -64,12 +62,10 @@ impl Machine {
             replicated: _,
             program_loop: _,
             // These fields describe the master or its machine, and do not move with a slot.
-            is_used_by_token: _,
             invalidation_rate: _,
             stats: _,
             out: _,
-            lease_ahead_ns: _,
-            leapt_mono_ns: _,
+            clock_jumps: _,
             noted: _,
         } = self;
 
@@ -79,7 +75,7 @@ impl Machine {
             releases,
             answered_releases,
             calls,
-            token_releases: token_releases.split_off(has_moved),
+            token_releases: token_calls.releases.split_off(has_moved),
             others: others.split_off(has_moved),
             restart_guard,
             highest_fence: *highest_fence,

@@ -38,7 +38,7 @@ impl Machine {
         token: Bytes,
         ttl_ms: Option<u64>,
     ) -> OpId {
-        self.is_used_by_token = true;
+        self.token_calls.are_used = true;
         let plain = Claim::from(key);
         let claim = self.find_lease_by_token(&plain, &token).map_or(plain, |lease| self.leases[lease].claim_at(cx.now));
         let op = self.ops.insert(self.new_token_op(cx.now, claim, token, ttl_ms));
@@ -74,7 +74,7 @@ impl Machine {
     ) {
         self.stop_restoring_token_keys(&claim, &token);
         let release = self.release_for_token(cx.now, &claim, &token);
-        self.token_releases.record_call(cx.now, &claim, &token);
+        self.token_calls.releases.record_call(cx.now, &claim, &token);
         self.send_release_for_op(cx.now, op, self.all_nodes(), &release.into());
 
         self.end_uses_of_token(cx, &claim, &token, own_lease);
@@ -131,11 +131,11 @@ impl Machine {
             lease.largest_ttl_ms = lease.largest_ttl_ms.max(ttl_ms);
         }
 
-        if self.token_extensions.len() == self.token_extensions.capacity() {
-            self.token_extensions.retain(|&other| self.ops.contains_key(other));
-            self.token_extensions.reserve(self.token_extensions.len() + 1);
+        if self.token_calls.extensions.len() == self.token_calls.extensions.capacity() {
+            self.token_calls.extensions.retain(|&other| self.ops.contains_key(other));
+            self.token_calls.extensions.reserve(self.token_calls.extensions.len() + 1);
         }
-        self.token_extensions.push(op);
+        self.token_calls.extensions.push(op);
 
         let reply_to = ReplyTo::TokenExtension { op, is_plain: call.claim.plain().is_some() };
         let request = Request::grant(How::Extend, call.claim, call.token, ttl_ms);
@@ -294,7 +294,7 @@ impl Machine {
     /// Called when the lock with this token is being released. Prevents unfinished extensions by token from restoring
     /// its key on nodes that lack it, which would undo the release.
     pub(super) fn stop_restoring_token_keys(&mut self, claim: &Claim, token: &Bytes) {
-        self.token_extensions.retain(|&op| {
+        self.token_calls.extensions.retain(|&op| {
             let Some(Op::ByToken(call)) = self.ops.get_mut(op) else { return false };
             let is_released = call.claim.overlaps(claim) && call.token == *token;
             if is_released {
@@ -307,7 +307,7 @@ impl Machine {
     /// Called when a lease is being released. Prevents unfinished extensions by token from restoring its key on nodes
     /// that lack it, which would undo the release.
     pub(in crate::core::machine) fn stop_restoring_lease_keys(&mut self, lease: LeaseId) {
-        if !self.token_extensions.is_empty() {
+        if !self.token_calls.extensions.is_empty() {
             self.stop_restoring_token_keys(&self.leases[lease].claim.clone(), &self.leases[lease].token.clone());
         }
     }

@@ -7,7 +7,21 @@
 //! - `reused_tokens.rs`: orders the requests of a token that a caller uses again, so that an old release cannot delete
 //!   a new key.
 
+use crate::core::operation::OpId;
+use crate::core::state::token_releases::TokenReleases;
+
 mod by_token;
 mod forced_unlock;
 mod reused_tokens;
 mod token_retry;
+
+/// What a machine remembers about releases and extensions by token.
+#[derive(Debug, Clone, Default)]
+pub(super) struct TokenCalls {
+    pub(super) releases: TokenReleases,
+    /// The extensions in progress. Entries of those that have ended are removed lazily.
+    extensions: Vec<OpId>,
+    /// Whether the program has ever detached a held lease, or extended or released a lock by its token. It may then
+    /// hold locks for which this handle has no lease.
+    pub(super) are_used: bool,
+}

@@ -121,7 +121,7 @@ impl Machine {
     ) -> Refusals {
         if let Request::Grant { claim, token, .. } = request {
             self.mark_token_as_caller_chosen(claim, token);
-            self.token_releases.remove(claim, token);
+            self.token_calls.releases.remove(claim, token);
         }
 
         let mut ready = NodeSet::EMPTY;

@@ -25,7 +25,7 @@ impl Machine {
         reply: Option<&Reply>,
     ) {
         let ReplyTo::Release { release, .. } = reply_to else { return };
-        let Some(record) = self.token_releases.find_for_request(release) else { return };
+        let Some(record) = self.token_calls.releases.find_for_request(release) else { return };
         match reply {
             Some(Reply::Done) => record.deleted.insert(from),
             Some(Reply::Unclear(_)) | None => record.unanswered.insert(from),
@@ -65,7 +65,7 @@ impl Machine {
         }
 
         if failure.status == Status::Lost && call.ttl_ms.is_none() {
-            self.token_releases.remove(&call.claim, &call.token);
+            self.token_calls.releases.remove(&call.claim, &call.token);
         } else {
             self.expect_token_retry(op);
         }
@@ -76,7 +76,7 @@ impl Machine {
     /// token is outdated, and is removed.
     pub(super) fn succeed_by_token(&mut self, op: OpId) {
         if let Some(Op::ByToken(call)) = self.ops.get(op) {
-            self.token_releases.remove(&call.claim, &call.token);
+            self.token_calls.releases.remove(&call.claim, &call.token);
         }
         self.complete_op(op, Ok(Completion::Done));
     }
@@ -86,7 +86,7 @@ impl Machine {
     pub(in crate::core::machine) fn expect_token_retry(&mut self, op: OpId) {
         if let Some(Op::ByToken(call)) = self.ops.get(op)
             && call.ttl_ms.is_none()
-            && let Some(record) = self.token_releases.find_mut(&call.claim, &call.token)
+            && let Some(record) = self.token_calls.releases.find_mut(&call.claim, &call.token)
         {
             record.has_failed = true;
         }
@@ -97,7 +97,7 @@ impl Machine {
         if call.ttl_ms.is_some() {
             return None;
         }
-        self.token_releases.find_failed(&call.claim, &call.token)
+        self.token_calls.releases.find_failed(&call.claim, &call.token)
     }
 }
 
