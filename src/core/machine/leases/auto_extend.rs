@@ -100,7 +100,7 @@ impl Machine {
     /// Schedules a lease's next automatic extension for when a third of its remaining validity has passed. Called after
     /// the acquisition, and after each extension, successful or not. While extensions fail, the remaining validity
     /// shrinks, so the retries become more frequent as the deadline approaches.
-    pub(super) fn schedule_extension(&mut self, now: Now, lease_id: LeaseId) {
+    fn schedule_extension(&mut self, now: Now, lease_id: LeaseId) {
         let Some(lease) = self.leases.get_mut(lease_id) else { return };
         let left_ns = lease.valid_until_ns().saturating_sub(now.lease_ns);
         let pause_min_ns = EXTENSION_PAUSE_MIN_NS.min(lease.ttl_ms.saturating_mul(NS_PER_MS / 3));

@@ -89,7 +89,7 @@ impl Machine {
 
     /// Makes sure that the owner is notified at once when the lease ends: sets a timer for the lease's deadline, and
     /// turns on client tracking for its keys.
-    pub(super) fn watch_lease(&mut self, cx: &mut Context<'_>, lease_id: LeaseId) {
+    fn watch_lease(&mut self, cx: &mut Context<'_>, lease_id: LeaseId) {
         if self.leases.get(lease_id).is_some_and(|lease| lease.alert != Alert::Armed) {
             self.start_key_tracking(cx, lease_id);
             self.update_lease_timer(cx.now, lease_id);

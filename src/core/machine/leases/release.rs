@@ -226,7 +226,7 @@ impl Machine {
     /// Called when the owner frees a lease without releasing it. Requests that set or extend its keys may still be
     /// waiting for a connection, and would be discarded once the lease is gone. This detaches them from the lease, so
     /// that they are still sent and those nodes get the keys too.
-    pub(super) fn detach_parked_grants(&mut self, left: LeaseId) {
+    fn detach_parked_grants(&mut self, left: LeaseId) {
         for node in 0..self.nodes.len() {
             for at in 0..self.nodes[node].parked.len() {
                 let reply_to = &self.nodes[node].parked[at].reply_to;

@@ -53,7 +53,7 @@ impl Machine {
     /// Fails the node's requests that are unanswered after their timeout, which marks the node as suspect. The
     /// connection is abandoned if the node stays silent for the stall timeout. A connection that is already being
     /// closed gracefully is abandoned as soon as one request times out.
-    pub(super) fn time_out_sent_requests(&mut self, cx: &mut Context<'_>, late: NodeId) {
+    fn time_out_sent_requests(&mut self, cx: &mut Context<'_>, late: NodeId) {
         let judged = self.nodes[late].connection.judged;
         while let Some(pending) = self.nodes[late].connection.in_flight.get(self.nodes[late].connection.judged) {
             let timeout_ns = self.current_reply_timeout_ns(late);
@@ -86,7 +86,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn time_out_parked_requests(&mut self, cx: &mut Context<'_>, at: NodeId) {
+    fn time_out_parked_requests(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let timeout_ns = self.parked_request_timeout_ns(at);
         while let Some(oldest) = self.nodes[at].parked.front() {
             if cx.now.mono_ns < self.nodes[at].search.connect_timeout_start_ns(oldest.since).saturating_add(timeout_ns)

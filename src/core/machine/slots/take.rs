@@ -150,7 +150,7 @@ impl Machine {
         Some(call)
     }
 
-    pub(super) fn take_op(&mut self, id: OpId) -> Option<MovedCall> {
+    fn take_op(&mut self, id: OpId) -> Option<MovedCall> {
         let due_mono_ns = self.timers.due_mono_ns(Sleeper::Op(id));
         self.timers.set(Sleeper::Op(id), None);
         Some(MovedCall { id, op: self.ops.remove(id)?, due_mono_ns })
