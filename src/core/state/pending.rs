@@ -33,7 +33,7 @@ pub enum ReplyTo {
     /// A query that checks whether the node still has this lease's key with the lease's token.
     Check(LeaseId),
     /// A query whether a lock that another client held before a restart or failover of the server still has its key.
-    /// The number identifies that lock among those queried, which `sightings.rs` records.
+    /// The number identifies that lock among those queried, which `restart_guard/sightings.rs` records.
     Sighting(usize),
     /// `CLIENT CACHING YES`, which makes the node track the key that the next query reads.
     Tracking,

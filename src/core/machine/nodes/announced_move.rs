@@ -13,8 +13,8 @@ use crate::core::request::{FaultKind, NodeId};
 use crate::core::state::node::LinkState;
 
 impl Machine {
-    /// Sets the nodes whose failovers Sentinels announce. The machine keeps the releases that these nodes have answered,
-    /// to repeat them on a new master.
+    /// Sets the nodes whose failovers Sentinels announce. The machine keeps the releases that these nodes have
+    /// answered, to repeat them on a new master.
     #[doc(hidden)]
     #[must_use]
     pub fn with_announcements(mut self, nodes: NodeSet) -> Machine {
