@@ -1,14 +1,12 @@
 //! Makes room in the text of a fault, whose end would otherwise be cut off.
 
-use super::request::FAULT_TEXT_MAX;
-
 /// The longest directory that is always shown. It is long enough for words such as "Input/output".
 const DIRECTORY_BYTES_MAX: usize = 16;
 
-/// Replaces the long directories in `text` with `...`, if it exceeds [`FAULT_TEXT_MAX`]. A message about a file ends
+/// Replaces the long directories in `text` with `...`, if it exceeds `most` bytes. A message about a file ends
 /// with the reason, which matters more than the whole path.
-pub(crate) fn shorten_paths(text: &str) -> String {
-    if text.len() <= FAULT_TEXT_MAX {
+pub(crate) fn shorten_paths(text: &str, most: usize) -> String {
+    if text.len() <= most {
         return text.to_owned();
     }
 
@@ -28,11 +26,12 @@ pub(crate) fn shorten_paths(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::request::FAULT_TEXT_MAX;
 
     #[test]
     fn a_text_that_fits_keeps_its_paths() {
         let text = "cannot read /var/run/secrets/redis/client/tls.key: permission denied";
-        assert_eq!(shorten_paths(text), text);
+        assert_eq!(shorten_paths(text, FAULT_TEXT_MAX), text);
     }
 
     #[test]
@@ -40,6 +39,6 @@ mod tests {
         let directory = "/é".repeat(100);
         let rest = "for redis://cache.internal:6379/2 in /etc/ca.pem: Input/output error";
         let text = format!("{directory}/tls.crt with C:{directory}\\tls.key {rest}");
-        assert_eq!(shorten_paths(&text), format!(".../tls.crt with ...\\tls.key {rest}"));
+        assert_eq!(shorten_paths(&text, FAULT_TEXT_MAX), format!(".../tls.crt with ...\\tls.key {rest}"));
     }
 }

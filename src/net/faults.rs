@@ -10,7 +10,7 @@ use crate::core::request::{FAULT_TEXT_MAX, FaultKind};
 /// Creates a fault whose text may quote a peer or the system: escapes control characters and limits the length.
 pub(super) fn fault(kind: FaultKind, text: &str) -> FaultWithCauses {
     let mut safe = String::with_capacity(text.len().min(FAULT_TEXT_MAX));
-    for character in shorten_paths(text).chars() {
+    for character in shorten_paths(text, FAULT_TEXT_MAX).chars() {
         let before = safe.len();
         if character.is_control() {
             safe.extend(character.escape_default());
