@@ -57,23 +57,6 @@ func TestALockIsKeptBesideBusyGoroutinesAndOtherCalls(t *testing.T) {
 	}, redlock.WithTTL(ttl)), nil)
 }
 
-func TestCallsDoNotQueueUpBehindBusyGoroutines(t *testing.T) {
-	const length = 5 * time.Second
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	c := clientOf(t, nodes()[:1])
-	var all sync.WaitGroup
-	var late sync.Once
-	compute(&all, 8, length)
-	serve(&all, time.Millisecond, length, func(number int) {
-		called := time.Now()
-		err := c.Do(t.Context(), fmt.Sprint(t.Name(), number), doNothing)
-		if took := time.Since(called); err != nil || took > 3*time.Second {
-			late.Do(func() { t.Error(took, err) })
-		}
-	})
-	all.Wait()
-}
-
 func TestTheLibrarysThreadKeepsTheLockOfAStarvedProgram(t *testing.T) {
 	const ttl = 3 * time.Second
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))

@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -79,9 +81,7 @@ func TestShutdownReleasesALockThatWasFetchedButNotDispatched(t *testing.T) {
 			c, other := connectedClient(t), connectedClient(t)
 			resource, e := t.Name()+rand.Text(), c.engine
 			// The test is a poller that is interrupted between its turn and the dispatch.
-			for !e.tryBecomePoller() {
-				time.Sleep(time.Millisecond)
-			}
+			becomePoller(e)
 			go c.Lock(t.Context(), resource, WithTTL(time.Hour))
 			batch := capi.NewBatch()
 			defer batch.Free()
@@ -120,9 +120,7 @@ func fetchResult(e *engine, batch capi.Batch) capi.Event {
 func TestAnOperationIsSentAlthoughThePollerDoesNotReturnFromItsYield(t *testing.T) {
 	c, other := connectedClient(t), connectedClient(t)
 	resource, e := t.Name()+rand.Text(), c.engine
-	for !e.tryBecomePoller() {
-		time.Sleep(time.Millisecond)
-	}
+	becomePoller(e)
 	defer e.stopPolling()
 	e.tablesMu.Lock()
 	e.isGatheringSubmissions = true
@@ -137,6 +135,54 @@ func TestAnOperationIsSentAlthoughThePollerDoesNotReturnFromItsYield(t *testing.
 		if time.Now().After(end) {
 			t.Fatal("the request is not sent: ", err)
 		}
+	}
+}
+
+// In a busy process, each yield takes long. Calls would queue up without limit if the poller yielded after each batch.
+func TestThePollerDispatchesAllResultsBeforeItYields(t *testing.T) {
+	const calls = 3 * capi.BatchSize
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	c := connectedClient(t)
+	prefix, e := t.Name()+rand.Text(), c.engine
+	becomePoller(e)
+	defer e.stopPolling()
+	for number := range calls {
+		go func() {
+			if lease, err := c.Lock(t.Context(), fmt.Sprint(prefix, number), WithTTL(time.Minute)); err == nil {
+				lease.Detach()
+			}
+		}()
+	}
+	for end := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+		e.handle.Process()
+		stats, err := c.Stats()
+		if stats.Acquired == calls {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatal(stats, err)
+		}
+	}
+
+	returned := make(chan int32, 1)
+	go func() { returned <- e.pollForAll() }()
+	left := 0
+	for ; len(returned) == 0; runtime.Gosched() {
+		e.tablesMu.Lock()
+		if e.isGatheringSubmissions {
+			left = max(left, len(e.ops))
+		}
+		e.tablesMu.Unlock()
+	}
+	if left > 0 || e.hasOperations() {
+		t.Error("results that had to wait for a yield: ", left)
+	}
+}
+
+// becomePoller keeps the engine's goroutine from driving the library.
+func becomePoller(e *engine) {
+	for !e.tryBecomePoller() {
+		time.Sleep(time.Millisecond)
 	}
 }
 

@@ -277,7 +277,9 @@ func (h Handle) Turn(wait time.Duration, batch Batch) (count int, status int32) 
 // Process sends the submitted operations, and leaves the events and any failure to the next Turn.
 func (h Handle) Process() {
 	h.Enter()
-	h.leaveAfterSubmit(true)
+	defer h.scheduleAndLeave()
+	h.ReadArrivedBytes()
+	h.Call("redlock_process", h.handle)
 }
 
 func (h Handle) process(batch Batch) (count int, status int32) {
