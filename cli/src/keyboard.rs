@@ -70,7 +70,8 @@ impl Keyboard {
     fn change_modes(&self) -> nix::Result<Modes> {
         let original = tcgetattr(&self.terminal)?;
         let mut wanted = original.clone();
-        wanted.local_flags.remove(LocalFlags::ICANON | LocalFlags::ECHO);
+        // macOS clears PENDIN at the next read, which would look like a change by another program.
+        wanted.local_flags.remove(LocalFlags::ICANON | LocalFlags::ECHO | LocalFlags::PENDIN);
         wanted.control_chars[SpecialCharacterIndices::VMIN as usize] = 1;
         wanted.control_chars[SpecialCharacterIndices::VTIME as usize] = 0;
 

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use nix::fcntl::OFlag;
 use nix::pty::{PtyMaster, grantpt, posix_openpt, ptsname_r, unlockpt};
-use nix::sys::termios::{LocalFlags, Termios, tcgetattr};
+use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 use nix::unistd::tcgetpgrp;
 use support::{Cluster, Node, SOON, wait_for};
 use unicode_width::UnicodeWidthStr as _;
@@ -167,6 +167,26 @@ fn every_way_out_of_top_restores_the_terminal() {
     let mut terminal = Terminal::run(&server.url(), 80, "$REDLOCK top --count 2 --interval 1ms; echo status=$?.");
     terminal.await_text("status=0.");
     assert!(terminal.is_restored());
+}
+
+/// On macOS, a shell leaves PENDIN set, and the kernel clears it at the next read.
+#[test]
+fn top_restores_the_echo_although_the_kernel_clears_a_flag() {
+    let server = Node::start(&[]);
+    let mut terminal = Terminal::run(&server.url(), 80, "read line; $REDLOCK top --interval 1h; echo status=$?.");
+    let set_pending = |device: &File, is_pending| {
+        let mut modes = tcgetattr(device).unwrap();
+        modes.local_flags.set(LocalFlags::PENDIN, is_pending);
+        tcsetattr(device, SetArg::TCSANOW, &modes).unwrap();
+    };
+    set_pending(&terminal.device, true);
+    terminal.press("\n");
+    terminal.await_text("LOCKS");
+
+    set_pending(&terminal.device, false);
+    terminal.press("q");
+    terminal.await_text("status=0.");
+    assert!(tcgetattr(&terminal.device).unwrap().local_flags.contains(LocalFlags::ICANON | LocalFlags::ECHO));
 }
 
 #[test]
