@@ -163,10 +163,6 @@ fn every_way_out_of_top_restores_the_terminal() {
         terminal.await_text(&format!("status={status}."));
         assert!(terminal.is_restored(), "{keys:?} {number:?}");
     }
-
-    let mut terminal = Terminal::run(&server.url(), 80, "$REDLOCK top --count 2 --interval 1ms; echo status=$?.");
-    terminal.await_text("status=0.");
-    assert!(terminal.is_restored());
 }
 
 /// On macOS, a shell leaves PENDIN set, and the kernel clears it at the next read.
@@ -215,10 +211,15 @@ fn top_leaves_the_terminal_alone_while_it_is_suspended_or_in_the_background() {
 }
 
 #[test]
-fn top_reads_keys_only_between_two_terminals() {
+fn top_reads_keys_only_between_two_terminals_and_without_a_count() {
     let server = Node::start(&[]);
-    for command in ["top -c 3 -i 1ms </dev/null", "top -c 3 -i 1ms | cat", "top -c 3 -i 1ms --json", "top -c 1"] {
-        let script = format!("read line; $REDLOCK {command}; read line; echo GOT-$line");
+    for command in [
+        "$REDLOCK top -i 1ms -c 3",
+        "$REDLOCK top -i 1ms | head -n 30",
+        "timeout 0.5 $REDLOCK top --json",
+        "timeout 0.5 $REDLOCK top </dev/null",
+    ] {
+        let script = format!("read line; {command}; read line; echo GOT-$line");
         let mut terminal = Terminal::run(&server.url(), 80, &script);
         terminal.press("\nq\n");
         terminal.await_text("GOT-q");
