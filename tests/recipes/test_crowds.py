@@ -305,12 +305,11 @@ def test_two_copies_of_a_scheduler_run_each_of_a_crowd_of_jobs_once(site: Site, 
     assert runs(site) == CROWD
 
 
-def test_rufus_scheduler_drops_a_job_that_has_waited_too_long_for_a_thread(site: Site) -> None:
-    """Otherwise it would repeat the run of another copy, whose minimum hold time is over."""
-    recipe = test_frameworks.faster("rufus-scheduler", "due.to_t + 30", "due.to_t + 1")
-    once = recipe.replace('scheduler.cron "0 * * * * *"', 'scheduler.in "0.5s"')
-    crowd = f'{CROWD}.times {{ scheduler.in("0.1s") {{ sleep 2 }} }}\n'
-    site.write("app.rb", once.replace("scheduler.in", crowd + "scheduler.in") + 'def write_report = warn("ran")\nscheduler.join')
+def test_rufus_scheduler_starts_a_job_beside_a_crowd_of_long_ones(site: Site) -> None:
+    """A job that waits for a thread could repeat the run of another copy, whose minimum hold time is over."""
+    recipe = test_frameworks.faster("rufus-scheduler", 'scheduler.cron "0 * * * * *"', 'scheduler.in "0.5s"')
+    crowd = f'{CROWD}.times {{ scheduler.in("0.1s") {{ sleep }} }}\n'
+    site.write("app.rb", 'def write_report = warn("ran")\n' + recipe.replace("scheduler.in", crowd + "scheduler.in") + "scheduler.join")
     site.start("ruby", "app.rb")
     site.wait_for(lambda: site.errors().endswith("\n"))
-    assert site.errors() == "report missed its time\n"
+    assert site.errors() == "ran\n"
