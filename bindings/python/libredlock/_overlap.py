@@ -2,50 +2,53 @@
 
 ``import grequests`` patches the sockets of programs that use threads, and whose hub rarely runs. A greenlet that waits in such a
 hub can be granted a lock while it is suspended, and then keeps it from a thread for which the main program waits. So calls
-block for as long as that is safe, which is until a greenlet makes one while another greenlet holds a lock.
+block until that would stop the holder, which is when a greenlet waits for a lock that another greenlet holds.
 """
 
 from __future__ import annotations
 
 import sys
 import threading
-from typing import Optional, Protocol, Set
-from weakref import ReferenceType, ref
+from typing import Iterable, Optional, Protocol
+from weakref import ReferenceType, WeakValueDictionary, ref
 
 
 class Held(Protocol):
     """A lease."""
 
     is_over: bool
+    greenlet: Optional[ReferenceType[object]]
 
 
 class Overlap:
     """The locks that blocking calls have acquired in the main thread."""
 
     def __init__(self) -> None:
-        #: The greenlet that has acquired a lock last. Until an overlap is found, it is the only one that holds any.
-        self._holder: Optional[ReferenceType[object]] = None
-        self._leases: Set[ReferenceType[Held]] = set()
+        self._leases: WeakValueDictionary[bytes, Held] = WeakValueDictionary()
+        #: This never changes back, because a greenlet that waits in the hub can get its lock at any time.
         self._was_found = False
 
-    def add(self, lease: Held) -> None:
+    def add(self, keys: Iterable[bytes], lease: Held) -> None:
         """Records a lock that the caller has acquired with a blocking call."""
         caller = _greenlet_in_main_thread()
         if caller is not None:
-            self._holder = ref(caller)
-            self._leases.add(ref(lease, self._leases.discard))
+            lease.greenlet = ref(caller)
+            for key in keys:
+                self._leases[key] = lease
+
+    def before_wait(self, keys: Iterable[bytes], limit_ms: int) -> None:
+        """Checks whether the caller is about to wait for another greenlet."""
+        caller = _greenlet_in_main_thread()
+        if caller is None or limit_ms == 0:
+            return
+        for key in keys:
+            lease = self._leases.get(key)
+            if lease is not None and not lease.is_over and lease.greenlet is not None and lease.greenlet() is not caller:
+                self._was_found = True
 
     def affects_caller(self) -> bool:
         """Returns whether the caller must let other greenlets run while it waits."""
-        caller = _greenlet_in_main_thread()
-        if caller is None:
-            return False
-        # The answer never changes back, because a greenlet that waits in the hub can get its lock at any time.
-        if not self._was_found and self._holder is not None and self._holder() is not caller:
-            leases = (found() for found in self._leases.copy())
-            self._was_found = any(lease is not None and not lease.is_over for lease in leases)
-            self._leases.clear()
-        return self._was_found
+        return self._was_found and _greenlet_in_main_thread() is not None
 
 
 def _greenlet_in_main_thread() -> Optional[object]:

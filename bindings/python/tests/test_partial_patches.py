@@ -75,7 +75,15 @@ print(watching.get())
     assert run(GREQUESTS, program) == "False\n"
 
 
-def test_with_grequests_no_suspended_greenlet_keeps_a_lock_from_a_thread(run: Run) -> None:
+@pytest.mark.parametrize(
+    "before",
+    [
+        pytest.param("", id="alone"),
+        pytest.param("job = client.lock(name + '/job'); job.acquire()", id="under another lock"),
+        pytest.param("with client.lock(name): assert not spawn(client.lock(name).acquire, False).get()", id="after a skip"),
+    ],
+)
+def test_with_grequests_no_suspended_greenlet_keeps_a_lock_from_a_thread(run: Run, before: str) -> None:
     program = """
 import gevent
 updates = []
@@ -91,7 +99,7 @@ for _ in gevent.iwait([spawn(update) for _ in range(10)]):
     thread.join()
 print(len(updates))
 """
-    assert run(GREQUESTS, program) == "20\n"
+    assert run(GREQUESTS, before + program) == "20\n"
 
 
 def test_with_grequests_a_blocked_main_thread_hears_of_a_loss(run: Run) -> None:
