@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import { resolveWithoutPool } from "../lib/wasm/resolve.js";
 import { Turns } from "../lib/wasm/turns.js";
-import { backend, newName, PACKAGE, run, temporary, withClient } from "./support.mjs";
+import { backend, newName, PACKAGE, run, temporary, urls, withClient } from "./support.mjs";
 
 /** These tests choose for themselves: one run of them is enough. */
 const once = { skip: backend === "wasm" };
@@ -121,8 +121,9 @@ test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", { s
 
 test("the_release_of_a_short_lock_does_not_block_the_loop_although_the_call_has_a_signal", withModule, async () => {
   // Only the releases count. On a busy machine, the loop also blocks to check a grant that has arrived late.
+  // The node timeout must be the default, because with any other, a release does not look at the lease's age.
   const program = `
-    const client = new (require("libredlock").Client)({ nodeTimeout: 20_000 });
+    const client = new (require("libredlock").Client)("${urls[0]}");
     const { wait } = Atomics;
     let [waits, isReleasing] = [0, false];
     Atomics.wait = (...values) => ((waits += isReleasing), wait(...values));
