@@ -5,7 +5,7 @@ import { createInterface } from "node:readline";
 import { setImmediate, setTimeout } from "node:timers/promises";
 
 import { Redis } from "ioredis";
-import { Mutex, RedlockMutex } from "redis-semaphore";
+import { Mutex, RedlockMutex, Semaphore } from "redis-semaphore";
 
 import { Client } from "libredlock";
 
@@ -121,10 +121,59 @@ async function contended(name, pause, seconds) {
   return times;
 }
 
+/** Returns a function that runs the work with a permit, on a new client. It returns false if the wait was in vain.
+ * @returns {(name: string, limit: number, wait: number, work: () => Promise<true>) => Promise<boolean>} */
+function semaphoreClient() {
+  if (process.argv[2] === "using") {
+    const client = new Client();
+    return async (name, limit, wait, work) => (await client.using(name, { limit, wait, skip: true }, work)) ?? false;
+  }
+  const node = new Redis(String(process.env["REDLOCK_NODES"]));
+  return async (name, limit, wait, work) => {
+    const semaphore = new Semaphore(node, name, limit, { acquireTimeout: wait });
+    if (!(await semaphore.tryAcquire())) return false;
+    await work();
+    await semaphore.release();
+    return true;
+  };
+}
+
+/** @type {ReturnType<typeof semaphoreClient>[]} */
+const semaphoreClients = [];
+
+/** @param {string} name
+ * @param {number[]} numbers */
+async function crowd(name, [callers = 0, seconds = 0, clients = 1, permits = 1, job = 0, wait = 0]) {
+  while (semaphoreClients.length < clients) semaphoreClients.push(semaphoreClient());
+  const elapsed = stopwatch();
+  let [jobs, failed, longest] = [0, 0, 0];
+  const repeat = async (/** @type {ReturnType<typeof semaphoreClient>} */ withPermit) => {
+    do {
+      const waited = stopwatch();
+      const hasWorked = await withPermit(name, permits, wait * 1000, () => {
+        longest = Math.max(longest, waited());
+        return setTimeout(job * 1000, /** @type {const} */ (true));
+      });
+      if (hasWorked) {
+        jobs++;
+      } else {
+        failed++;
+        longest = Math.max(longest, waited());
+      }
+    } while (elapsed() < seconds);
+  };
+  const startCallers = (/** @type {ReturnType<typeof semaphoreClient>} */ client) =>
+    Array.from({ length: callers / clients }, () => repeat(client));
+  await Promise.all(semaphoreClients.slice(0, clients).flatMap(startCallers));
+  return [jobs, elapsed(), failed, longest];
+}
+
 console.log(description);
 for await (const line of createInterface(process.stdin)) {
-  const [kind, name, number, seconds] = line.split(" ");
-  console.log((await (kind === "free" ? free : contended)(String(name), Number(number), Number(seconds))).join(" "));
+  const [kind, name = "", ...words] = line.split(" ");
+  const [number = 0, seconds = 0] = words.map(Number);
+  const answer = kind === "crowd" ? crowd(name, words.map(Number)) : (kind === "free" ? free : contended)(name, number, seconds);
+  console.log((await answer).join(" "));
 }
 // The connections of ioredis would keep the process alive.
 process.exit();
