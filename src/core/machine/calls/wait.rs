@@ -6,7 +6,6 @@ use crate::core::claim::Claim;
 use crate::core::invalidation::Invalidation;
 use crate::core::machine::{Context, Machine};
 use crate::core::operation::OpId;
-use crate::core::quorum::NodeSet;
 use crate::core::request::{Bytes, NodeId, Push};
 use crate::core::state::by_node::ByNode;
 use crate::core::state::ops::{LockOp, Op, Phase};
@@ -236,8 +235,6 @@ impl Machine {
             && matches!(lock.phase, Phase::Watching | Phase::InLine | Phase::Yielding | Phase::Pausing)
         {
             lock.phase = Phase::Released;
-            // If the attempt fails, the wait begins anew, so the key must be read again. That renews a writer's flag.
-            lock.key.armed = NodeSet::EMPTY;
             // The lock may turn out not to be free, so the next attempt does not count toward the caller's retry limit.
             lock.allow_extra_attempt();
             self.runnable.push_back(op);

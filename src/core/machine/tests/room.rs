@@ -6,7 +6,7 @@ use crate::core::claim::Claim;
 use crate::core::config::Config;
 use crate::core::operation::{Input, OpId};
 use crate::core::report::Status;
-use crate::core::request::{Fault, FaultKind, How, Remaining, Reply, Request};
+use crate::core::request::{Fault, FaultKind, How, Push, Remaining, Reply, Request, ServerInfo};
 
 /// The other slot is tried at once, even for a caller that does not wait. Votes for different slots never count
 /// together.
@@ -145,6 +145,38 @@ fn a_writer_that_gives_up_behind_another_one_leaves_the_writer_flag_alone() {
 
     script.handle(Input::Cancel { op, status: Status::Cancelled });
     assert!(!script.asked.iter().flatten().any(|request| matches!(request, Request::Open { .. })));
+}
+
+#[test]
+fn a_change_on_one_node_does_not_postpone_the_renewal_of_the_writer_flag() {
+    let mut script = Scripted::new(Config { queue: false, ..Config::new(3) });
+    for node in 0..3 {
+        let info = ServerInfo { run_id: node.to_string(), uptime_s: 86_400, can_track: true, ..ServerInfo::default() };
+        script.up_with(node, info);
+    }
+    let answer_and_count_flags = |script: &mut Scripted| {
+        let mut flags = 0;
+        while let Some(node) = (0..3).find(|&node| !script.asked[node].is_empty()) {
+            let reply = match script.asked[node][0] {
+                Request::Grant { .. } => Reply::Not,
+                Request::Remaining { closes: true, .. } => Reply::Closed(9_000),
+                _ => Reply::Done,
+            };
+            flags += usize::from(matches!(reply, Reply::Closed(_)));
+            script.reply(node, reply);
+        }
+        flags
+    };
+    lock(&mut script, claim(&["a"]), None);
+    assert_eq!(answer_and_count_flags(&mut script), 3);
+
+    for _ in 0..2 {
+        script.pass_ms(1_500);
+        script.handle(Input::Push { node: 0, push: Push::Key(claim(&["a"]).key().to_vec()) });
+        assert_eq!(answer_and_count_flags(&mut script), 0);
+        script.pass_ms(500);
+        assert_eq!(answer_and_count_flags(&mut script), 3);
+    }
 }
 
 /// Some servers fail in the script for queues, but not in that for writer flags.
