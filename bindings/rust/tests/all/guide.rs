@@ -37,8 +37,8 @@ async fn the_examples_run() -> Outcome {
 }
 
 async fn run() -> Outcome {
-    // All clients need the same prefix. The label names the holder.
-    let locks = Client::builder().servers_from_env().key_prefix("shop:").label("web-3").build()?;
+    // Clients with different prefixes do not exclude each other. The label names the holder.
+    let locks = Client::builder().servers_from_env().key_prefix("").label("web-3").build()?;
     locks.ready(Duration::from_secs(5)).await?;
     locks.lock("orders/42").run_with(|_lease| ship_order(42)).await?;
     Ok(())
