@@ -198,6 +198,38 @@ RSpec.describe "Fibers under a scheduler" do
     end
   end
 
+  it "may wait for their children under a lock for which another task waits" do
+    held = connect.lock!(name, ttl: 600)
+    async do |parent|
+      workers = Array.new(3) do
+        parent.async do |task|
+          client.synchronize(name, wait: Helpers::SOON) do
+            task.async { sleep 0.01 }
+            task.children.each(&:wait)
+            :done
+          end
+        end
+      end
+      held.unlock
+      expect(workers.map(&:wait)).to eq %i[done done done]
+    end
+  end
+
+  it "go on waiting when a task is stopped just as the first wait ends" do
+    names = Array.new(3) { fresh }
+    other = connect
+    held = names.map { |one| other.lock!(one, ttl: 600) }
+    async do |task|
+      last = nil
+      first = task.async { client.lock!(names[0], ttl: 600, wait: nil).tap { last.stop } }
+      middle, last = names.drop(1).map { |one| task.async { client.lock!(one, ttl: 600, wait: nil) } }
+      held[0].unlock
+      first.wait
+      held[1].unlock
+      expect(task.with_timeout(Helpers::SOON) { middle.wait }.resource).to eq names[1]
+    end
+  end
+
   it "release all the same where the release is stopped because nodes do not answer" do
     patient = connect(node_timeout: 60, stall_timeout: 60)
     async do |task|
