@@ -230,6 +230,18 @@ RSpec.describe "Fibers under a scheduler" do
     end
   end
 
+  it "may take and release a lock in a signal handler that interrupts them" do
+    result = Thread::Queue.new
+    client.wait_ready
+    lock_name = name
+    previous = trap(:USR1) { result << (client.synchronize(lock_name) { :done } rescue $!) }
+    async { Process.kill(:USR1, Process.pid) }
+    expect(result.pop).to eq :done
+    expect_no_key(name)
+  ensure
+    trap(:USR1, previous)
+  end
+
   it "release all the same where the release is stopped because nodes do not answer" do
     patient = connect(node_timeout: 60, stall_timeout: 60)
     async do |task|
