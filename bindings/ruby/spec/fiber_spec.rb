@@ -171,6 +171,14 @@ RSpec.describe "Fibers under a scheduler" do
     expect_no_key(name)
   end
 
+  it "close their client and release its locks although the process has no thread left" do
+    lease = client.lock!(name, ttl: 600, auto_extend: true)
+    allow(Thread).to receive(:new).and_raise(ThreadError)
+    async { client.close(timeout: Helpers::SOON) }
+    expect(lease).to be_released
+    expect_no_key(name)
+  end
+
   it "let others run while the client is closed" do
     hasty, patient = Array.new(2) { connect(node_timeout: 60, stall_timeout: 60) }
     async do |task|
