@@ -48,6 +48,12 @@ RSpec.describe "Fibers that are interrupted" do
     expect(switches).to match(masked: 0, unmasked: be > 10)
   end
 
+  it "never switch under an interrupt mask, even if the logger waits" do
+    Redlock::FFI.const_get(:Seconds).instance_variable_set(:@has_warned, false)
+    expect(Redlock::FFI.logger).to receive(:warn).with(/means 5000 seconds/) { sleep 0.001 }
+    expect(count_switches { Sync { client.synchronize(name, ttl: 5_000) { nil } } }).to match(masked: 0, unmasked: be_positive)
+  end
+
   it "never switch under an interrupt mask while they wait for another thread" do
     mutex = client.instance_variable_get(:@handle).instance_variable_get(:@loop).instance_variable_get(:@mutex)
     mutex.define_singleton_method(:synchronize) do |&block|
