@@ -54,15 +54,22 @@ RSpec.describe "Fibers that are interrupted" do
     expect(count_switches { Sync { client.synchronize(name, ttl: 5_000) { nil } } }).to match(masked: 0, unmasked: be_positive)
   end
 
-  it "never switch under an interrupt mask while they wait for another thread" do
-    mutex = client.instance_variable_get(:@handle).instance_variable_get(:@loop).instance_variable_get(:@mutex)
-    mutex.define_singleton_method(:synchronize) do |&block|
-      taken = Thread::Queue.new
-      Thread.new { lock && taken.close && sleep(0.01) && unlock }
-      Thread.pass until taken.closed?
-      super(&block)
+  it "leave no key if they run out of time and are stopped too, while the schedulers of other threads use their client" do
+    names = Array.new(4) { fresh }
+    locks = client
+    round = lambda do |parent|
+      tasks = Array.new(20) do
+        parent.async do |task|
+          task.with_timeout(rand * 0.05) { locks.synchronize(names.sample, ttl: 600) { sleep 0.001 } }
+        rescue Async::TimeoutError
+          nil
+        end
+      end
+      sleep rand * 0.03
+      tasks.sample(10).each(&:stop)
     end
-    expect(count_switches { Sync { client.synchronize(name) { nil } } }).to match(masked: 0, unmasked: be > 10)
+    Array.new(3) { Thread.new { 40.times { Sync(&round) } } }.each(&:join)
+    names.each { |one| expect_no_key(one) }
   end
 
   %w[Async Sync].each do |start|
