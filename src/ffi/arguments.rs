@@ -30,7 +30,6 @@ pub(super) fn checked_max_length<'a>(given: &'a [u8], most: usize, name: &str) -
     if given.len() > most { Err(too_long_error(given.len(), most, name)) } else { Ok(given) }
 }
 
-#[cold]
 fn too_long_error(length: usize, most: usize, name: &str) -> Error {
     invalid_argument(format!("{name} has {length} bytes; at most {most} are allowed"))
 }

@@ -16,7 +16,6 @@ pub(super) fn invalid_argument(detail: impl AsRef<str>) -> Error {
 }
 
 /// Creates an error without details about nodes.
-#[cold]
 pub(super) fn plain_error(status: Status, detail: &str) -> Error {
     ErrorDetails { status, message: format!("{}: {detail}", status.text()), nodes: Vec::new() }.into()
 }

@@ -64,7 +64,6 @@ pub(super) fn run_guarded(error: ErrorOut, body: impl FnOnce() -> Result<(), Err
 
 /// Writes the error object and returns its status. This is separate from `run_guarded`, which is inlined into every
 /// exported function.
-#[cold]
 fn report_failure(error: ErrorOut, failure: Error) -> redlock_status_t {
     catch_unwind(AssertUnwindSafe(|| {
         let number = status::to_c_code(failure.status);

@@ -291,12 +291,10 @@ impl NulTerminated {
     }
 }
 
-#[cold]
 fn null(name: &str) -> Error {
     invalid_argument(format!("{name} is NULL"))
 }
 
-#[cold]
 fn too_many_error(name: &str, length: usize) -> Error {
     invalid_argument(format!("{name} cannot have {length} elements"))
 }

@@ -74,7 +74,6 @@ impl LeaseClock {
 
     /// The slow path of [`LeaseClock::now`]: reads the clocks again, and records a step of the wall clock if there was
     /// one. The offset between the clocks also seems to change if the thread is preempted between two readings.
-    #[cold]
     fn now_after_possible_step(&self) -> Now {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut reference = self.load_reference();

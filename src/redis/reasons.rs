@@ -30,7 +30,6 @@ pub struct Reasons {
 
 impl Reasons {
     /// Reads the reasons from the words of an error.
-    #[cold]
     #[must_use]
     pub fn of_error(words: &[u8]) -> Reasons {
         let lacks_permission = error::names_missing_permission(words);

@@ -29,8 +29,6 @@ impl Machine {
         (due != u64::MAX).then_some(due)
     }
 
-    #[cold]
-    #[inline(never)]
     fn next_deadline_slow_path(&self) -> Option<u64> {
         let of_places = self.others.left_places.iter().filter_map(|place| place.again_mono_ns);
         let of_others = of_places.fold(self.timers.next_due_mono_ns().unwrap_or(u64::MAX), u64::min);

@@ -40,7 +40,6 @@ const BRIEF_WAITS_MS: u64 = 10_000;
 impl Replication<'_> {
     /// Sends `WAIT` to those of `nodes` that have `min_replicas`, to learn whether their replicas have received the
     /// writes sent so far. If a node already has a `WAIT` in flight, the new `WAIT` is sent after the reply.
-    #[inline(never)]
     pub fn send_wait(&mut self, nodes: NodeSet) {
         for node in nodes.filter(|node| self.replicated.contains(node)).iter() {
             if self.nodes[node].connection.confirmations.request_wait() {

@@ -75,7 +75,6 @@ impl Replication<'_> {
     /// Since Redis 7.2, `WAIT` waits only for the writes of its own connection. If there were none, it succeeds at
     /// once, and counts even replicas that are unreachable. So after a reconnection, or after a release that found no
     /// key and therefore wrote nothing, the client first sets a dummy key with a TTL of one millisecond.
-    #[cold]
     pub fn send_wait_for_releases(&mut self, at: NodeId) {
         self.resend_releases_to_new_master(at);
         let node = &mut self.nodes[at];
@@ -167,7 +166,6 @@ impl Replication<'_> {
     /// Repeats the latest releases on the connection to an announced master, before any other request. Otherwise a
     /// leftover key would make the lock seem busy, or make a later lease of that lock seem lost. Older releases follow
     /// when fewer requests are in flight.
-    #[cold]
     pub fn finish_announced_move(&mut self, at: NodeId) {
         self.nodes[at].search.is_moving = false;
         self.resend_releases_to_new_master(at);
@@ -184,7 +182,6 @@ impl Replication<'_> {
 
     /// Remembers a release that has deleted a key, so that it can be repeated on a new master, and sends the
     /// repetitions that are due. Called for the replies of a node whose failovers are announced by Sentinels.
-    #[inline(never)]
     pub fn remember_and_resend_releases(&mut self, from: NodeId, reply_to: &ReplyTo, reply: &Reply) {
         if let (ReplyTo::Release { release, .. }, Reply::Done) = (reply_to, reply)
             && !release.is_callers_token

@@ -86,8 +86,6 @@ impl RestartGuardState {
         }
     }
 
-    // Not inlined: most requests have a TTL that was used before.
-    #[inline(never)]
     fn record_longer_ttl(&mut self, operation: &Operation, ttl_ms: u64, leases: &SlotMap<LeaseId, Lease>) {
         self.largest_ttl_ms = self.largest_ttl_ms.max(ttl_ms);
         match operation {

@@ -95,7 +95,6 @@ impl Ttls {
 
     /// Forgets the quarter of the recorded names that have the shortest TTLs. Finding them takes a pass over all names,
     /// so many are forgotten at once to make that pass rare.
-    #[cold]
     fn evict_shortest(&mut self) {
         let mut all: Vec<LongTtl> = self.of_names.values().copied().collect();
         let (_, &mut least_kept, _) = all.select_nth_unstable(NAMES_MAX / 4);

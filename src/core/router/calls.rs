@@ -83,7 +83,6 @@ pub struct Emitted {
 }
 
 impl Emitted {
-    #[inline(always)]
     #[must_use]
     pub fn into_action(self) -> Action {
         let first = self.first_link;
@@ -107,7 +106,6 @@ impl Emitted {
     }
 }
 
-#[inline(always)]
 fn completion_to_answer(completion: Completion) -> Answer {
     match completion {
         Completion::Locked { lease, key, token, fence, view } => {
@@ -120,7 +118,6 @@ fn completion_to_answer(completion: Completion) -> Answer {
 
 impl Call {
     /// Submits the call to a machine. `local` returns that machine's id of a lease.
-    #[inline(always)]
     pub(super) fn submit_to(
         self,
         machine: &mut Machine,
@@ -166,7 +163,6 @@ impl Recast for RoutedLeaseId {
 }
 
 /// Changes only the type of an id. With one machine, the router's ids have the same values as the machine's.
-#[inline(always)]
 pub(super) fn cast_id<K: Recast>(id: K) -> K::Other {
     id.data().into()
 }

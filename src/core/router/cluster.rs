@@ -115,7 +115,6 @@ impl Cluster {
     }
 
     /// Calls `visit` with each master's machine, and finally with the machine of the paused slots.
-    #[inline(never)]
     pub(super) fn for_each_machine(&mut self, visit: &mut dyn FnMut(&mut Machine)) {
         for (number, master) in self.masters.iter_mut().enumerate() {
             visit(&mut master.machine);
@@ -126,12 +125,10 @@ impl Cluster {
         visit(&mut self.paused.machine);
     }
 
-    #[inline(never)]
     pub(super) fn any_machine(&self, is: &dyn Fn(&Machine) -> bool) -> bool {
         self.masters_and_paused().any(|(_, master)| is(&master.machine))
     }
 
-    #[inline(never)]
     pub(super) fn earliest_of_machines(&self, time: &dyn Fn(&Machine) -> Option<u64>) -> Option<u64> {
         self.masters_and_paused().filter_map(|(_, master)| time(&master.machine)).min()
     }
@@ -140,7 +137,6 @@ impl Cluster {
         self.owners[usize::from(slot)].into()
     }
 
-    #[inline(never)]
     pub(super) fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
         let by_key = |key: &[u8]| {
             let slot = slot::for_key(key);
@@ -269,7 +265,6 @@ impl Cluster {
         self.leases.remove(lease);
     }
 
-    #[inline(never)]
     pub(super) fn poll_output(&mut self) -> Option<Emitted> {
         self.out.pop_front().or_else(|| self.next_output())
     }

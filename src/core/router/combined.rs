@@ -18,7 +18,6 @@ use crate::core::time::Now;
 
 impl Router {
     /// Whether the predicate `is` holds for any of the handle's machines.
-    #[inline(always)]
     pub fn any_machine(&self, is: impl Fn(&Machine) -> bool) -> bool {
         match &self.0 {
             Machines::One(machine) => is(machine),
@@ -27,7 +26,6 @@ impl Router {
     }
 
     /// Calls `time` with each machine, and returns the earliest result.
-    #[inline(always)]
     pub fn earliest_of_machines(&self, time: impl Fn(&Machine) -> Option<u64>) -> Option<u64> {
         match &self.0 {
             Machines::One(machine) => time(machine),
@@ -37,7 +35,6 @@ impl Router {
 
     /// Calls `visit` with each machine. `visit` must not start an operation, because the router would have no id for
     /// it.
-    #[inline(always)]
     pub fn for_each_machine(&mut self, mut visit: impl FnMut(&mut Machine)) {
         match &mut self.0 {
             Machines::One(machine) => visit(machine),
@@ -65,7 +62,6 @@ impl Router {
         }
     }
 
-    #[inline(always)]
     #[must_use]
     pub fn is_due(&self, now: Now) -> bool {
         match &self.0 {
@@ -101,7 +97,6 @@ impl Router {
         has_any
     }
 
-    #[inline(always)]
     pub fn take_first_extension(&mut self) -> Option<u64> {
         let mut first = None;
         self.for_each_machine(|machine| first = first.into_iter().chain(machine.take_first_extension()).min());

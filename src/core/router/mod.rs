@@ -57,7 +57,6 @@ impl Router {
         Router(Machines::One(machine))
     }
 
-    #[inline(always)]
     pub fn submit(&mut self, cx: &mut Context<'_>, call: Call) -> CallId {
         match &mut self.0 {
             Machines::One(machine) => cast_id(call.submit_to(machine, cx, cast_id)),
@@ -105,7 +104,6 @@ impl Router {
         machine.on_event(cx, MachineEvent::Expired { lease });
     }
 
-    #[inline(always)]
     pub fn poll_output(&mut self) -> Option<Emitted> {
         match &mut self.0 {
             Machines::One(machine) => Some(Emitted { first_link: 0, effect: machine.poll_effect()? }),
@@ -114,7 +112,6 @@ impl Router {
     }
 
     /// The machine that uses this link, and the link's node number within that machine.
-    #[inline(always)]
     #[must_use]
     pub fn machine_of_link(&self, link: LinkId) -> (&Machine, NodeId) {
         match &self.0 {
@@ -123,7 +120,6 @@ impl Router {
         }
     }
 
-    #[inline(always)]
     pub fn machine_of_link_mut(&mut self, link: LinkId) -> (&mut Machine, NodeId) {
         match &mut self.0 {
             Machines::One(machine) => (machine, link),
@@ -152,7 +148,6 @@ impl Router {
         }
     }
 
-    #[inline(always)]
     pub fn forget_lease(&mut self, now: impl Fn() -> Now, lease: RoutedLeaseId) {
         match &mut self.0 {
             Machines::One(machine) => machine.forget(now, cast_id(lease)),

@@ -17,7 +17,6 @@ impl Node {
         self.is_full().then(Node::too_many_requests_fault)
     }
 
-    #[cold]
     fn no_answer_fault(&self, now: Now) -> FaultWithCauses {
         let silent_ms =
             self.oldest_request_sent_mono_ns().map_or(0, |since| now.mono_ns.saturating_sub(since) / NS_PER_MS);
@@ -40,7 +39,6 @@ impl Node {
     }
 
     /// The fault for a request that was not answered within `waited_ns`.
-    #[cold]
     #[must_use]
     pub fn reply_timeout_fault(waited_ns: u64) -> FaultWithCauses {
         FaultWithCauses::new(
@@ -50,7 +48,6 @@ impl Node {
     }
 
     /// The fault for a request that has waited `waited_ns` for a connection: the last error, if there is one.
-    #[cold]
     #[must_use]
     pub fn connect_timeout_fault(&self, waited_ns: u64) -> FaultWithCauses {
         self.last_fault.clone().unwrap_or_else(|| {
@@ -60,7 +57,6 @@ impl Node {
     }
 
     /// The fault for a request that is refused because the node has too many requests in flight.
-    #[cold]
     #[must_use]
     pub fn too_many_requests_fault() -> FaultWithCauses {
         FaultWithCauses::new(FaultKind::Refused, "too many unanswered requests")

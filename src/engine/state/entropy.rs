@@ -62,7 +62,6 @@ impl SystemEntropy {
 
     /// Returns the context for a call of the state machine. The time also decides whether the random bytes that were
     /// fetched in advance are too old to use for the next owner token.
-    #[inline(always)]
     pub(crate) fn context(&mut self, now: Now) -> Context<'_> {
         self.now_mono_ns = now.mono_ns;
         Context { now, entropy: self }
@@ -112,7 +111,6 @@ fn encode_hex(random: uuid::Bytes, text: &mut [u8]) -> &[u8] {
 }
 
 /// Encodes the bytes in Base64, with the standard alphabet and padding (RFC 4648, section 4).
-#[inline(never)]
 fn encode_base64(random: uuid::Bytes) -> [u8; 24] {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut bits = u128::from_be_bytes(random);

@@ -16,7 +16,6 @@ const CONNECTED_MASTERS_MAX: usize = 2;
 
 impl State {
     /// Handles the topology from a handshake with the server that `info` describes.
-    #[cold]
     pub(super) fn on_topology(&mut self, now: Now, link: LinkId, topology: &Arc<Topology>, info: &ServerInfo) {
         if !self.router.routes_by_slot() && topology.masters().count() <= 1 {
             return self.links[link].record_single_master(topology);
@@ -27,14 +26,12 @@ impl State {
     }
 
     /// Handles a connected master's answer to a refresh of the topology.
-    #[cold]
     pub(super) fn on_refresh(&mut self, now: Now, link: LinkId, topology: &Arc<Topology>) {
         let step = self.router.on_refresh(&mut self.entropy.context(now), &mut self.links, link, topology);
         self.apply_link_step(now, link, step);
     }
 
     /// Handles a reply which says that the master does not have the request's slot.
-    #[cold]
     pub(super) fn on_redirect(
         &mut self,
         now: Now,
@@ -50,7 +47,6 @@ impl State {
     }
 
     /// Prepares the next connection attempt of a disconnected link. Retires the link if its master has no slots left.
-    #[cold]
     pub(super) fn prepare_reconnect(&mut self, now: Now, link: LinkId) {
         if self.links[link].is_dormant() {
             return;

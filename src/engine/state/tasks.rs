@@ -212,7 +212,6 @@ impl Tasks {
 
     /// Removes and returns the wakers of the tasks whose results have arrived, or `None` if there are none. The caller
     /// must wake them after releasing the state mutex.
-    #[inline(always)]
     pub(crate) fn take_woken(&mut self) -> Option<Vec<Waker>> {
         if self.woken.is_empty() { None } else { Some(std::mem::take(&mut self.woken)) }
     }

@@ -43,7 +43,6 @@ impl<V> Expiring<V> {
 
     /// Finds an entry.
     #[must_use]
-    #[inline(never)]
     pub fn get(&self, name: &[u8]) -> Option<&Entry<V>> {
         self.buckets.get(self.bucket_of(name))?.iter().find(|entry| entry.name == name)
     }
@@ -63,7 +62,6 @@ impl<V> Expiring<V> {
     }
 
     /// Adds or replaces an entry.
-    #[inline(never)]
     pub fn insert(&mut self, name: &[u8], end_ms: i64, value: V) {
         self.remove(name);
         if self.ends.len() >= 2 * self.buckets.len() {
@@ -73,7 +71,6 @@ impl<V> Expiring<V> {
     }
 
     /// Removes an entry, and returns it.
-    #[inline(never)]
     pub fn remove(&mut self, name: &[u8]) -> Option<Entry<V>> {
         let index = self.bucket_of(name);
         let bucket = self.buckets.get_mut(index)?;
@@ -103,7 +100,6 @@ impl<V> Expiring<V> {
         }
     }
 
-    #[inline(never)]
     fn add(&mut self, entry: Entry<V>) {
         let index = self.bucket_of(&entry.name);
         self.ends.push(Reverse((entry.end_ms, entry.name.clone())));
@@ -122,7 +118,6 @@ impl<V> Default for Expiring<V> {
     }
 }
 
-#[inline(never)]
 fn hash(name: &[u8]) -> usize {
     FixedState::default().hash_one(name) as usize
 }

@@ -354,8 +354,6 @@ impl Machine {
     /// Whether a lock that was just granted will stay taken for the caller's whole minimum hold time from now on, even
     /// if it is released at once. The protection on the nodes is counted from the request, so after a slow acquisition
     /// too little of it may be left.
-    #[cold]
-    #[inline(never)]
     fn covers_min_hold(&self, now: Now, op: OpId, lease: &Lease) -> bool {
         let rests_until_ns = lower_bound(lease.votes.asked.lease_ns, lease.claim.min_hold_ms(), self.config.drift_ppm);
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
@@ -415,8 +413,6 @@ impl Machine {
     }
 
     /// The other leases of this handle that have a name in common with `lease` and cannot be held beside it.
-    #[cold]
-    #[inline(never)]
     fn conflicting_leases(&self, lease: LeaseId) -> Vec<LeaseId> {
         let claim = &self.leases[lease].claim;
         let holders = claim.names().flat_map(|key| self.resources.holders(key));
@@ -559,8 +555,6 @@ impl LockOp {
 }
 
 /// Records the details of a refusal: which name is taken, which slots are free, or that the attempt's own key is gone.
-#[cold]
-#[inline(never)]
 fn record_refusal_details(ops: &mut SlotMap<OpId, Op>, attempt: &mut Lease, from: NodeId, reply: &Reply) {
     let Stage::Attempt(op) = attempt.stage else { return };
     if attempt.fencing.as_ref().is_some_and(|fencing| fencing.has_granted(from)) {

@@ -16,7 +16,6 @@ const DISTANT_TIMEOUTS_MAX: u64 = 5;
 impl Machine {
     /// Sets a lock operation's timer to the earliest time at which it stops waiting for one of the nodes (that node's
     /// cutoff).
-    #[cold]
     pub(super) fn schedule_cutoff(&mut self, op: OpId) {
         let Some((lock, round)) = self.lock_awaiting_answers(op) else { return };
         if let Some(due) = round.awaited.iter().filter_map(|at| self.cutoff_mono_ns(lock, round, at)).min() {

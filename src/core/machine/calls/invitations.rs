@@ -14,7 +14,6 @@ use crate::core::time::Now;
 impl Machine {
     /// Invites the operations behind `op`, which has just got a read lock or a permit: all readers, or one
     /// operation for each slot that may be free.
-    #[inline(never)]
     pub(super) fn invite_after_grant(&mut self, now: Now, op: OpId) {
         let Some(Op::Lock(lock @ LockOp { is_queued: true, is_invited: false, .. })) = self.ops.get(op) else { return };
         if lock.params.claim.is_shared() {
@@ -41,7 +40,6 @@ impl Machine {
     ///
     /// This ends as soon as the handle learns that another client is ahead in the queue on the nodes. A handle without
     /// a place in that queue could not learn that, so it passes nothing on.
-    #[inline(never)]
     pub(super) fn pass_permit_on(&mut self, now: Now, released: &Claim) {
         let can_pass = |first: &OpId| match self.ops.get(*first) {
             Some(Op::Lock(lock)) => released.slot() < lock.params.claim.limit() && lock.is_busy_with_its_turn(),

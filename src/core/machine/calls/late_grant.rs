@@ -16,7 +16,6 @@ use crate::core::validity::lower_bound;
 impl Machine {
     /// Handles an attempt that a quorum has granted too late for its TTL or minimum hold time. Returns whether to try
     /// again at once.
-    #[cold]
     pub(super) fn prepare_late_grant_retry(&mut self, now: Now, op: OpId) -> bool {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return false };
         let are_nodes_blamed = self.late_grant_duration_ms(&lock.last_votes).is_some();

@@ -39,7 +39,6 @@ impl Machine {
     /// ahead may be held up by nodes that do not answer, so the lock is reported as busy only if it is known to have
     /// been taken during the wait. Otherwise the operation makes one attempt out of turn. So does a call for a permit
     /// that has not tried yet, because the operations ahead do not show that all permits are taken.
-    #[cold]
     fn on_local_queue_timeout(&mut self, cx: &mut Context<'_>, op: OpId) {
         let Some(Op::Lock(lock)) = self.ops.get(op) else { return };
         let claim = &lock.params.claim;
@@ -59,7 +58,6 @@ impl Machine {
 
     /// Whether the lock operation is waiting because the lock has been held until now, and not because nodes are slow
     /// or unreachable.
-    #[inline(never)]
     pub(super) fn is_waiting_for_holder(&self, lock: &LockOp) -> bool {
         let is_behind_holder = match lock.phase {
             Phase::Released => return true,

@@ -189,7 +189,6 @@ impl Machine {
 
     /// Counts the nodes in `doubted` as failed for this extension. They have extended the key, but may have lost it
     /// since, and have not confirmed in time that they still have it.
-    #[cold]
     fn fail_unconfirmed_extension_votes(&mut self, cx: &mut Context<'_>, op: OpId, doubted: NodeSet) {
         let fault = Fault::new(FaultKind::Refused, "extended the lock, but may have lost it since");
         for node in doubted.iter() {

@@ -199,7 +199,6 @@ impl Machine {
 
     /// Returns the nodes' answers to a failed extension, for the error message. A node that never had the key was not
     /// asked, and is reported as lacking the key, unless it is disconnected or hung.
-    #[cold]
     pub(in crate::core::machine) fn extension_answers_for_error(&self, now: Now, extend: &ExtendOp) -> Round {
         let trouble = self.leases.get(extend.lease).and_then(|lease| lease.trouble.as_ref());
         let mut round = extend.round.clone();

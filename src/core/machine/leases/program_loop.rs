@@ -74,7 +74,6 @@ impl Machine {
     }
 
     /// Records that the event loop runs, and resumes the operations and extensions that waited for it.
-    #[inline(always)]
     pub fn loop_runs(&mut self, now: Now) {
         if let Some(until_mono_ns) = &mut self.program_loop.places_kept_until_mono_ns {
             *until_mono_ns = now.mono_after_ms(PLACES_KEPT_MS);
@@ -109,8 +108,6 @@ impl Machine {
         true
     }
 
-    #[cold]
-    #[inline(never)]
     fn resume_after_blocked_loop(&mut self, now: Now) {
         for op in self.program_loop.waiting.take().into_iter().flatten() {
             // An operation that has kept its places may be waiting for something else by now, with a timer of its own.

@@ -120,7 +120,6 @@ impl Machine {
 
     /// Sends the node the next queued requests that restore or check the keys of leases, as far as its connection has
     /// room.
-    #[cold]
     pub(in crate::core::machine) fn send_queued_renewals(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let batch_max = BATCH_MAX.min(self.config.limits.in_flight.div_ceil(4));
         while self.nodes[node].is_up() && !self.nodes[node].is_full() {
@@ -159,7 +158,6 @@ impl Machine {
     /// Restores a lease's key before the lease is released during a switch to a new master. That master may never have
     /// had the key, so the release would wrongly report a loss. After the renewal, the release fails only if another
     /// client has the lock.
-    #[cold]
     pub(super) fn renew_before_release(&mut self, now: Now, lease_id: LeaseId) {
         let limit = self.fencing_counter_limit(now);
         for at in 0..self.nodes.len() {

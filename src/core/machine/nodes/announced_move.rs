@@ -25,7 +25,6 @@ impl Machine {
     }
 
     /// Begins to close the node's connection gracefully, because a Sentinel has announced another master.
-    #[cold]
     pub(in crate::core::machine) fn leave_replaced_master(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];
         if node.link_state() != LinkState::Up {

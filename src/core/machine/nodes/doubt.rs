@@ -49,7 +49,6 @@ impl Machine {
     }
 
     /// Sends the requests that have waited for a Sentinel, unless the client is leaving the master by now.
-    #[cold]
     pub(in crate::core::machine) fn end_doubt(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];
         node.connection.is_in_doubt = false;

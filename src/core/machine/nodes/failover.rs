@@ -26,7 +26,6 @@ impl Machine {
     /// Handles an error reply that may mean that another server is now the master, and in that case begins to close the
     /// connection gracefully. `is_late`: the request had already timed out. Returns true if the request will be
     /// repeated on the next connection, so that the error must not be passed on to the operation.
-    #[cold]
     pub(super) fn handle_failover_error(
         &mut self,
         cx: &mut Context<'_>,
@@ -83,13 +82,11 @@ impl Machine {
 
     /// Closes the connection to a server that may no longer be the master. Called once the requests in flight have all
     /// been answered, or one of them has timed out.
-    #[cold]
     pub(in crate::core::machine) fn finish_graceful_close(&mut self, cx: &mut Context<'_>, node: NodeId) {
         self.drop_connection(cx, node, self.nodes[node].disconnection_fault());
     }
 
     /// Fails the requests that wait for a connection, because no master was found within the connect timeout.
-    #[cold]
     pub(super) fn on_master_search_timeout(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let fault = self.nodes[at].disconnection_fault();
         for parked in self.nodes[at].end_master_search() {

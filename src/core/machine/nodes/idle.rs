@@ -39,7 +39,6 @@ impl Machine {
     }
 
     /// Drops the node's connection. Its calls go on over the next one, as after any lost connection.
-    #[cold]
     pub(super) fn replace_idle_connection(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let withdrawn = self.release_unanswered_attempts(cx.now, at);
         let fault = Fault::new(FaultKind::Unreachable, "no answer on a connection that had been idle");

@@ -71,7 +71,6 @@ impl Machine {
     }
 
     /// Resets the node's connection, and handles its end as if it had failed with `fault`.
-    #[cold]
     pub(in crate::core::machine) fn drop_connection(
         &mut self,
         cx: &mut Context<'_>,

@@ -22,7 +22,6 @@ const BUSY_PAUSE_NS: u64 = 1_000 * NS_PER_MS;
 
 impl Machine {
     /// Handles the reason for which the node has refused its oldest unanswered request.
-    #[cold]
     pub(super) fn on_refusal(&mut self, now: Now, node: NodeId, refusal: Refusal) {
         let Node { connection, timers, .. } = &mut self.nodes[node];
         let Some(refused) = connection.next_unanswered() else { return };
@@ -40,7 +39,6 @@ impl Machine {
 
     /// Schedules a retry if a busy server has refused a read with client tracking. While a script runs, Valkey 9.1
     /// accepts `CLIENT CACHING YES` and refuses only the read.
-    #[cold]
     pub(super) fn schedule_read_retry_if_busy(&mut self, now: Now, from: NodeId, refused: &Pending, fault: &Fault) {
         let Node { connection, timers, .. } = &mut self.nodes[from];
         if fault.is_of_busy_server() && connection.tracks && may_be_tracked_read(refused) {
@@ -61,7 +59,6 @@ impl Machine {
 
     /// Reads all watched keys again, as a new connection does. The previous batch of these reads must have been
     /// answered, so that they do not pile up on a slow server.
-    #[cold]
     pub(super) fn repeat_tracked_reads(&mut self, cx: &mut Context<'_>, at: NodeId) {
         let node = &mut self.nodes[at];
         if node.link_state() != LinkState::Up {

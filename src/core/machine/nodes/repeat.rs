@@ -21,7 +21,6 @@ impl Machine {
     ///
     /// The requests of lock attempts are not returned, and their operations make new attempts instead. The reason is
     /// that an attempt with a fencing token sends several commands, and the first may have been executed.
-    #[cold]
     pub(super) fn take_redirected_requests(&mut self, now: Now, node: NodeId) -> Vec<Pending> {
         let judged = self.nodes[node].connection.judged;
         let answered = self.nodes[node].connection.confirmations.held_reply_count();
@@ -48,7 +47,6 @@ impl Machine {
 
     /// Returns those of a lost connection's requests that are to be repeated on the next connection. The originals are
     /// detached from their calls, which then wait for the repetitions instead of failing with the connection.
-    #[cold]
     pub(super) fn take_interrupted_requests<'a>(
         &mut self,
         now: Now,

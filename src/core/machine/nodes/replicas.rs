@@ -24,7 +24,6 @@ impl Machine {
     }
 
     /// Handles a reply or push from a node with `min_replicas`.
-    #[inline(never)]
     pub(super) fn on_replicated_node_message(&mut self, cx: &mut Context<'_>, from: NodeId, heard: Heard) {
         match self.replication(cx.now).on_message(from, heard) {
             Next::Hold => {}

@@ -139,7 +139,6 @@ impl Machine {
 
     /// Sends the releases that were stored because the connection had too many requests in flight, as far as there is
     /// room now. Releases that the node has refused are not sent here, but wait for their retry timer.
-    #[cold]
     fn send_releases_that_fit(&mut self, now: Now, to: NodeId) {
         while self.nodes[to].can_send_release()
             && let Some(release) = self.nodes[to].releases.take_first()

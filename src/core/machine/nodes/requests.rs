@@ -80,7 +80,6 @@ impl Machine {
     /// Reconnects to failed nodes at once, without waiting for their backoff, if fewer than a quorum of nodes are
     /// connected or connecting. A new operation then waits for these connections, instead of failing with the nodes'
     /// old errors. If a quorum is available, nothing is done, so that failed nodes do not delay operations.
-    #[cold]
     pub(in crate::core::machine) fn reconnect_if_below_quorum(&mut self, now: Now) {
         let expected = self.nodes.iter().filter(|node| node.is_up() || node.expects_connection()).count();
         if expected < self.quorum {

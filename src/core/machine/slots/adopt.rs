@@ -33,7 +33,6 @@ type LeaseIds = HashMap<LeaseId, LeaseId, RandomState>;
 impl Machine {
     /// Resumes the leases, releases and calls of moved hash slots, which [`Machine::take_slot_state`] has removed from
     /// a machine (possibly this one). Returns their old and new ids.
-    #[cold]
     pub(crate) fn adopt_slot_state(&mut self, cx: &mut Context<'_>, state: SlotState) -> Renamed {
         let needs_server = self.restart_guard_needs_connection() || state.has_work();
         let SlotState {

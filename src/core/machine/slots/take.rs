@@ -17,7 +17,6 @@ use crate::core::state::timers::Sleeper;
 
 impl Machine {
     /// Removes everything that belongs to the slots of `slot_move`, for [`Machine::adopt_slot_state`].
-    #[cold]
     pub(crate) fn take_slot_state(&mut self, cx: &mut Context<'_>, slot_move: SlotMove<'_>) -> SlotState {
         let SlotMove { slots, ops, leases, has_all_keys, is_forwarding, redirection } = slot_move;
         let has_moved = |key: &Bytes| slots.binary_search(&slot::for_key(key)).is_ok();

@@ -28,7 +28,6 @@ impl Machine {
     /// Starts a forced unlock, which retries for up to `retry_ms`. It ends with an [`Effect::Removed`] if it succeeds.
     /// Not a stable interface.
     #[doc(hidden)]
-    #[cold]
     pub fn submit_forced_unlock(&mut self, cx: &mut Context<'_>, key: Bytes, retry_ms: u64) -> OpId {
         let mut unlock = ForcedUnlock::new(key, self.nodes.len(), cx.now.mono_after_ms(retry_ms));
         unlock.begin_step(cx.now, Step::Inspect, self.all_nodes());
@@ -56,8 +55,6 @@ impl Machine {
         op
     }
 
-    #[cold]
-    #[inline(never)]
     pub(in crate::core::machine) fn on_forced_unlock_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -82,7 +79,6 @@ impl Machine {
     }
 
     /// Repeats the step that lacked a quorum, on all nodes.
-    #[cold]
     pub(in crate::core::machine) fn retry_forced_unlock(&mut self, cx: &mut Context<'_>, op: OpId) {
         let nodes = self.all_nodes();
         let Some(unlock) = self.forced_unlock_mut(op) else { return };

@@ -204,7 +204,6 @@ impl Machine {
     /// Handles the answer to a release, or to the SET of a failed attempt, if the caller chose the token. Deletes the
     /// key that the failed attempt may have set. Then resumes the later requests with the same token, which had to wait
     /// for this answer.
-    #[cold]
     pub(in crate::core::machine) fn on_token_cleanup_reply(
         &mut self,
         cx: &mut Context<'_>,

@@ -17,7 +17,6 @@ use crate::core::state::token_releases::TokenRelease;
 impl Machine {
     /// Records a node's answer if it belongs to a release by token. `reply` is `None` if the answer was lost with its
     /// connection.
-    #[cold]
     pub(in crate::core::machine) fn record_release_answer(
         &mut self,
         from: NodeId,

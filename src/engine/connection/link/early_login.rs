@@ -46,7 +46,6 @@ impl SecondHandshake {
     }
 
     /// Processes `frame` if it is a reply to the handshake, and returns whether it is one.
-    #[cold]
     pub(super) fn consume_if_handshake_reply(&mut self, now: Now, frame: &[u8]) -> Result<bool, FaultWithCauses> {
         if self.owed_replies == 0 || frame.starts_with(b">") {
             return Ok(false);
@@ -87,7 +86,6 @@ impl Link {
     }
 
     /// Takes the next step of the repeated handshake, and returns the resulting connection events.
-    #[cold]
     pub(crate) fn advance_second_handshake(&mut self, now: Now) -> Result<Vec<LinkEvent>, FaultWithCauses> {
         let Some(connection) = &mut self.connection else { return Ok(Vec::new()) };
         let Some(mut second) = connection.second_handshake.take() else { return Ok(Vec::new()) };

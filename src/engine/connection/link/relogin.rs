@@ -125,7 +125,6 @@ impl Link {
         }
     }
 
-    #[cold]
     fn log_in_if_password_file_changed(&mut self) {
         if self.can_send_auth()
             && let Some(password) = self.dialer.renewal.new_password_in_file(&self.dialer.login)
