@@ -13,7 +13,7 @@ pub(crate) fn shorten_paths(text: &str, most: usize) -> String {
     let mut shortened = String::new();
     for word in text.split_inclusive(' ') {
         match word.rfind(['/', '\\']) {
-            Some(at) if at > DIRECTORY_BYTES_MAX && !word.contains("://") => {
+            Some(at) if at > DIRECTORY_BYTES_MAX && !has_scheme(&word[..at]) => {
                 shortened.push_str("...");
                 shortened.push_str(&word[at..]);
             }
@@ -21,6 +21,11 @@ pub(crate) fn shorten_paths(text: &str, most: usize) -> String {
         }
     }
     shortened
+}
+
+/// Whether `word` is a URL or a name such as an ARN. A path has a colon only after a drive letter.
+fn has_scheme(word: &str) -> bool {
+    word.rfind(':').is_some_and(|at| at > 1)
 }
 
 #[cfg(test)]
@@ -37,7 +42,7 @@ mod tests {
     #[test]
     fn a_long_text_loses_only_its_long_directories() {
         let directory = "/é".repeat(100);
-        let rest = "for redis://cache.internal:6379/2 in /etc/ca.pem: Input/output error";
+        let rest = "for arn:aws:iam::1234:role/app at redis://cache.internal:6379/2 in /etc/ca.pem: Input/output error";
         let text = format!("{directory}/tls.crt with C:{directory}\\tls.key {rest}");
         assert_eq!(shorten_paths(&text, FAULT_TEXT_MAX), format!(".../tls.crt with ...\\tls.key {rest}"));
     }
