@@ -6,24 +6,26 @@
 
 use crate::core::machine::{Context, Machine};
 use crate::core::request::NodeId;
+use crate::core::state::lease::Lease;
 use crate::core::state::node::LinkState;
 use crate::core::state::ops::Op;
 use crate::core::state::pending::ReplyTo;
-use crate::core::time::Now;
+use crate::core::time::{NS_PER_MS, Now};
 
 impl Machine {
     pub(crate) fn is_master_in_doubt(&self, at: NodeId) -> bool {
         self.nodes[at].connection.is_in_doubt
     }
 
-    /// How long a doubt can last without harm, which is until the first lease ends. There is no time to spare if a call
-    /// waits, or if the program may hold a lock by its token, because that lock may be about to expire.
+    /// How long a doubt can last without harm, which is until the first key may expire on a new master. There is no
+    /// time to spare if a call waits, or if the program may hold a lock by its token, because that lock may be about to
+    /// expire.
     pub(crate) fn spare_ms(&self, now: Now, at: NodeId) -> u64 {
         if !self.nodes[at].parked.is_empty() || self.token_calls.are_used {
             return 0;
         }
         let held = self.leases.values().filter(|lease| lease.may_still_be_held(now));
-        held.map(|lease| lease.reported_remaining_ms(now)).min().unwrap_or(u64::MAX)
+        held.map(|lease| spare_ms_of(lease, now)).min().unwrap_or(u64::MAX)
     }
 
     /// Whether this request waits while the master is in doubt. That applies if a caller would act on a replaced
@@ -57,4 +59,12 @@ impl Machine {
             self.schedule_all_cutoffs();
         }
     }
+}
+
+/// A new master may lack a lease's latest writes. It may have no key of a young lease. If the caller extends the lease,
+/// the key may be about to expire there, however long the lease has left.
+fn spare_ms_of(lease: &Lease, now: Now) -> u64 {
+    let age_ms = now.mono_ns.saturating_sub(lease.votes.asked.mono_ns) / NS_PER_MS;
+    let automatic_ttl_ms = lease.auto.as_ref().map_or(0, |auto| auto.ttl_ms);
+    lease.reported_remaining_ms(now).min(age_ms).min(automatic_ttl_ms)
 }

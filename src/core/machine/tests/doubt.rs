@@ -135,18 +135,36 @@ fn spare_ms(script: &mut Scripted) -> u64 {
     script.call(|machine, cx| machine.spare_ms(cx.now, 0))
 }
 
+/// Holds auto-extending leases with these TTLs.
+fn automatic_holder(ttls_ms: &[u64]) -> Scripted {
+    let mut script = Scripted::connected(Config::new(1));
+    for &ttl_ms in ttls_ms {
+        let claim = ttl_ms.to_string().as_bytes().into();
+        let op = script.submit(Operation::Lock(LockParams { claim, auto_extend: true, ..one_attempt(ttl_ms) }));
+        script.reply(0, Reply::Done);
+        script.lease(op);
+    }
+    script
+}
+
 #[test]
 fn a_doubt_may_last_until_the_shortest_lease_ends() {
     assert_eq!(spare_ms(&mut in_doubt()), u64::MAX);
 
-    let mut script = Scripted::connected(Config::new(1));
-    for (key, ttl_ms) in [(b"a", TTL_MS), (b"b", 3_000)] {
-        let op = script.submit(Operation::Lock(LockParams { claim: key[..].into(), ..one_attempt(ttl_ms) }));
-        script.reply(0, Reply::Done);
-        script.lease(op);
-    }
-    set_doubt(&mut script, true);
-    assert!((2_900..3_000).contains(&spare_ms(&mut script)));
+    let mut script = automatic_holder(&[TTL_MS, 3_000]);
+    script.pass_ms(2_000);
+    assert!((900..1_000).contains(&spare_ms(&mut script)));
+}
+
+#[test]
+fn a_lease_that_a_new_master_may_lack_shortens_a_doubt() {
+    let mut script = automatic_holder(&[TTL_MS]);
+    script.pass_ms(500);
+    assert!((500..510).contains(&spare_ms(&mut script)));
+
+    let (mut script, _) = holder_in_doubt(TTL_MS);
+    script.pass_ms(500);
+    assert_eq!(spare_ms(&mut script), 0);
 }
 
 #[test]
