@@ -145,21 +145,17 @@ impl Machine {
     }
 
     /// Whether an overdue connection attempt should make way for another: the client may have a lease to save, or the
-    /// longer timeout would use up the rest of a call's wait while no other call depends on this attempt. Not a stable
-    /// interface.
+    /// longer timeout would use up the wait of every call. Any other call could fail or be delayed, although the
+    /// connection may only be slow. Not a stable interface.
     #[doc(hidden)]
     #[must_use]
     pub fn is_hurried(&self, now: Now) -> bool {
         let until = now.mono_after_ms(self.timeouts.needed_dial_ms.saturating_sub(self.timeouts.dial_ms));
         let ends_by_then = |lock: &LockOp| lock.explicit_deadline_mono_ns().is_some_and(|due| due < until);
-        let has_short_wait = || self.ops.values().any(|op| matches!(op, Op::Lock(lock) if ends_by_then(lock)));
-        // Giving up would fail these calls, although the connection may only be slow.
-        let cannot_outlast_failure = |op: &Op| match op {
-            Op::Lock(lock) => lock.deadline_mono_ns().is_some() && lock.explicit_deadline_mono_ns().is_none(),
-            Op::Inspect(_) | Op::ForcedUnlock(_) => true,
-            _ => false,
-        };
-        self.may_hold_or_release_lock(now) || has_short_wait() && !self.ops.values().any(cannot_outlast_failure)
+        let is_call = |op: &&Op| matches!(op, Op::Lock(_) | Op::Inspect(_) | Op::ForcedUnlock(_));
+        let mut calls = self.ops.values().filter(is_call).peekable();
+        self.may_hold_or_release_lock(now)
+            || calls.peek().is_some() && calls.all(|op| matches!(op, Op::Lock(lock) if ends_by_then(lock)))
     }
 
     /// How long requests wait for the node's connection, unless the connection attempt fails earlier.
