@@ -72,6 +72,34 @@ RSpec.describe "Fibers that are interrupted" do
     names.each { |one| expect_no_key(one) }
   end
 
+  it "go on waiting when the first and the last of them are stopped together" do
+    held = connect.lock!(name, ttl: 600)
+    locks = client
+    Sync do |task|
+      first, middle, last = Array.new(3) { task.async { locks.lock!(name, ttl: 600, wait: nil) } }
+      [first, last].each(&:stop)
+      held.unlock
+      expect(task.with_timeout(Helpers::SOON) { middle.wait }.resource).to eq name
+    ensure
+      middle&.stop
+    end
+  end
+
+  it "do not each search all waiting calls when a crowd of them is stopped" do
+    connect.lock!(name, ttl: 600)
+    locks = client
+    searches = 0
+    trace = TracePoint.new(:c_call) { |point| searches += 1 if point.method_id == :values && in_gem?(point) }
+    Sync do |task|
+      crowd = Array.new(200) { task.async { locks.lock!(name, ttl: 600, wait: nil) } }
+      trace.enable
+      crowd.each(&:stop)
+    end
+    expect(searches).to be_between(1, 20)
+  ensure
+    trace&.disable
+  end
+
   %w[Async Sync].each do |start|
     it "are stopped by a SIGTERM that comes just before a release: #{start}" do
       script = <<~RUBY
