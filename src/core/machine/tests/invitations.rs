@@ -3,7 +3,7 @@
 use super::guard::server_info;
 use super::scripted::{Scripted, one_attempt};
 use crate::core::claim::Wish;
-use crate::core::config::Config;
+use crate::core::config::{Config, RestartGuard};
 use crate::core::operation::{LeaseId, LockParams, OpId, Operation};
 use crate::core::request::{Remaining, Reply, Request, ServerInfo};
 
@@ -172,4 +172,23 @@ fn a_handle_that_polls_passes_no_permit_on() {
     let _: [OpId; 3] = refused_calls(&mut script, permit);
     script.submit(Operation::Unlock { lease });
     assert_eq!(tried_slots(&script), [0]);
+}
+
+#[test]
+fn an_invited_call_keeps_its_place_without_an_attempt_while_the_restart_guard_rules_out_a_quorum() {
+    let mut script = Scripted::new(Config { restart_guard: RestartGuard::Strict, ..Config::new(1) });
+    script.up_with(0, ServerInfo { can_track: true, uptime_s: 100, time_us: script.time_us(), ..server_info("a") });
+    let [lease, _] = hold_two_permits(&mut script);
+    let [first, invited]: [OpId; 2] = refused_calls(&mut script, permit);
+
+    // This TTL exceeds the server's uptime, so the guard applies to the semaphore for about ten more seconds.
+    let claim = Wish { names: vec![b"r"[..].into()], ..permit() }.claim().unwrap();
+    script.submit(Operation::Lock(LockParams { claim, ..one_attempt(110_000) }));
+    let in_flight = tried_slots(&script);
+    script.submit(Operation::Unlock { lease });
+    assert_eq!(tried_slots(&script), in_flight);
+
+    script.run_for_ms(15_000, |script| refuse_all(script, 0));
+    assert!(script.result(first).is_some(), "the first call has used up its retry");
+    assert!(script.result(invited).is_some(), "the invited call has had its turn after it");
 }
