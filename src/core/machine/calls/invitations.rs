@@ -5,7 +5,6 @@
 //! each. Those that fail keep their places. Those that succeed invite nobody, so the handle's next operation joins the
 //! queue on the nodes, and lets the other clients go first.
 
-use crate::core::claim::Claim;
 use crate::core::machine::Machine;
 use crate::core::operation::OpId;
 use crate::core::state::ops::{LockOp, Op, Phase};
@@ -34,22 +33,6 @@ impl Machine {
         others.filter(|slot| spare >> slot & 1 == 1).collect()
     }
 
-    /// Passes a permit that this handle is releasing to the next refused operation, if the first one cannot try for it
-    /// now. The attempt follows the release on each connection, so the permit does not stay free for a round trip, and
-    /// a caller that asks again does not overtake the waiters.
-    ///
-    /// This ends as soon as the handle learns that another client is ahead in the queue on the nodes. A handle without
-    /// a place in that queue could not learn that, so it passes nothing on.
-    pub(super) fn pass_permit_on(&mut self, now: Now, released: &Claim) {
-        let can_pass = |first: &OpId| match self.ops.get(*first) {
-            Some(Op::Lock(lock)) => released.slot() < lock.params.claim.limit() && lock.is_busy_with_its_turn(),
-            _ => false,
-        };
-        if let Some(first) = self.resources.first_waiters_for_name(released.key()).into_iter().find(can_pass) {
-            self.invite(now, first, [released.slot()]);
-        }
-    }
-
     /// Invites one refused operation behind `first` for each of `slots`, beginning with the one that has waited
     /// longest. Does nothing unless `first` is the first operation in its local queue.
     fn invite(&mut self, now: Now, first: OpId, slots: impl IntoIterator<Item = u8>) {
@@ -68,17 +51,6 @@ impl Machine {
                 lock.phase = Phase::Invited;
                 self.runnable.push_back(op);
             }
-        }
-    }
-}
-
-impl LockOp {
-    /// Whether the operation is making an attempt as the first in the queue on the nodes, or is just joining that queue.
-    fn is_busy_with_its_turn(&self) -> bool {
-        match self.phase {
-            Phase::Voting(_) => self.is_first_in_line(),
-            Phase::InLine => self.tickets.last().is_some_and(|place| place.ahead == u64::MAX),
-            _ => false,
         }
     }
 }

@@ -204,15 +204,7 @@ impl Machine {
     /// Wakes this handle's operations that wait for any name of `claim`, a lock that the handle is releasing or has
     /// lost. `waiting` is woken first: it is the next operation in line for exactly this claim, if there is one. The
     /// operations can try at once, because each connection sends their SETs after the release.
-    pub(in crate::core::machine) fn wake_waiters_after_release(
-        &mut self,
-        now: Now,
-        claim: &Claim,
-        waiting: Option<OpId>,
-    ) {
-        if claim.limit() > 1 {
-            self.pass_permit_on(now, claim);
-        }
+    pub(in crate::core::machine) fn wake_waiters_after_release(&mut self, claim: &Claim, waiting: Option<OpId>) {
         if let Some(op) = waiting {
             self.wake_waiter_for_attempt(op);
         }

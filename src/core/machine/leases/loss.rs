@@ -314,7 +314,7 @@ impl Machine {
         if is_any_doubted {
             self.wake_extensions_of(lease_id);
         }
-        self.wake_waiters_after_release(now, &claim, next);
+        self.wake_waiters_after_release(&claim, next);
     }
 
     /// Wakes the operations that wait for the end of this lease.

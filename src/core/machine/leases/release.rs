@@ -61,7 +61,7 @@ impl Machine {
 
         self.waiting_context(cx).on_released(&claim, had_rivals, held_ns);
         let next = self.resources.remove_holder(&claim, lease_id);
-        self.wake_waiters_after_release(cx.now, &claim, next);
+        self.wake_waiters_after_release(&claim, next);
         self.wake_loss_waiters(lease_id);
         self.publish_lease_state(cx.now, lease_id);
         if !self.leases[lease_id].bounds.doubted().is_empty() {

@@ -3,8 +3,8 @@
 use super::guard::server_info;
 use super::scripted::{Scripted, one_attempt};
 use crate::core::claim::Wish;
-use crate::core::config::{Config, RestartGuard};
-use crate::core::operation::{LeaseId, LockParams, OpId, Operation};
+use crate::core::config::Config;
+use crate::core::operation::{LockParams, OpId, Operation};
 use crate::core::request::{Remaining, Reply, Request, ServerInfo};
 
 fn connected() -> Scripted {
@@ -124,71 +124,4 @@ fn after_a_right_guess_all_permits_are_tried_that_the_handle_does_not_hold() {
     let _: [OpId; 10] = refused_calls(&mut script, permit);
     answer_attempt(&mut script, Reply::Done);
     assert_eq!(tried_slots(&script), [1, 2, 3, 4, 6, 7]);
-}
-
-/// Takes the permits in the slots 1 and 2.
-fn hold_two_permits(script: &mut Scripted) -> [LeaseId; 2] {
-    [0b010, 0b100].map(|free| {
-        let op = ask(script, permit());
-        answer_attempt(script, Reply::Free(free));
-        answer_attempt(script, Reply::Done);
-        script.lease(op)
-    })
-}
-
-#[test]
-fn a_released_permit_passes_to_the_next_call_while_the_first_one_tries() {
-    let mut script = connected();
-    let [lease, _] = hold_two_permits(&mut script);
-    let ops: [OpId; 3] = refused_calls(&mut script, permit);
-    script.submit(Operation::Unlock { lease });
-    assert_eq!(tried_slots(&script), [0, 1]);
-
-    answer_attempt(&mut script, Reply::Not);
-    answer_attempt(&mut script, Reply::Done);
-    script.lease(ops[1]);
-}
-
-#[test]
-fn released_permits_are_passed_on_only_until_another_client_is_known_to_be_ahead() {
-    let mut script = connected();
-    let [early, late] = hold_two_permits(&mut script);
-    let _: [OpId; 4] = refused_calls(&mut script, permit);
-    answer_attempt(&mut script, Reply::Free(0b1000));
-    answer_attempt(&mut script, Reply::Done);
-    script.submit(Operation::Unlock { lease: early });
-    assert_eq!(tried_slots(&script), [1], "the next call is still joining the queue");
-
-    refuse_all(&mut script, 1);
-    script.submit(Operation::Unlock { lease: late });
-    assert_eq!(tried_slots(&script), []);
-}
-
-#[test]
-fn a_handle_that_polls_passes_no_permit_on() {
-    let mut script =
-        Scripted::connected(Config { wake: false, retry_delay_ms: 100, retry_jitter_ms: 0, ..Config::new(1) });
-    let [lease, _] = hold_two_permits(&mut script);
-    let _: [OpId; 3] = refused_calls(&mut script, permit);
-    script.submit(Operation::Unlock { lease });
-    assert_eq!(tried_slots(&script), [0]);
-}
-
-#[test]
-fn an_invited_call_keeps_its_place_without_an_attempt_while_the_restart_guard_rules_out_a_quorum() {
-    let mut script = Scripted::new(Config { restart_guard: RestartGuard::Strict, ..Config::new(1) });
-    script.up_with(0, ServerInfo { can_track: true, uptime_s: 100, time_us: script.time_us(), ..server_info("a") });
-    let [lease, _] = hold_two_permits(&mut script);
-    let [first, invited]: [OpId; 2] = refused_calls(&mut script, permit);
-
-    // This TTL exceeds the server's uptime, so the guard applies to the semaphore for about ten more seconds.
-    let claim = Wish { names: vec![b"r"[..].into()], ..permit() }.claim().unwrap();
-    script.submit(Operation::Lock(LockParams { claim, ..one_attempt(110_000) }));
-    let in_flight = tried_slots(&script);
-    script.submit(Operation::Unlock { lease });
-    assert_eq!(tried_slots(&script), in_flight);
-
-    script.run_for_ms(15_000, |script| refuse_all(script, 0));
-    assert!(script.result(first).is_some(), "the first call has used up its retry");
-    assert!(script.result(invited).is_some(), "the invited call has had its turn after it");
 }

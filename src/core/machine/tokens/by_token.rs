@@ -78,7 +78,7 @@ impl Machine {
         self.send_release_for_op(cx.now, op, self.all_nodes(), &release.into());
 
         self.end_uses_of_token(cx, &claim, &token, own_lease);
-        self.wake_waiters_after_release(cx.now, &claim, self.resources.first_waiter(&claim));
+        self.wake_waiters_after_release(&claim, self.resources.first_waiter(&claim));
     }
 
     /// Describes the release of a lock whose TTL this handle does not know.

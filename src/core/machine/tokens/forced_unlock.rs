@@ -178,7 +178,7 @@ impl Machine {
             for claim in claims {
                 let release = self.release_for_token(now, &claim, &token);
                 self.release_leftover_keys(now, newly_failed, &release.into());
-                self.wake_waiters_after_release(now, &claim, self.resources.first_waiter(&claim));
+                self.wake_waiters_after_release(&claim, self.resources.first_waiter(&claim));
             }
         }
     }
