@@ -47,7 +47,7 @@ impl Keyboard {
     }
 
     /// Reads the keys that were pressed since the last call, and returns whether `key` is among them.
-    pub fn was_pressed(&mut self, key: u8) -> bool {
+    pub fn read_key(&mut self, key: u8) -> bool {
         let mut keys = [0; 256];
         let is_listening = self.modes.is_some() && self.is_in_front();
         is_listening && self.terminal.read(&mut keys).is_ok_and(|count| keys[..count].contains(&key))
