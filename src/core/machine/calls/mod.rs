@@ -3,7 +3,7 @@
 //!
 //! - `acquire.rs`: starts an attempt, counts its votes against the quorum, and picks a semaphore's slot.
 //! - `cutoff.rs`: ends an attempt's wait for a node early, when the caller's time is up or the lock is contended.
-//! - `split_vote.rs`: retries a call without a wait when competing clients have split the votes.
+//! - `split_vote.rs`: retries even a call whose wait is 0, when competing clients have split the votes.
 //! - `late_grant.rs`: retries an attempt that was granted too late for its TTL or minimum hold time.
 //! - `fence.rs`: chooses and checks fencing tokens. `server_clocks.rs` estimates the nodes' clocks for it.
 //! - `wait.rs`: wakes waiting calls after a release or an invalidation push, and passes events to `core/waiting/`,

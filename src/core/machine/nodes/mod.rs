@@ -14,14 +14,14 @@
 //! Connections and servers:
 //!
 //! - `new_connection.rs`: takes a new connection into use, in five phases whose order matters.
-//! - `server_process.rs`: refuses a server that cannot be a node, such as a replica or a duplicate, and recognises a
-//!   restart or failover. `core/restart_guard/` then decides when the server may vote.
+//! - `server_process.rs`: refuses a server that cannot be a node, such as a replica or another node's process, and
+//!   recognises a restart or failover. `core/restart_guard/` then decides when the server may vote.
 //! - `address_swaps.rs`: keeps a server that restarts at another node's address from counting twice.
 //! - `lost_connection.rs`: decides what happens to the requests of a connection that has ended.
 //! - `idle.rs`: replaces a connection that a gateway may have dropped while it was idle.
 //! - `failover.rs`: leaves a master whose errors, such as READONLY, show that it may have been replaced.
 //! - `announced_move.rs`: leaves a master when a Sentinel announces a failover.
-//! - `doubt.rs`: holds requests back while the client may have missed such an announcement.
+//! - `doubt.rs`: holds requests back while the client may have missed a Sentinel's announcement.
 //! - `ready.rs`: the operation that waits until a quorum of nodes is connected.
 //! - `notes.rs`: describes a node's problem for operators.
 
