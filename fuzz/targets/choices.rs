@@ -32,7 +32,7 @@ impl<'a> Choices<'a> {
     }
 
     /// One of these values.
-    pub fn pick<T: Copy, const N: usize>(&mut self, from: &[T; N]) -> T {
-        from[self.index(N)]
+    pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
+        from[self.index(from.len())]
     }
 }

@@ -1,42 +1,46 @@
 //! The kinds of event. A new variant of `MachineEvent` does not compile until it has a kind here, and a new kind does
 //! not compile until `World::event_of` can make such an event.
 
+use std::sync::LazyLock;
+
 use redlock::core::event::MachineEvent;
 
-/// A variant of [`MachineEvent`], without its fields.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Kind {
-    Dialing,
-    Up,
-    Down,
-    FreshCredentials,
-    MasterReplaced,
-    Doubt,
-    Flushed,
-    Delayed,
-    Reply,
-    Rephrase,
-    Invalidated,
-    Asked,
-    Importer,
-    Moved,
-    Tick,
-    Cancel,
-    Expired,
+/// Declares the kinds together with their weights, so that no kind can be missing from the choices.
+macro_rules! kinds {
+    ($($kind:ident: $weight:literal,)*) => {
+        /// A variant of [`MachineEvent`], without its fields.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+        pub enum Kind {
+            $($kind,)*
+        }
+
+        /// What an input chooses from: each kind as often as its weight says.
+        pub static CHOICES: LazyLock<Vec<Kind>> = LazyLock::new(|| [$(vec![Kind::$kind; $weight]),*].concat());
+    };
+}
+
+// The kinds that a lock needs have more weight, so that most inputs get that far.
+kinds! {
+    Reply: 10,
+    Dialing: 3,
+    Up: 3,
+    Tick: 3,
+    Down: 1,
+    FreshCredentials: 1,
+    MasterReplaced: 1,
+    Doubt: 1,
+    Flushed: 1,
+    Delayed: 1,
+    Rephrase: 1,
+    Invalidated: 1,
+    Asked: 1,
+    Importer: 1,
+    Moved: 1,
+    Cancel: 1,
+    Expired: 1,
 }
 
 impl Kind {
-    /// What an input chooses from. The kinds that a lock needs are repeated, so that most inputs get that far.
-    #[rustfmt::skip]
-    pub const CHOICES: [Kind; 32] = {
-        use Kind::*;
-        [
-            Reply, Reply, Reply, Reply, Reply, Reply, Reply, Reply, Reply, Reply, Dialing, Dialing, Dialing, Up, Up, Up,
-            Tick, Tick, Tick, Down, FreshCredentials, MasterReplaced, Doubt, Flushed, Delayed, Rephrase, Invalidated,
-            Asked, Importer, Moved, Cancel, Expired,
-        ]
-    };
-
     pub fn of(event: &MachineEvent) -> Kind {
         match event {
             MachineEvent::Dialing { .. } => Kind::Dialing,
