@@ -21,7 +21,8 @@ impl Machine {
     /// time to spare if a call waits, or if the program may hold a lock by its token, because that lock may be about to
     /// expire.
     pub(crate) fn spare_ms(&self, now: Now, at: NodeId) -> u64 {
-        if !self.nodes[at].parked.is_empty() || self.token_calls.are_used {
+        let awaits_lock = || self.ops.values().any(|op| matches!(op, Op::Lock(_)));
+        if !self.nodes[at].parked.is_empty() || self.token_calls.are_used || awaits_lock() {
             return 0;
         }
         let held = self.leases.values().filter(|lease| lease.may_still_be_held(now));

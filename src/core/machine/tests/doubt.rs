@@ -177,3 +177,12 @@ fn a_waiting_call_or_a_lock_held_by_token_leaves_no_time_for_a_doubt() {
     script.forget(lease);
     assert_eq!(spare_ms(&mut script), 0);
 }
+
+#[test]
+fn a_call_that_waits_for_a_busy_lock_leaves_no_time_for_a_doubt() {
+    let mut script = Scripted::connected(Config::new(1));
+    script.submit(Operation::Lock(LockParams { wait_ms: None, ..one_attempt(TTL_MS) }));
+    script.reply(0, Reply::Not);
+    set_doubt(&mut script, true);
+    assert_eq!(spare_ms(&mut script), 0);
+}
