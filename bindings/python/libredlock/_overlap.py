@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import sys
 import threading
-from typing import Iterable, Optional, Protocol
-from weakref import ReferenceType, WeakValueDictionary, ref
+from typing import TYPE_CHECKING, Iterable, Optional, Protocol
+from weakref import ReferenceType, WeakSet, WeakValueDictionary, ref
+
+if TYPE_CHECKING:
+    from ._request import Request, Terms
 
 
 class Held(Protocol):
     """A lease."""
 
     is_over: bool
+    request: Request
     greenlet: Optional[ReferenceType[object]]
 
 
@@ -25,6 +29,7 @@ class Overlap:
 
     def __init__(self) -> None:
         self._leases: WeakValueDictionary[bytes, Held] = WeakValueDictionary()
+        self._permits: WeakSet[Held] = WeakSet()
         #: This never changes back, because a greenlet that waits in the hub can get its lock at any time.
         self._was_found = False
 
@@ -35,16 +40,24 @@ class Overlap:
             lease.greenlet = ref(caller)
             for key in keys:
                 self._leases[key] = lease
+            if lease.request.terms.limit > 1:
+                self._permits.add(lease)
 
-    def before_wait(self, keys: Iterable[bytes], limit_ms: int) -> None:
-        """Checks whether the caller is about to wait for another greenlet."""
+    def before_wait(self, keys: Iterable[bytes], limit_ms: int, terms: Optional[Terms] = None) -> None:
+        """Checks whether the caller is about to wait for another greenlet. ``terms`` are those of the lock that it wants."""
         caller = _greenlet_in_main_thread()
         if caller is None or limit_ms == 0:
             return
         for key in keys:
             lease = self._leases.get(key)
             if lease is not None and not lease.is_over and lease.greenlet is not None and lease.greenlet() is not caller:
-                self._was_found = True
+                self._was_found |= terms is None or not self._has_room(key, terms, lease)
+
+    def _has_room(self, key: bytes, terms: Terms, lease: Held) -> bool:
+        """Returns whether a reader or a permit fits beside ``lease``."""
+        if terms.is_exclusive or lease.request.terms.is_exclusive:
+            return False
+        return terms.limit == 1 or sum(not one.is_over and key in one.request.keys for one in self._permits) < terms.limit
 
     def affects_caller(self) -> bool:
         """Returns whether the caller must let other greenlets run while it waits."""

@@ -12,6 +12,15 @@ GEVENT = "from gevent import monkey, sleep, spawn; monkey.patch_all({})\n"
 EVENTLET = "from eventlet import monkey_patch, sleep, spawn; monkey_patch({})\n"
 #: What `import grequests` does.
 GREQUESTS = GEVENT.format("thread=False, select=False")
+#: A greenlet gets a lock while the main program holds it too.
+BESIDE = """
+def share():
+    with client.lock(name + "/shared", {0}):
+        pass
+
+with client.lock(name + "/shared", {0}):
+    spawn(share).get()
+"""
 
 Run = Callable[[str, str], str]
 
@@ -65,6 +74,17 @@ print("".join(steps))
     assert run(patch, program) == "()" * 5 + "\n"
 
 
+def test_with_grequests_a_greenlet_may_wait_for_the_permit_of_another(run: Run) -> None:
+    program = """
+def work():
+    with client.lock(name, limit=2):
+        sleep(0.05)
+
+print(len(join([spawn(work) for _ in range(5)])))
+"""
+    assert run(GREQUESTS, program) == "5\n"
+
+
 def test_with_grequests_a_greenlet_may_watch_the_lock_of_another(run: Run) -> None:
     program = """
 with client.lock(name) as lock:
@@ -81,6 +101,8 @@ print(watching.get())
         pytest.param("", id="alone"),
         pytest.param("job = client.lock(name + '/job'); job.acquire()", id="under another lock"),
         pytest.param("with client.lock(name): assert not spawn(client.lock(name).acquire, False).get()", id="after a skip"),
+        pytest.param(BESIDE.format("shared=True"), id="after two readers"),
+        pytest.param(BESIDE.format("limit=2"), id="after two permits"),
     ],
 )
 def test_with_grequests_no_suspended_greenlet_keeps_a_lock_from_a_thread(run: Run, before: str) -> None:
