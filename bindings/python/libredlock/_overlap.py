@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from typing import TYPE_CHECKING, Iterable, Optional, Protocol
+from typing import TYPE_CHECKING, Iterable, List, Optional, Protocol, Tuple
 from weakref import ReferenceType, WeakSet, WeakValueDictionary, ref
 
 if TYPE_CHECKING:
@@ -22,14 +22,15 @@ class Held(Protocol):
     is_over: bool
     request: Request
     greenlet: Optional[ReferenceType[object]]
+    holders: Tuple[WeakSet[Held], ...]
 
 
 class Overlap:
     """The locks that blocking calls have acquired in the main thread."""
 
     def __init__(self) -> None:
-        self._leases: WeakValueDictionary[bytes, Held] = WeakValueDictionary()
-        self._permits: WeakSet[Held] = WeakSet()
+        #: The leases of each key. They keep their set alive, so it ends with the last of them.
+        self._holders: WeakValueDictionary[bytes, WeakSet[Held]] = WeakValueDictionary()
         #: This never changes back, because a greenlet that waits in the hub can get its lock at any time.
         self._was_found = False
 
@@ -38,10 +39,9 @@ class Overlap:
         caller = _greenlet_in_main_thread()
         if caller is not None:
             lease.greenlet = ref(caller)
-            for key in keys:
-                self._leases[key] = lease
-            if lease.request.terms.limit > 1:
-                self._permits.add(lease)
+            lease.holders = tuple(self._holders.setdefault(key, WeakSet()) for key in keys)
+            for holders in lease.holders:
+                holders.add(lease)
 
     def before_wait(self, keys: Iterable[bytes], limit_ms: int, terms: Optional[Terms] = None) -> None:
         """Checks whether the caller is about to wait for another greenlet. ``terms`` are those of the lock that it wants."""
@@ -49,19 +49,22 @@ class Overlap:
         if caller is None or limit_ms == 0:
             return
         for key in keys:
-            lease = self._leases.get(key)
-            if lease is not None and not lease.is_over and lease.greenlet is not None and lease.greenlet() is not caller:
-                self._was_found |= terms is None or not self._has_room(key, terms, lease)
-
-    def _has_room(self, key: bytes, terms: Terms, lease: Held) -> bool:
-        """Returns whether a reader or a permit fits beside ``lease``."""
-        if terms.is_exclusive or lease.request.terms.is_exclusive:
-            return False
-        return terms.limit == 1 or sum(not one.is_over and key in one.request.keys for one in self._permits) < terms.limit
+            held = [lease for lease in self._holders.get(key, ()) if not lease.is_over]
+            has_others = any(lease.greenlet is not None and lease.greenlet() is not caller for lease in held)
+            if has_others and (terms is None or not _has_room(terms, held)):
+                self._was_found = True
 
     def affects_caller(self) -> bool:
         """Returns whether the caller must let other greenlets run while it waits."""
         return self._was_found and _greenlet_in_main_thread() is not None
+
+
+def _has_room(terms: Terms, held: List[Held]) -> bool:
+    """Returns whether a reader or a permit with these terms fits beside the leases of its key."""
+    if terms.is_exclusive or any(lease.request.terms.is_exclusive for lease in held):
+        return False
+    is_reader = terms.limit == 1
+    return is_reader or len(held) < terms.limit
 
 
 def _greenlet_in_main_thread() -> Optional[object]:

@@ -85,6 +85,18 @@ print(len(join([spawn(work) for _ in range(5)])))
     assert run(GREQUESTS, program) == "5\n"
 
 
+def test_with_grequests_a_writer_may_wait_for_a_reader_that_has_outlasted_another(run: Run) -> None:
+    program = """
+def work(shared, seconds):
+    with client.lock(name, shared=shared):
+        if seconds:
+            sleep(seconds)
+
+print(len(join([spawn(work, True, 0.05), spawn(work, True, 0), spawn(work, False, 0)])))
+"""
+    assert run(GREQUESTS, program) == "3\n"
+
+
 def test_with_grequests_a_greenlet_may_watch_the_lock_of_another(run: Run) -> None:
     program = """
 with client.lock(name) as lock:
