@@ -12,14 +12,24 @@ use crate::core::time::Now;
 
 impl Machine {
     /// Invites the operations behind `op`, which has just got a read lock or a permit: all readers, or one
-    /// operation for each slot that may be free.
+    /// operation for each slot in the handle's share of those that may be free.
     pub(super) fn invite_after_grant(&mut self, now: Now, op: OpId) {
         let Some(Op::Lock(lock @ LockOp { is_queued: true, is_invited: false, .. })) = self.ops.get(op) else { return };
         if lock.params.claim.is_shared() {
             self.invite(now, op, std::iter::repeat(0));
         } else {
-            self.invite(now, op, self.slots_that_may_be_free(lock));
+            self.invite(now, op, self.share_of_free_slots(lock));
         }
+    }
+
+    /// Leaves an equal share of the free slots for each client that was ahead of `lock` in the queue, because such
+    /// clients usually come back. If permits become free together and each client took them all in its turn, a waiter
+    /// would wait for one whole job of each client ahead of it.
+    fn share_of_free_slots(&self, lock: &LockOp) -> Vec<u8> {
+        let mut slots = self.slots_that_may_be_free(lock);
+        let rivals = lock.tickets.last().map_or(0, |place| place.most_ahead);
+        slots.truncate(slots.len() / usize::try_from(rivals).unwrap_or(usize::MAX).saturating_add(1));
+        slots
     }
 
     /// The slots that the nodes have reported to `lock` as free, without those that this handle holds. If `lock` has

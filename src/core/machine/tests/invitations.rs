@@ -125,3 +125,23 @@ fn after_a_right_guess_all_permits_are_tried_that_the_handle_does_not_hold() {
     answer_attempt(&mut script, Reply::Done);
     assert_eq!(tried_slots(&script), [1, 2, 3, 4, 6, 7]);
 }
+
+#[test]
+fn a_call_that_has_waited_behind_other_clients_leaves_them_their_share() {
+    let mut script = connected();
+    let ops = [(); 10].map(|()| ask(&mut script, permit()));
+    refuse_all(&mut script, 2);
+    for _ in 0..200 {
+        if !tried_slots(&script).is_empty() {
+            break;
+        } else if script.asked[0].is_empty() {
+            script.pass_ms(10);
+        } else {
+            refuse(&mut script, 0);
+        }
+    }
+
+    answer_attempt(&mut script, Reply::Done);
+    script.lease(ops[0]);
+    assert_eq!(tried_slots(&script).len(), 2, "a third of the other seven permits");
+}
