@@ -9,18 +9,14 @@ from __future__ import annotations
 
 import sys
 import threading
-from typing import TYPE_CHECKING, Iterable, List, Optional, Protocol, Tuple
+from typing import Iterable, Optional, Protocol, Tuple
 from weakref import ReferenceType, WeakSet, WeakValueDictionary, ref
-
-if TYPE_CHECKING:
-    from ._request import Request, Terms
 
 
 class Held(Protocol):
     """A lease."""
 
     is_over: bool
-    request: Request
     greenlet: Optional[ReferenceType[object]]
     holders: Tuple[WeakSet[Held], ...]
 
@@ -43,32 +39,27 @@ class Overlap:
             for holders in lease.holders:
                 holders.add(lease)
 
-    def before_wait(self, keys: Iterable[bytes], limit_ms: int, terms: Optional[Terms] = None) -> None:
-        """Checks whether the caller is about to wait for another greenlet. ``terms`` are those of the lock that it wants."""
+    def is_possible(self, keys: Iterable[bytes]) -> bool:
+        """Returns whether the caller would still block while it waits, although another greenlet holds one of these keys."""
         caller = _greenlet_in_main_thread()
-        if caller is None or limit_ms == 0:
-            return
-        for key in keys:
-            held = [lease for lease in self._holders.get(key, ()) if not lease.is_over]
-            has_others = any(lease.greenlet is not None and lease.greenlet() is not caller for lease in held)
-            if has_others and (terms is None or not _has_room(terms, held)):
-                self._was_found = True
+        if caller is None or self._was_found:
+            return False
+        held = (lease for key in keys for lease in self._holders.get(key, ()) if not lease.is_over)
+        return any(lease.greenlet is not None and lease.greenlet() is not caller for lease in held)
+
+    def confirm(self) -> None:
+        """Records that a greenlet has to wait for another."""
+        self._was_found = True
 
     def affects_caller(self) -> bool:
         """Returns whether the caller must let other greenlets run while it waits."""
         return self._was_found and _greenlet_in_main_thread() is not None
 
 
-def _has_room(terms: Terms, held: List[Held]) -> bool:
-    """Returns whether a reader or a permit with these terms fits beside the leases of its key."""
-    if terms.is_exclusive or any(lease.request.terms.is_exclusive for lease in held):
-        return False
-    is_reader = terms.limit == 1
-    return is_reader or len(held) < terms.limit
-
-
 def _greenlet_in_main_thread() -> Optional[object]:
-    """Returns the current greenlet, or None in other threads and in programs without greenlets."""
+    """Returns the current greenlet, or None in other threads and in programs that cannot have patched their sockets."""
+    if "gevent.monkey" not in sys.modules and "eventlet.patcher" not in sys.modules:
+        return None
     # Another thread may be in the middle of importing the module.
     getcurrent = getattr(sys.modules.get("greenlet"), "getcurrent", None)
     if getcurrent is None or threading.get_ident() != threading.main_thread().ident:

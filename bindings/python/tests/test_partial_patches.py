@@ -85,6 +85,20 @@ print(len(join([spawn(work) for _ in range(5)])))
     assert run(GREQUESTS, program) == "5\n"
 
 
+def test_with_grequests_a_greenlet_may_wait_for_another_while_a_thread_has_the_other_permit(run: Run) -> None:
+    program = """
+def work():
+    with client.lock(name, limit=2, wait=5):
+        sleep(0.05)
+
+thread = threading.Thread(target=client.lock(name, limit=2).acquire)
+thread.start()
+thread.join()
+print(len(join([spawn(work) for _ in range(2)])))
+"""
+    assert run(GREQUESTS, program) == "2\n"
+
+
 def test_with_grequests_a_writer_may_wait_for_a_reader_that_has_outlasted_another(run: Run) -> None:
     program = """
 def work(shared, seconds):
