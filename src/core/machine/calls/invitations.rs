@@ -26,9 +26,11 @@ impl Machine {
     /// clients usually come back. If permits become free together and each client took them all in its turn, a waiter
     /// would wait for one whole job of each client ahead of it.
     fn share_of_free_slots(&self, lock: &LockOp) -> Vec<u8> {
+        // Without a queue, the handle knows nothing of other clients, and those that poll would rarely find a permit.
+        let Some(place) = lock.tickets.last() else { return Vec::new() };
+        let clients = usize::try_from(place.most_ahead).unwrap_or(usize::MAX).saturating_add(1);
         let mut slots = self.slots_that_may_be_free(lock);
-        let rivals = lock.tickets.last().map_or(0, |place| place.most_ahead);
-        slots.truncate(slots.len() / usize::try_from(rivals).unwrap_or(usize::MAX).saturating_add(1));
+        slots.truncate(slots.len() / clients);
         slots
     }
 

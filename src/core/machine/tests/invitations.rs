@@ -145,3 +145,18 @@ fn a_call_that_has_waited_behind_other_clients_leaves_them_their_share() {
     script.lease(ops[0]);
     assert_eq!(tried_slots(&script).len(), 2, "a third of the other seven permits");
 }
+
+#[test]
+fn a_handle_that_polls_takes_one_permit_at_a_time() {
+    let mut script = Scripted::new(Config::new(1));
+    script.up_with(0, ServerInfo { can_track: false, uptime_s: 86_400, ..server_info("a") });
+    let ops = [(); 3].map(|()| ask(&mut script, permit()));
+    refuse_all(&mut script, 0);
+    while tried_slots(&script).is_empty() {
+        script.pass_ms(1);
+    }
+
+    answer_attempt(&mut script, Reply::Done);
+    script.lease(ops[0]);
+    assert!(tried_slots(&script).len() <= 1, "only the next call has its turn");
+}
