@@ -39,17 +39,12 @@ class Overlap:
             for holders in lease.holders:
                 holders.add(lease)
 
-    def is_possible(self, keys: Iterable[bytes]) -> bool:
-        """Returns whether the caller would still block while it waits, although another greenlet holds one of these keys."""
+    def on_wait(self, keys: Iterable[bytes]) -> None:
+        """Checks whether the caller, which has to wait for these keys, waits for another greenlet."""
         caller = _greenlet_in_main_thread()
-        if caller is None or self._was_found:
-            return False
-        held = (lease for key in keys for lease in self._holders.get(key, ()) if not lease.is_over)
-        return any(lease.greenlet is not None and lease.greenlet() is not caller for lease in held)
-
-    def confirm(self) -> None:
-        """Records that a greenlet has to wait for another."""
-        self._was_found = True
+        if caller is not None:
+            held = (lease for key in keys for lease in self._holders.get(key, ()) if not lease.is_over)
+            self._was_found |= any(lease.greenlet is not None and lease.greenlet() is not caller for lease in held)
 
     def affects_caller(self) -> bool:
         """Returns whether the caller must let other greenlets run while it waits."""

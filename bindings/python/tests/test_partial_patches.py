@@ -91,7 +91,8 @@ def work():
     with client.lock(name, limit=2, wait=5):
         sleep(0.05)
 
-thread = threading.Thread(target=client.lock(name, limit=2).acquire)
+other = client.lock(name, limit=2)
+thread = threading.Thread(target=other.acquire)
 thread.start()
 thread.join()
 print(len(join([spawn(work) for _ in range(2)])))
