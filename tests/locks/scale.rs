@@ -1,6 +1,6 @@
 //! Thousands of locks on one handle: the cost of each must not grow with their number.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -81,6 +81,8 @@ fn a_close_warns_also_of_the_releases_beyond_its_limit() {
 #[ignore = "slow"]
 fn ten_thousand_operations_in_flight_complete_exactly_once_each() {
     const LOCKS: u64 = 10_000;
+    /// If all locks were granted in one turn and ended together, their requests would exceed a connection's limit.
+    const ENDING_MAX: u64 = 4_000;
     let cluster = Cluster::start(3);
     // The last request waits for all others.
     let handle = connect_with(&cluster.urls(), &short_options(TTL_MS, TTL_MS));
@@ -89,7 +91,8 @@ fn ten_thousand_operations_in_flight_complete_exactly_once_each() {
         event_loop::submit(&handle, &format!("flight-{}", tag - u64::from(tag % 10 == 0)), tag, -1);
     }
     let mut seen: HashMap<(u64, Work), u32> = HashMap::new();
-    let mut ended = 0;
+    let mut held = VecDeque::new();
+    let (mut ending, mut ended) = (0, 0);
     let begun = Instant::now();
     event_loop::turn(&handle, |event| {
         let Event::Done { tag, work, result } = event else { return false };
@@ -98,11 +101,15 @@ fn ten_thousand_operations_in_flight_complete_exactly_once_each() {
         let is_overtaken = |error: &Error| work == Work::Extend && error.status == Status::Lost;
         let result = result.or_else(|error| if is_overtaken(&error) { Ok(Value::Nothing) } else { Err(error) });
         match result.unwrap_or_else(|error| panic!("{tag} {work:?}: {error}")) {
-            Value::Lease(lease) => {
-                lease.submit_extend(2 * TTL_MS, tag).expect("held");
-                lease.submit_unlock(tag).expect("held");
-            }
+            Value::Lease(lease) => held.push_back((tag, lease)),
             _ => ended += u64::from(work == Work::Unlock),
+        }
+        while ending < ended + ENDING_MAX
+            && let Some((tag, lease)) = held.pop_front()
+        {
+            lease.submit_extend(2 * TTL_MS, tag).expect("held");
+            lease.submit_unlock(tag).expect("held");
+            ending += 1;
         }
         ended == LOCKS
     });
