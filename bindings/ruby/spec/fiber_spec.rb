@@ -34,12 +34,14 @@ RSpec.describe "Fibers under a scheduler" do
   end
 
   it "keep their places in the queue, and acquire and extend their locks, while the scheduler is busy" do
-    held = connect.lock!(name, ttl: 600)
+    # With several nodes, a client that is still connecting can join the queue on the wrong one, and be overtaken.
+    node = URLS.take(1)
+    held = connect(node).lock!(name, ttl: 600)
     order = []
     async do |task|
-      waiter = task.async { client.synchronize(name, ttl: 3) { |lease| order << :fiber if lease.check! } }
+      waiter = task.async { connect(node).synchronize(name, ttl: 3) { |lease| order << :fiber if lease.check! } }
       await_waiter(name)
-      rival = Thread.new { connect.synchronize(name) { order << :rival } }
+      rival = Thread.new { connect(node).synchronize(name) { order << :rival } }
       without_scheduler do
         # Each of these outlasts both the TTL and a place that nobody renews.
         sleep 4
