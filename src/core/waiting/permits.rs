@@ -85,6 +85,21 @@ impl Waiting<'_> {
         if is_stuck { self.renew_places(lock, 1) } else { Next::Sleep }
     }
 
+    /// How many of the `free` permits the handle may take after the operation has got its own. An equal share is left
+    /// for each client that was ahead of it in the queue, because such clients usually come back. If permits become
+    /// free together and each client took them all in its turn, a waiter would wait for one whole job of each client
+    /// ahead of it.
+    #[must_use]
+    pub fn share_of_free_permits(&self, lock: &LockOp, free: usize) -> usize {
+        match lock.tickets.last() {
+            Some(place) => free / usize::try_from(place.most_ahead).unwrap_or(usize::MAX).saturating_add(1),
+            // The operation has not joined the queue, because no other client is known to wait.
+            None if self.queue_node_of(lock).is_some() => free,
+            // Without a queue, the handle cannot know of other clients, and those that poll would rarely find a permit.
+            None => 0,
+        }
+    }
+
     pub(super) fn on_permit_released(&mut self, key: &Bytes) {
         if let Some(used) = self.others.permit_use_mut(key) {
             used.released_mono_ns = Some(self.now.mono_ns);

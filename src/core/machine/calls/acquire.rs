@@ -406,7 +406,7 @@ impl Machine {
             self.dispatch_to_waiter(cx, op, |waiting, lock| waiting.on_permit_acquired(lock));
         }
         if self.leases[acquired].claim.admits_others() {
-            self.invite_after_grant(cx.now, op);
+            self.invite_after_grant(cx, op);
         }
         self.leave_all_queues(cx, op);
         self.complete_op(op, Ok(Completion::Locked { lease: acquired, key, token, fence, view }));

@@ -5,7 +5,7 @@
 //! each. Those that fail keep their places. Those that succeed invite nobody, so the handle's next operation joins the
 //! queue on the nodes, and lets the other clients go first.
 
-use crate::core::machine::Machine;
+use crate::core::machine::{Context, Machine};
 use crate::core::operation::OpId;
 use crate::core::state::ops::{LockOp, Op, Phase};
 use crate::core::time::Now;
@@ -13,25 +13,17 @@ use crate::core::time::Now;
 impl Machine {
     /// Invites the operations behind `op`, which has just got a read lock or a permit: all readers, or one
     /// operation for each slot in the handle's share of those that may be free.
-    pub(super) fn invite_after_grant(&mut self, now: Now, op: OpId) {
+    pub(super) fn invite_after_grant(&mut self, cx: &mut Context<'_>, op: OpId) {
         let Some(Op::Lock(lock @ LockOp { is_queued: true, is_invited: false, .. })) = self.ops.get(op) else { return };
         if lock.params.claim.is_shared() {
-            self.invite(now, op, std::iter::repeat(0));
-        } else {
-            self.invite(now, op, self.share_of_free_slots(lock));
+            return self.invite(cx.now, op, std::iter::repeat(0));
         }
-    }
 
-    /// Leaves an equal share of the free slots for each client that was ahead of `lock` in the queue, because such
-    /// clients usually come back. If permits become free together and each client took them all in its turn, a waiter
-    /// would wait for one whole job of each client ahead of it.
-    fn share_of_free_slots(&self, lock: &LockOp) -> Vec<u8> {
-        // Without a queue, the handle knows nothing of other clients, and those that poll would rarely find a permit.
-        let Some(place) = lock.tickets.last() else { return Vec::new() };
-        let clients = usize::try_from(place.most_ahead).unwrap_or(usize::MAX).saturating_add(1);
         let mut slots = self.slots_that_may_be_free(lock);
-        slots.truncate(slots.len() / clients);
-        slots
+        let (ops, waiting) = self.ops_and_waiting_context(cx);
+        let Some(Op::Lock(lock)) = ops.get(op) else { return };
+        slots.truncate(waiting.share_of_free_permits(lock, slots.len()));
+        self.invite(cx.now, op, slots);
     }
 
     /// The slots that the nodes have reported to `lock` as free, without those that this handle holds. If `lock` has

@@ -100,7 +100,10 @@ impl Machine {
     }
 
     /// Borrows the operations, and separately the parts of the machine that the code in `waiting/` may use.
-    fn ops_and_waiting_context<'a>(&'a mut self, cx: &'a mut Context<'_>) -> (&'a mut SlotMap<OpId, Op>, Waiting<'a>) {
+    pub(super) fn ops_and_waiting_context<'a>(
+        &'a mut self,
+        cx: &'a mut Context<'_>,
+    ) -> (&'a mut SlotMap<OpId, Op>, Waiting<'a>) {
         let waiting = Waiting {
             now: cx.now,
             entropy: cx.entropy,
