@@ -169,9 +169,11 @@ fn a_lease_that_a_new_master_may_lack_shortens_a_doubt() {
 
 #[test]
 fn a_waiting_call_or_a_lock_held_by_token_leaves_no_time_for_a_doubt() {
-    let mut script = in_doubt();
-    script.lock(TTL_MS);
-    assert_eq!(spare_ms(&mut script), 0);
+    for operation in [Operation::Lock(one_attempt(TTL_MS)), Operation::Inspect { key: b"r"[..].into() }] {
+        let mut script = in_doubt();
+        script.submit(operation);
+        assert_eq!(spare_ms(&mut script), 0);
+    }
 
     let (mut script, lease) = holder_in_doubt(TTL_MS);
     script.forget(lease);
