@@ -93,7 +93,7 @@ impl Waiting<'_> {
     pub fn share_of_free_permits(&self, lock: &LockOp, free: usize) -> usize {
         match lock.tickets.last() {
             Some(place) => free / usize::try_from(place.most_ahead).unwrap_or(usize::MAX).saturating_add(1),
-            // The operation has not joined the queue, because no other client is known to wait.
+            // The operation has needed no place in the queue, so probably no other client waits.
             None if self.queue_node_of(lock).is_some() => free,
             // Without a queue, the handle cannot know of other clients, and those that poll would rarely find a permit.
             None => 0,
