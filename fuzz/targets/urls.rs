@@ -22,16 +22,17 @@ fn the_label_is_the_url_without_credentials(node: &NodeUrl) {
         return;
     }
     let shown = parse(&node.label).unwrap_or_else(|reason| panic!("{reason}: {}", node.label));
+    // A real asterisk is percent-encoded in a label, so these hide a name. Parsed again, they are the name.
+    let hides_master = node.label.contains("/***");
     // Neither has parameters, except for the database.
     let expected = NodeUrl {
         address: node.address.clone(),
         members: node.members.clone(),
         tls: node.tls,
         db: node.db,
-        label: node.label.clone(),
+        label: node.label.replace("/***", "/%2A%2A%2A"),
         sentinels: node.sentinels.as_ref().map(|sentinels| Sentinels {
-            // A real asterisk is percent-encoded in the label.
-            master: if node.label.contains("/***") { "***".to_owned() } else { sentinels.master.clone() },
+            master: if hides_master { "***".to_owned() } else { sentinels.master.clone() },
             username: None,
             password: None,
             tls: node.tls,
