@@ -89,15 +89,19 @@ impl Waiting<'_> {
     /// for each client that was ahead of it in the queue, because such clients usually come back. If permits become
     /// free together and each client took them all in its turn, a waiter would wait for one whole job of each client
     /// ahead of it.
+    ///
+    /// At least one share is always left, because the queue does not show clients that poll or make single attempts.
+    /// The handle's next turns take the rest, so those clients have a few round trips to find a permit.
     #[must_use]
     pub fn share_of_free_permits(&self, lock: &LockOp, free: usize) -> usize {
-        match lock.tickets.last() {
-            Some(place) => free / usize::try_from(place.most_ahead).unwrap_or(usize::MAX).saturating_add(1),
-            // The operation has needed no place in the queue, so probably no other client waits.
-            None if self.queue_node_of(lock).is_some() => free,
-            // Without a queue, the handle cannot know of other clients, and those that poll would rarely find a permit.
-            None => 0,
-        }
+        let ahead = match lock.tickets.last() {
+            Some(place) => usize::try_from(place.most_ahead).unwrap_or(usize::MAX),
+            // The operation has needed no place in the queue, so probably no other client waits there.
+            None if self.queue_node_of(lock).is_some() => 0,
+            // Without a queue, the handle cannot know how many clients wait.
+            None => return 0,
+        };
+        free / ahead.max(1).saturating_add(1)
     }
 
     pub(super) fn on_permit_released(&mut self, key: &Bytes) {

@@ -101,13 +101,13 @@ fn permit() -> Wish {
 }
 
 #[test]
-fn one_refused_call_tries_for_each_free_permit() {
+fn refused_calls_try_for_half_of_the_free_permits() {
     let mut script = connected();
     let ops: [OpId; 6] = refused_calls(&mut script, permit);
-    answer_attempt(&mut script, Reply::Free(0b0101_0100));
+    answer_attempt(&mut script, Reply::Free(0b1111_0100));
     assert_eq!(tried_slots(&script), [2]);
     answer_attempt(&mut script, Reply::Done);
-    assert_eq!(tried_slots(&script), [4, 6]);
+    assert_eq!(tried_slots(&script), [4, 5]);
 
     answer_attempt(&mut script, Reply::Done);
     script.lease(ops[1]);
@@ -116,15 +116,15 @@ fn one_refused_call_tries_for_each_free_permit() {
 }
 
 #[test]
-fn after_a_right_guess_all_permits_are_tried_that_the_handle_does_not_hold() {
+fn after_a_right_guess_any_permit_may_be_tried_that_the_handle_does_not_hold() {
     let mut script = connected();
     ask(&mut script, permit());
-    answer_attempt(&mut script, Reply::Free(0b0010_0000));
+    answer_attempt(&mut script, Reply::Free(0b0000_0100));
     answer_attempt(&mut script, Reply::Done);
 
     let _: [OpId; 10] = refused_calls(&mut script, permit);
     answer_attempt(&mut script, Reply::Done);
-    assert_eq!(tried_slots(&script), [1, 2, 3, 4, 6, 7]);
+    assert_eq!(tried_slots(&script), [1, 3, 4]);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_call_that_needs_no_place_in_the_queue_invites_the_others_too() {
 
     answer_attempt(&mut script, Reply::Done);
     script.lease(ops[1]);
-    assert_eq!(tried_slots(&script).len(), 7);
+    assert_eq!(tried_slots(&script).len(), 3);
 }
 
 #[test]
