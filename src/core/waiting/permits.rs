@@ -85,13 +85,13 @@ impl Waiting<'_> {
         if is_stuck { self.renew_places(lock, 1) } else { Next::Sleep }
     }
 
-    /// How many of the `free` permits the handle may take after the operation has got its own. An equal share is left
-    /// for each client that was ahead of it in the queue, because such clients usually come back. If permits become
-    /// free together and each client took them all in its turn, a waiter would wait for one whole job of each client
-    /// ahead of it.
+    /// How many permits the handle may try for after the operation has got its own, if `free` of them may be free. An
+    /// equal share is left for each client that was ahead of it in the queue, because such clients usually come back.
+    /// If permits become free together and each client took them all in its turn, a waiter would wait for one whole
+    /// job of each client ahead of it.
     ///
-    /// At least one share is always left, because the queue does not show clients that poll or make single attempts.
-    /// The handle's next turns take the rest, so those clients have a few round trips to find a permit.
+    /// The handle never tries for more than half, because the queue does not show clients that poll or make single
+    /// attempts. Its next turns take the rest, so those clients have a few round trips to find a permit.
     #[must_use]
     pub fn share_of_free_permits(&self, lock: &LockOp, free: usize) -> usize {
         let ahead = match lock.tickets.last() {
