@@ -33,7 +33,7 @@ from ._observer import Observer
 from ._reports import Inspection, LockHolder, NodeInspection, NodeStats
 
 #: The version of this package; :func:`version` returns that of the C library.
-__version__ = "0.19.0"
+__version__ = "0.20.0"
 
 __all__ = [
     "AsyncClient",
