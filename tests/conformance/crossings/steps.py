@@ -55,6 +55,11 @@ class Stage:
 
         require(await happens(has_key), "the lock neither expired nor was released")
 
+    async def refuse_rival(self) -> None:
+        """Checks that the key of the first node outlasts its TTL."""
+        await asyncio.sleep(SHORT_TTL_MS / 1000 + MOMENT)
+        require(not await self.is_free(), "a close has freed a lock, or let it expire, while its work was running")
+
     async def dismiss_rival(self) -> None:
         for proxy in self.proxies:
             await proxy.server.ask(f"DEL {self.name}")
@@ -79,8 +84,8 @@ async def begin(stage: Stage, cell: Ending | DeadConnection) -> None:
         require(await stage.call("acquire") == "ok", "the first acquisition has failed")
         return
 
-    must_expire = cell.has_rival and cell.event != "removed"
-    ttl_ms = MARGIN_TTL_MS if cell.needs_margin else SHORT_TTL_MS if must_expire else LONG_TTL_MS
+    can_expire = cell.is_spared or (cell.has_rival and cell.event != "removed")
+    ttl_ms = MARGIN_TTL_MS if cell.needs_margin else SHORT_TTL_MS if can_expire else LONG_TTL_MS
     nodes = 3 if cell.event == "moved-back" else 1
     await stage.start(cell.hold, nodes, ttl_ms, PATIENT if cell.ending == "answered" else "")
     await stage.adapter.answer("held")
@@ -96,7 +101,9 @@ async def play(stage: Stage, cell: Ending | DeadConnection) -> None:
         stage.adapter.order("watch")
     await asyncio.sleep(MOMENT)
     await cause_event(stage, cell)
-    if cell.has_rival and cell.event != "removed":
+    if cell.is_spared:
+        await stage.refuse_rival()
+    elif cell.has_rival and cell.event != "removed":
         await stage.admit_rival()
     stage.heal()
 
@@ -138,6 +145,8 @@ async def judge_signal(stage: Stage, cell: Ending) -> None:
     if cell.has_rival:
         require(await stage.adapter.says("told"), "a rival has the lock, and the wait for the loss goes on")
         require(await stage.check() == "lost", "a rival has the lock, and a check says that it is held")
+    elif cell.is_spared:
+        require(await stage.adapter.says("told"), "the client is closed, and the holder was not told")
     else:
         require(await stage.check() == "held", "a check says that a held lock is lost")
         require(not await stage.adapter.says("told", 0), "the holder was told to stop without a reason")
