@@ -1,7 +1,7 @@
 //! What a node refuses: the connection, commands that the user may not call, and commands that fail nevertheless.
 
 use redlock::engine::{Options, RestartGuard};
-use redlock::redis::refusal;
+use redlock::redis::reasons;
 use redlock::redis::url::SEVERAL;
 
 use super::commands::{TIME_IN_SCRIPTS, is_permission_error};
@@ -94,7 +94,7 @@ pub fn check_connection(node: usize, exam: &Exam, about_server: &[Finding]) -> O
 }
 
 fn cure_for(error: &str) -> Option<&'static str> {
-    if refusal::quotes_connection_limit(error) {
+    if reasons::quotes_connection_limit(error) {
         return Some("raise the server's maxclients, or close connections: CLIENT LIST shows who has them");
     }
     CURES.iter().find(|(words, _)| words.iter().any(|word| error.contains(word))).map(|(_, cure)| *cure)
