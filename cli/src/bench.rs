@@ -12,7 +12,7 @@ use crate::args::{Bench, Connection};
 use crate::exit::{self, Failure, Outcome};
 use crate::masters;
 use crate::nodes;
-use crate::probe::{Answer, Probe};
+use crate::probe::{Probe, ProbeResult};
 use crate::settings::Settings;
 
 const TTL_MS: u64 = 10_000;
@@ -49,7 +49,7 @@ pub fn bench(connection: &Connection, options: &Bench) -> Outcome {
 
     let masters = masters::discover_once(&redlock, masters::known(&redlock)?);
     let _ = redlock.close();
-    let ping = |probe: Answer<Probe>| probe?.measure_round_trips(PINGS).map(Samples);
+    let ping = |probe: ProbeResult<Probe>| probe?.measure_round_trips(PINGS).map(Samples);
     let masters: Vec<_> = masters.into_iter().map(|(master, probe)| (master.address, ping(probe))).collect();
     let pings: Vec<_> = if masters.is_empty() {
         servers.into_iter().map(|server| ping(Probe::open(&server?.contact, redlock.timeouts()))).collect()

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::nodes;
-use crate::probe::{Answer, Probe, code, is_refusal};
+use crate::probe::{Probe, ProbeResult, code, is_refusal};
 
 /// The maximum number of further discovery rounds, each of which queries the masters named in the round before. A
 /// failover or a new master needs one such round.
@@ -86,7 +86,7 @@ pub fn is_listing_refused(probe: &mut Probe) -> bool {
 }
 
 /// Like [`discover`], for a command that visits the masters only once.
-pub fn discover_once(client: &Client, known: Vec<MasterContact>) -> Vec<(Master, Answer<Probe>)> {
+pub fn discover_once(client: &Client, known: Vec<MasterContact>) -> Vec<(Master, ProbeResult<Probe>)> {
     discover(client, known.into_iter().map(|master| (master, None)).collect(), |probe| probe)
 }
 
@@ -96,8 +96,8 @@ pub fn discover<C: AsMut<Probe> + Send>(
     client: &Client,
     mut known: Vec<(MasterContact, Option<C>)>,
     wrap: impl Fn(Probe) -> C + Sync,
-) -> Vec<(Master, Answer<C>)> {
-    let query = |server: &MasterContact, connection: Option<C>| -> Answer<(Report, C)> {
+) -> Vec<(Master, ProbeResult<C>)> {
+    let query = |server: &MasterContact, connection: Option<C>| -> ProbeResult<(Report, C)> {
         let mut connection = match connection {
             Some(connection) => connection,
             None => wrap(Probe::open(&server.contact, client.timeouts())?),
@@ -148,8 +148,8 @@ fn list_masters<C>(
     answered: Vec<(MasterContact, Report, C)>,
     mut failed: BTreeMap<String, (MasterContact, String)>,
     missing: Vec<ListedMaster>,
-) -> Vec<(Master, Answer<C>)> {
-    let mut masters: Vec<(Master, Answer<C>)> = Vec::new();
+) -> Vec<(Master, ProbeResult<C>)> {
+    let mut masters: Vec<(Master, ProbeResult<C>)> = Vec::new();
     for (server, Report { view, share }, connection) in answered {
         if share == Share::default() {
             failed.insert(server.address.clone(), (server, "has no slots".to_owned()));
@@ -195,7 +195,7 @@ fn missing_masters(reports: &[&Report]) -> Vec<ListedMaster> {
 }
 
 /// Asks a member of the client's cluster for `CLUSTER NODES`.
-pub fn read_report(client: &Client, probe: &mut Probe) -> Answer<Report> {
+pub fn read_report(client: &Client, probe: &mut Probe) -> ProbeResult<Report> {
     let answer: String = probe.ask(&["CLUSTER", "NODES"])?;
     let view = client.cluster_view(&answer).map_err(|error| error.message.clone())?;
 
@@ -246,7 +246,7 @@ pub fn slot_moving_to_unlisted_master(masters: &[Master]) -> Option<HashSlot> {
 
 /// Combines the masters' answers into one answer for the cluster. If any masters have failed, returns their errors with
 /// their addresses.
-pub fn all_answers<'a, T>(answers: impl IntoIterator<Item = (&'a str, &'a Answer<T>)>) -> Answer<Vec<&'a T>> {
+pub fn all_answers<'a, T>(answers: impl IntoIterator<Item = (&'a str, &'a ProbeResult<T>)>) -> ProbeResult<Vec<&'a T>> {
     let mut values = Vec::new();
     let mut errors = Vec::new();
     for (address, answer) in answers {
@@ -260,7 +260,7 @@ pub fn all_answers<'a, T>(answers: impl IntoIterator<Item = (&'a str, &'a Answer
 
 /// Builds the JSON object for a node or a master. It contains `field: name`, and either the answer's `fields` or the
 /// error.
-pub fn to_json<T>((field, name): (&str, &str), answer: &Answer<T>, fields: impl Fn(&T) -> Value) -> Value {
+pub fn to_json<T>((field, name): (&str, &str), answer: &ProbeResult<T>, fields: impl Fn(&T) -> Value) -> Value {
     let mut object = answer.as_ref().map_or_else(|error| json!({ "error": error }), fields);
     object[field] = name.into();
     object

@@ -9,7 +9,7 @@ use redlock::core::report::Outcome;
 use redlock::engine::{Contact, Error};
 
 use crate::client::Client;
-use crate::probe::Answer;
+use crate::probe::ProbeResult;
 
 /// The server that has a node's locks.
 pub struct Server {
@@ -19,7 +19,7 @@ pub struct Server {
 }
 
 /// Returns the server of each node, or why a lock could not use that node now.
-pub fn find_servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
+pub fn find_servers(client: &Client) -> Result<Vec<ProbeResult<Server>>, Error> {
     // Inspect a lock to make the library connect. The name does not matter, because even a refusal shows that the
     // server is reachable.
     let outcomes: Vec<Outcome> = match client.inspect(b"redlock") {
@@ -40,7 +40,7 @@ pub fn find_servers(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
 /// Waits until a quorum is connected, and then calls [`find_servers`]. The wait is limited to the time of one lock
 /// attempt plus a connect timeout, in which the library diagnoses silent ports. A cluster with several masters needs no
 /// quorum here, only the addresses of its masters.
-pub fn await_quorum(client: &Client) -> Result<Vec<Answer<Server>>, Error> {
+pub fn await_quorum(client: &Client) -> Result<Vec<ProbeResult<Server>>, Error> {
     let found = find_servers(client)?;
     if found.iter().flatten().count() > found.len() / 2 || is_spread(client)? {
         return Ok(found);

@@ -15,13 +15,13 @@ use super::handle::{LockRequest, Redlock, checked_owner_token, checked_release_t
 use super::inspection::Inspection;
 use super::lease::Lease;
 use super::options::wait_ms;
-use super::state::outcome::Success;
+use super::state::outcome::Completion;
 use super::threads::future::AsyncCall;
 use super::threads::owner::Owner;
 
 /// Converts the result of an operation to the output of its future. Returns `None` if the result belongs to another
 /// kind of operation, which is an internal error.
-type Convert<T> = fn(Success, &Arc<Owner>) -> Option<T>;
+type Convert<T> = fn(Completion, &Arc<Owner>) -> Option<T>;
 
 /// A call that has started, as a future for any executor. The handle's background thread reads the replies.
 ///
@@ -63,8 +63,10 @@ impl<T> Future for Call<T> {
         *started = None;
 
         let resource = key.as_deref().map(|key| &key[shared.prefix.len()..]);
-        let success = finished.map_err(|failure| Error::from_failure(failure, resource, &shared.urls))?;
-        Poll::Ready(convert(success, shared).ok_or_else(|| Error::plain(Status::Internal, "a result of another call")))
+        let completion = finished.map_err(|failure| Error::from_failure(failure, resource, &shared.urls))?;
+        Poll::Ready(
+            convert(completion, shared).ok_or_else(|| Error::plain(Status::Internal, "a result of another call")),
+        )
     }
 }
 
@@ -94,8 +96,8 @@ impl Redlock {
         }
         let params = self.lock_params(request, Notice::Never)?;
         let key = params.claim.key().clone();
-        Call::start(&self.shared, router::Call::Lock(params), request.tag, Some(key), |success, shared| {
-            let Success::Locked { lease, key, token, fence, cell } = success else { return None };
+        Call::start(&self.shared, router::Call::Lock(params), request.tag, Some(key), |completion, shared| {
+            let Completion::Locked { lease, key, token, fence, view: cell } = completion else { return None };
             Some(Lease::new(Arc::clone(shared), lease, cell, key, token, fence))
         })
     }
@@ -145,8 +147,8 @@ impl Redlock {
     /// [`Status::Invalid`], [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_inspect(&self, resource: &[u8]) -> Result<Call<Inspection>, Error> {
         let key = self.checked_key(resource)?;
-        Call::start(&self.shared, router::Call::Inspect { key: key.clone() }, 0, Some(key), |success, shared| {
-            let Success::Inspected(views) = success else { return None };
+        Call::start(&self.shared, router::Call::Inspect { key: key.clone() }, 0, Some(key), |completion, shared| {
+            let Completion::Inspected(views) = completion else { return None };
             Some(Inspection::new(views, &shared.urls))
         })
     }
@@ -206,6 +208,6 @@ impl Lease {
     }
 }
 
-fn discard_value(_: Success, _: &Arc<Owner>) -> Option<()> {
+fn discard_value(_: Completion, _: &Arc<Owner>) -> Option<()> {
     Some(())
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::probe::{Answer, Probe};
+use crate::probe::{Probe, ProbeResult};
 
 /// Time between the two readings of the node's clock that determine its rate.
 const RATE_INTERVAL: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ struct Reading {
 
 /// Measures the node's clock by sending `query` twice. The query must reply in the format of TIME. Returns `None` if
 /// the replies do not come from a server's clock.
-pub fn read_clock(probe: &mut Probe, query: &[&str]) -> Answer<Option<Clock>> {
+pub fn read_clock(probe: &mut Probe, query: &[&str]) -> ProbeResult<Option<Clock>> {
     let first = read_offset(probe, query)?;
     let begun = Instant::now();
     std::thread::sleep(RATE_INTERVAL);
@@ -42,7 +42,7 @@ pub fn read_clock(probe: &mut Probe, query: &[&str]) -> Answer<Option<Clock>> {
     }))
 }
 
-fn read_offset(probe: &mut Probe, query: &[&str]) -> Answer<Option<Reading>> {
+fn read_offset(probe: &mut Probe, query: &[&str]) -> ProbeResult<Option<Reading>> {
     let now_us = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
     let before_us = now_us();
     let (seconds, micros): (i64, i64) = probe.ask(query)?;

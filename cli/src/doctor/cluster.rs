@@ -23,14 +23,14 @@ use crate::args::Connection;
 use crate::exit;
 use crate::masters::{self, Master};
 use crate::nodes;
-use crate::probe::{Answer, Probe, is_refusal};
+use crate::probe::{Probe, ProbeResult, is_refusal};
 
 /// The replies of all members. The `nodes` of its findings are indexes of `members`.
 pub struct Cluster {
     /// Each master, followed by its replicas.
     members: Vec<Member>,
     /// The result of examining each member of the cluster.
-    exams: Vec<Answer<Exam>>,
+    exams: Vec<ProbeResult<Exam>>,
     /// How many slots have no master.
     unserved_slots: usize,
     /// The findings about the proxy through which clients reach the members.
@@ -49,7 +49,7 @@ struct Member {
 
 impl Cluster {
     /// Examines the discovered masters and their replicas at the same time.
-    pub fn examine(target: &Target, discovered: Vec<(Master, Answer<Probe>)>) -> Cluster {
+    pub fn examine(target: &Target, discovered: Vec<(Master, ProbeResult<Probe>)>) -> Cluster {
         let (masters, probes): (Vec<_>, Vec<_>) = discovered.into_iter().unzip();
 
         let mut members = Vec::new();

@@ -2,9 +2,9 @@
 
 use redlock::core::claim::Wish;
 use redlock::core::machine::closing::Closing;
-use redlock::core::operation::{LockParams, Notice};
+use redlock::core::operation::{Completion, LockParams, Notice};
 use redlock::core::report::{Failure, Status};
-use redlock::core::router::{Answer, Call, CallId};
+use redlock::core::router::{Call, CallId, RoutedLeaseId};
 use redlock::core::time::NS_PER_MS;
 
 use super::client::{Asked, Pending};
@@ -219,14 +219,19 @@ impl World {
         self.at(at, Event::Act(client, worker));
     }
 
-    pub(super) fn completed(&mut self, client: usize, call: CallId, result: Result<Answer, Failure>) {
+    pub(super) fn completed(
+        &mut self,
+        client: usize,
+        call: CallId,
+        result: Result<Completion<RoutedLeaseId>, Failure>,
+    ) {
         tell!(self, "c{client} ends {call:?}: {result:?}");
         let Some(at) = self.clients[client].pending.iter().position(|pending| pending.call == call) else {
             return self.fail("every operation ends once", format!("c{client} has no call {call:?} in progress"));
         };
         let pending = self.clients[client].pending.remove(at);
         match result {
-            Ok(Answer::Locked { lease, token, fence, view, .. }) => {
+            Ok(Completion::Locked { lease, token, fence, view, .. }) => {
                 self.summary.locked += 1;
                 let holder = self.note_lock(client, &pending, lease, &token, view);
                 self.check_lock(holder, &pending, fence);
