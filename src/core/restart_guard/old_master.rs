@@ -23,8 +23,8 @@ impl RestartGuardState {
             return None;
         }
 
-        let outlasts_rival = lease.bounds.of(node) >= now.lease_ns.saturating_add(left_ns);
-        if outlasts_rival || lease.votes.done.contains(node) {
+        let outlasts_rival = lease.bounds().of(node) >= now.lease_ns.saturating_add(left_ns);
+        if outlasts_rival || lease.votes().done.contains(node) {
             return None;
         }
 

@@ -37,12 +37,12 @@ impl Machine {
     /// restart would fail the extensions in progress.
     fn limit_keys_to_deadlines(&mut self, connected: NodeSet) {
         let all = self.all_nodes();
-        for lease in self.leases.values_mut().filter(|lease| lease.stage == Stage::Held) {
+        for lease in self.leases.values_mut().filter(|lease| lease.stage() == Stage::Held) {
             let mut voters = NodeSet::EMPTY;
             for round in lease.ops.iter().filter_map(|&op| self.ops.get(op)?.round()) {
                 voters.insert_all(round.done.filter(|node| connected.contains(node)));
             }
-            lease.bounds.limit_to_deadline(all.without(voters));
+            lease.limit_to_deadline(all.without(voters));
         }
     }
 

@@ -57,7 +57,7 @@ impl Machine {
         let release_of = |reply_to: &ReplyTo| {
             let ReplyTo::Vote { lease: id, .. } = *reply_to else { return None };
             let lease = self.leases.get(id)?;
-            let is_open = matches!(lease.stage, Stage::Attempt(_)) && !lease.granted.contains(at);
+            let is_open = matches!(lease.stage(), Stage::Attempt(_)) && !lease.granted.contains(at);
             is_open.then(|| (id, lease.build_release(now, &self.config, false)))
         };
 
