@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use crate::core::operation::Notice;
+use crate::core::operation::LossNotice;
 use crate::core::report::Status;
 use crate::core::request::Bytes;
 use crate::core::router;
@@ -94,7 +94,7 @@ impl Redlock {
         if request.canceller.is_some() {
             return Err(Error::plain(Status::Invalid, "a future takes no canceller: drop it instead"));
         }
-        let params = self.lock_params(request, Notice::Never)?;
+        let params = self.lock_params(request, LossNotice::Never)?;
         let key = params.claim.key().clone();
         Call::start(&self.shared, router::Call::Lock(params), request.tag, Some(key), |completion, shared| {
             let Completion::Locked { lease, key, token, fence, view: cell } = completion else { return None };

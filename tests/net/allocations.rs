@@ -3,7 +3,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use redlock::core::request::{Bytes, Granter, How, Request, RequestKind};
+use redlock::core::request::{Bytes, GrantMode, Granter, Request, RequestKind};
 use redlock::redis::command::Encoder;
 use redlock::redis::dialect::Dialect;
 use redlock::redis::frame::Cutter;
@@ -43,9 +43,9 @@ fn requests_are_written_without_allocating() {
     let bytes = |text: &str| -> Bytes { text.as_bytes().into() };
     let (key, token) = (bytes("orders/42"), bytes("8c0e4a2c-5e7c-4d0e-9f7a-2f2e3c1d4b5a"));
     let requests = [
-        Request::grant(How::Lock, key.clone().into(), token.clone(), 10_000),
+        Request::grant(GrantMode::Lock, key.clone().into(), token.clone(), 10_000),
         Request::Release { claim: key.clone().into(), token: token.clone() },
-        Request::grant(How::Extend, key.clone().into(), token, 10_000),
+        Request::grant(GrantMode::Extend, key.clone().into(), token, 10_000),
         Request::Track,
         Request::Remaining { claim: key.clone().into(), closes: false },
         Request::Holder { key },

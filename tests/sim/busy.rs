@@ -2,7 +2,7 @@
 
 use redlock::core::operation::Completion;
 use redlock::core::report::{Failure, Outcome, Status};
-use redlock::core::request::{How, Reply, Request};
+use redlock::core::request::{GrantMode, Reply, Request};
 use redlock::core::time::NS_PER_MS;
 use redlock::core::validity::lower_bound;
 
@@ -153,7 +153,7 @@ impl World {
         if has_written || proof.at_ns.is_none() {
             *proof = Proof { at_ns: Some(self.now), doubted_ns: None };
         }
-        let is_refusal = matches!((request, reply), (Request::Grant { how: How::Lock, .. }, Reply::Not));
+        let is_refusal = matches!((request, reply), (Request::Grant { how: GrantMode::Lock, .. }, Reply::Not));
         if is_refusal && proof.at_ns.is_some_and(|at_ns| at_ns + PROBE_NS < self.now) {
             let doubted_ns = *proof.doubted_ns.get_or_insert(self.now);
             if doubted_ns + PROBE_NS < self.now {
@@ -172,7 +172,7 @@ impl World {
             let Item::Request(request) = item else { continue };
             let Some((_, token)) = about(request) else { continue };
             left.retain(|&other| other != token);
-            left.extend(matches!(request, Request::Grant { how: How::Lock, .. }).then_some(token));
+            left.extend(matches!(request, Request::Grant { how: GrantMode::Lock, .. }).then_some(token));
         }
         left.retain(|&token| self.clients[client].claims.iter().all(|claim| claim.token != token));
         if let Some(&token) = left.first() {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use redlock::core::claim::{Claim, Wish};
+use redlock::core::claim::{Claim, ClaimSpec};
 use redlock::core::config::Config;
 
 use crate::node::{RESOURCES_MAX, key_of};
@@ -72,8 +72,8 @@ impl Wanted {
     pub fn claim(self, is_fenced: bool) -> Claim {
         let (is_shared, limit) = (self.is_shared, Some(u64::from(self.limit)));
         let names = self.resources().map(key_of).collect();
-        let wish = Wish { names, prefix_bytes: 2, min_hold_ms: self.min_hold_ms, is_shared, limit, is_fenced };
-        wish.claim().expect("a lock that can exist")
+        let spec = ClaimSpec { names, prefix_bytes: 2, min_hold_ms: self.min_hold_ms, is_shared, limit, is_fenced };
+        spec.claim().expect("a lock that can exist")
     }
 
     pub fn resources(self) -> impl Iterator<Item = u8> {

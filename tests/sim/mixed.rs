@@ -2,8 +2,8 @@
 //! locks.
 
 use keyspace::Keyspace;
-use redlock::core::claim::{Claim, Wish};
-use redlock::core::request::{Bytes, How, Reply, Request};
+use redlock::core::claim::{Claim, ClaimSpec};
+use redlock::core::request::{Bytes, GrantMode, Reply, Request};
 use redlock::core::time::NS_PER_MS;
 
 use crate::rng::{Rng, TokenId};
@@ -54,7 +54,8 @@ impl Server {
         let is_shared = rng.one_in(3);
         let limit = (names.len() == 1 && !is_shared && rng.one_in(2)).then(|| rng.between(2, 3));
         let min_hold_ms = if !is_shared && rng.one_in(4) { rng.between(1, 600) } else { 0 };
-        let claim = Wish { names, is_shared, limit, min_hold_ms, ..Wish::default() }.claim().expect("possible");
+        let claim =
+            ClaimSpec { names, is_shared, limit, min_hold_ms, ..ClaimSpec::default() }.claim().expect("possible");
         claim.in_slot(rng.below(limit.unwrap_or(1)) as u8)
     }
 
@@ -63,7 +64,7 @@ impl Server {
         let claim = self.any_claim();
         let token = TokenId { client: 1, count: number }.bytes();
         let ttl_ms = self.rng.between(50, 800).max(claim.min_hold_ms());
-        let is_granted = self.ask(Request::grant(How::Lock, claim.clone(), token.clone(), ttl_ms)) == Reply::Done;
+        let is_granted = self.ask(Request::grant(GrantMode::Lock, claim.clone(), token.clone(), ttl_ms)) == Reply::Done;
         let rests = |(rest, _): &(Claim, u64)| rest.overlaps(&claim) && rest.slot() == claim.slot();
         let has_rival = self.holders.iter().any(|other| other.excludes(&claim)) || self.rests.iter().any(rests);
         assert!(is_granted != has_rival || !is_granted && loses_keys, "{}", self.story);
@@ -79,7 +80,7 @@ impl Server {
         let holder = self.holders[at].clone();
         let claim = if renews { holder.claim_at(self.now_ms) } else { holder.claim.clone() };
         let is_extended = self.ask(Request::grant(
-            if renews { How::Renew } else { How::Extend },
+            if renews { GrantMode::Renew } else { GrantMode::Extend },
             claim,
             holder.token.clone(),
             ttl_ms,

@@ -2,7 +2,7 @@
 
 use redlock::core::config::Limits;
 use redlock::core::operation::LeaseState;
-use redlock::core::request::{How, Reply, Request};
+use redlock::core::request::{GrantMode, Reply, Request};
 
 use crate::node::{Key, about};
 use crate::rng::TokenId;
@@ -16,7 +16,7 @@ impl World {
     /// Records that a server has refused to restore a lease's key only because of a key that the same client has
     /// released.
     pub fn note_released_key(&mut self, server: usize, request: &Request, reply: &Reply) {
-        let (Request::Grant { how: How::Renew, claim, .. }, Reply::Not) = (request, reply) else { return };
+        let (Request::Grant { how: GrantMode::Renew, claim, .. }, Reply::Not) = (request, reply) else { return };
         let Some((resource, token)) = about(request).filter(|_| claim.plain().is_some()) else { return };
         if self.clients[token.client].fate(token).doubted & (1 << server) == 0 {
             return;

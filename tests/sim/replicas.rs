@@ -2,7 +2,7 @@
 
 use redlock::core::operation::LeaseState;
 use redlock::core::report::{Failure, Outcome, Status};
-use redlock::core::request::{Cause, Fault, FaultKind, How, Reply, Request, RequestKind};
+use redlock::core::request::{Cause, Fault, FaultKind, GrantMode, Reply, Request, RequestKind};
 use redlock::core::time::NS_PER_MS;
 
 use crate::client::{Asked, Pending};
@@ -46,7 +46,7 @@ impl World {
     pub fn note_writes(&mut self, conn: ConnId, request: &Request, reply: &Reply) {
         let has_written = self.nodes[self.conns[conn].server].data.has_changed();
         self.conns[conn].has_written |= has_written;
-        if request.kind().gives_life() && *reply == Reply::Done && !has_written {
+        if request.kind().sets_ttl() && *reply == Reply::Done && !has_written {
             self.fail(WRITING, format!("nothing was written for {request:?}"));
         }
     }
@@ -277,7 +277,7 @@ impl World {
         let link = &mut self.clients[client].links[node];
         let is_lonely = matches!(cause, Cause::NoReplicas | Cause::ClusterDown | Cause::ReadOnly);
         let is_first = is_lonely && !std::mem::replace(&mut link.was_lonely, true);
-        let is_demoted = kind.gives_life() && cause == Cause::ReadOnly;
+        let is_demoted = kind.sets_ttl() && cause == Cause::ReadOnly;
         // Behind an unconfirmed grant, the machine sees a reply only later.
         if kind == RequestKind::Confirm || !self.knobs.confirms {
             self.conns[conn].is_being_left |= is_first || is_demoted;
@@ -308,7 +308,7 @@ impl World {
 
     /// A server has answered a request. Its commands may use a time that is a millisecond old.
     pub fn check_token_time(&mut self, node: usize, request: &Request, reply: &Reply) {
-        let Request::Grant { how: How::Lock, fence: Some(fence), .. } = request else { return };
+        let Request::Grant { how: GrantMode::Lock, fence: Some(fence), .. } = request else { return };
         let token = match *reply {
             Reply::Done => fence.least,
             Reply::Fenced { counter, .. } => counter,

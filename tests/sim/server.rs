@@ -1,9 +1,9 @@
 //! How a server answers the requests of the library: it gets the bytes that the library would send, and executes them.
 
 use keyspace::{Answer, Keyspace};
-use redlock::core::claim::{Claim, Granted, Wish};
+use redlock::core::claim::{Claim, ClaimSpec, Granted};
 use redlock::core::invalidation::Invalidation;
-use redlock::core::request::{Bytes, How, Remaining, Reply, Request, RequestKind};
+use redlock::core::request::{Bytes, GrantMode, Remaining, Reply, Request, RequestKind};
 use redlock::redis::command::Encoder;
 use redlock::redis::dialect::Dialect;
 use redlock::redis::reply::{Incoming, Joiner, classify};
@@ -77,11 +77,11 @@ pub fn news(key: &[u8]) -> Vec<Invalidation> {
 #[test]
 fn who_shares_a_name_whose_key_was_lost_cannot_extend() {
     let (mut data, key) = (Keyspace::default(), crate::node::key_of(0));
-    let wish = Wish { names: vec![key.clone()], is_shared: true, ..Wish::default() };
-    let claim = wish.claim().expect("a lock that can exist");
+    let spec = ClaimSpec { names: vec![key.clone()], is_shared: true, ..ClaimSpec::default() };
+    let claim = spec.claim().expect("a lock that can exist");
     let [first, second] = [1, 2].map(|count| TokenId { client: 0, count }.bytes());
-    let lock = |token: &Bytes| Request::grant(How::Lock, claim.clone(), token.clone(), 1_000);
-    let extend = Request::grant(How::Extend, claim.clone(), first.clone(), 1_000);
+    let lock = |token: &Bytes| Request::grant(GrantMode::Lock, claim.clone(), token.clone(), 1_000);
+    let extend = Request::grant(GrantMode::Extend, claim.clone(), first.clone(), 1_000);
     assert_eq!(execute(&mut data, 1_000_000, &lock(&first)), Reply::Done);
     data.remove(&key);
     assert_ne!(execute(&mut data, 1_000_000, &extend), Reply::Done, "nothing refuses other clients any more");
@@ -96,15 +96,15 @@ fn who_shares_a_name_whose_key_was_lost_cannot_extend() {
 #[test]
 fn what_is_left_of_a_minimum_does_not_grow_when_the_clock_is_set_back() {
     let (key, token) = (crate::node::key_of(0), TokenId { client: 0, count: 1 }.bytes());
-    let wish = Wish { names: vec![key.clone()], min_hold_ms: 5_000, ..Wish::default() };
-    let claim = wish.claim().expect("a lock that can exist");
+    let spec = ClaimSpec { names: vec![key.clone()], min_hold_ms: 5_000, ..ClaimSpec::default() };
+    let claim = spec.claim().expect("a lock that can exist");
     let found = Claim::known(vec![key.clone()], Granted::Slot(0)).expect("it has a name");
     let (hour_us, second_us) = (3_600_000_000, 1_000_000);
     for (released, rests_ms) in
-        [(claim.clone().with_min_hold_ms(2_000), 2_000), (found, 5_000), (claim.clone().void(), 0)]
+        [(claim.clone().with_min_hold_ms(2_000), 2_000), (found, 5_000), (claim.clone().without_min_hold(), 0)]
     {
         let mut data = Keyspace::default();
-        let lock = Request::grant(How::Lock, claim.clone(), token.clone(), 10_000);
+        let lock = Request::grant(GrantMode::Lock, claim.clone(), token.clone(), 10_000);
         assert_eq!(execute(&mut data, 2 * hour_us, &lock), Reply::Done);
         let now_us = hour_us + 3 * second_us;
         let release = Request::Release { claim: released, token: token.clone() };
@@ -115,10 +115,10 @@ fn what_is_left_of_a_minimum_does_not_grow_when_the_clock_is_set_back() {
 
 #[test]
 fn a_reader_waits_for_readers_whose_set_has_another_name() {
-    let wish = Wish { names: vec![crate::node::key_of(0)], is_shared: true, ..Wish::default() };
-    let claim = wish.claim().expect("a lock that can exist");
-    let lock = |count| Request::grant(How::Lock, claim.clone(), TokenId { client: 0, count }.bytes(), 1_000);
-    let renew = Request::grant(How::Renew, claim.clone(), TokenId { client: 1, count: 1 }.bytes(), 10);
+    let spec = ClaimSpec { names: vec![crate::node::key_of(0)], is_shared: true, ..ClaimSpec::default() };
+    let claim = spec.claim().expect("a lock that can exist");
+    let lock = |count| Request::grant(GrantMode::Lock, claim.clone(), TokenId { client: 0, count }.bytes(), 1_000);
+    let renew = Request::grant(GrantMode::Renew, claim.clone(), TokenId { client: 1, count: 1 }.bytes(), 10);
     let wait = Request::Remaining { claim: claim.clone(), closes: false };
 
     for (own, other) in [(Dialect::Lua, Dialect::LuaInCluster), (Dialect::LuaInCluster, Dialect::Lua)] {

@@ -1,7 +1,7 @@
 //! Programs with particular habits, on the network of an ordinary day (`harmless.rs`). `busy.rs` checks what they are told.
 
 use redlock::core::config::{Patience, RestartGuard};
-use redlock::core::operation::{Completion, LeaseId, LockParams, Notice, OpId, Operation};
+use redlock::core::operation::{Completion, LeaseId, LockParams, LossNotice, OpId, Operation};
 use redlock::core::report::Failure;
 use redlock::core::time::NS_PER_MS;
 
@@ -184,7 +184,7 @@ impl World {
             explain: false,
             auto_extend: false,
             max_hold_ms: None,
-            notice: Notice::Never,
+            notice: LossNotice::Never,
             fence: false,
         }
     }
@@ -209,7 +209,7 @@ impl World {
             }
         } else if second == 0 && self.knobs.workload == Workload::Refusals {
             params.wait_ms = Some(2_500);
-            params.notice = if client == 0 { Notice::AtOnce } else { Notice::Never };
+            params.notice = if client == 0 { LossNotice::AtOnce } else { LossNotice::Never };
         } else if second == 0 {
             params.retries = round.is_multiple_of(10).then_some(round / 10 % 2);
         } else if second != 2 || round as usize % self.clients.len() != client {
@@ -225,7 +225,7 @@ impl World {
         let (now, turn) = (of.now(self.now), of.workers[worker].rounds_left);
         let inner = &mut of.workers[worker].inner;
         if let Some(lease) = inner.lease.take_if(|_| inner.is_released) {
-            of.machine.forget(|| now, lease);
+            of.machine.free_lease(|| now, lease);
         }
         inner.is_released = inner.lease.is_some();
         let operation = match inner.lease {

@@ -9,7 +9,7 @@ use crate::core::machine::Machine;
 use crate::core::machine::census::Census;
 use crate::core::machine::closing::Closing;
 use crate::core::machine::leftovers::Leftovers;
-use crate::core::machine::notes::Flaw;
+use crate::core::machine::notes::NodeProblem;
 use crate::core::operation::{LeaseId, OpId};
 use crate::core::request::NodeId;
 use crate::core::slot::HashSlot;
@@ -165,8 +165,8 @@ impl Router {
     }
 
     #[must_use]
-    pub fn node_flaw(&self, now: Now, node: NodeId) -> Option<Flaw> {
-        self.least_healthy_master(now).0.flaw(now, node)
+    pub fn node_problem(&self, now: Now, node: NodeId) -> Option<NodeProblem> {
+        self.least_healthy_master(now).0.node_problem(now, node)
     }
 
     #[must_use]

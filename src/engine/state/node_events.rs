@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::core::machine::notes::Flaw;
+use crate::core::machine::notes::NodeProblem;
 use crate::core::quorum::{NodeSet, quorum};
 use crate::core::request::{MAX_NODES, NodeId};
 use crate::core::router::Router;
@@ -32,7 +32,7 @@ pub(crate) struct NodeEvents {
     /// The nodes that are connected according to the events reported so far.
     up: NodeSet,
     /// The problem that was last reported for each node.
-    flaws: [Option<Flaw>; MAX_NODES],
+    problems: [Option<NodeProblem>; MAX_NODES],
     /// Whether the nodes' problems may have changed, so that they must be compared with those that were last reported.
     is_stale: bool,
     /// When the next periodic check for changes in the nodes' problems is due, on the wait clock. `None`: no check is
@@ -85,7 +85,7 @@ impl NodeEvents {
                 return Some(NodeEvent::Link { node, is_up, note: Box::default() });
             }
             self.up.remove(node);
-            self.flaws[node] = None;
+            self.problems[node] = None;
             return Some(NodeEvent::Link { node, is_up, note: note(node) });
         }
 
@@ -94,15 +94,15 @@ impl NodeEvents {
         let was_stale = std::mem::take(&mut self.is_stale);
         if was_stale && self.up.len() >= quorum(router.node_count()) {
             for node in 0..router.node_count() {
-                let flaw = router.node_flaw(now, node);
-                if flaw != self.flaws[node] {
-                    self.flaws[node] = flaw;
+                let problem = router.node_problem(now, node);
+                if problem != self.problems[node] {
+                    self.problems[node] = problem;
                     self.is_stale = true;
                     return Some(NodeEvent::Note { node, note: note(node) });
                 }
             }
 
-            let is_any_guarded = self.flaws.contains(&Some(Flaw::Guarded));
+            let is_any_guarded = self.problems.contains(&Some(NodeProblem::Guarded));
             self.due_mono_ns = is_any_guarded.then(|| now.mono_ns.saturating_add(GUARD_LOOK_NS));
         }
         None

@@ -1,8 +1,8 @@
 //! What the threads of the clients do: they take locks of all types, use their leases in all ways, and close their handles.
 
-use redlock::core::claim::Wish;
+use redlock::core::claim::ClaimSpec;
 use redlock::core::machine::closing::Closing;
-use redlock::core::operation::{Completion, LockParams, Notice};
+use redlock::core::operation::{Completion, LockParams, LossNotice};
 use redlock::core::report::{Failure, Status};
 use redlock::core::router::{Call, CallId, RoutedLeaseId};
 use redlock::core::time::NS_PER_MS;
@@ -112,18 +112,18 @@ impl World {
         if self.rng.one_in(2) {
             names = vec![names.swap_remove(self.rng.index(names.len()))];
         }
-        let wish = Wish {
+        let spec = ClaimSpec {
             names,
             is_shared: kind == Kind::ReadWrite && !self.rng.one_in(3),
             limit: (kind == Kind::Semaphore).then_some(2),
             min_hold_ms: if kind == Kind::MinHold { MIN_HOLD_MS } else { 0 },
-            ..Wish::default()
+            ..ClaimSpec::default()
         };
         let token = (self.knobs.chooses && !self.rng.one_in(3))
             .then(|| last.map_or_else(|| self.clients[client].chance.fresh(), |(_, token)| token));
         token.into_iter().for_each(|token| self.history(slot, token).is_chosen = true);
         let params = LockParams {
-            claim: wish.claim().expect("a lock that can exist"),
+            claim: spec.claim().expect("a lock that can exist"),
             ttl_ms: if self.rng.one_in(3) { SHORT_TTL_MS } else { self.knobs.slots[slot].ttl_ms },
             wait_ms: Some(self.rng.pick(&[0, 0, 30, 1_000])).filter(|_| self.knobs.scenario != Scenario::Queue),
             retries: None,
@@ -131,7 +131,7 @@ impl World {
             explain: self.rng.one_in(4),
             auto_extend: self.rng.one_in(2),
             max_hold_ms: None,
-            notice: self.rng.pick(&[Notice::Never, Notice::AtExpiry, Notice::AtOnce]),
+            notice: self.rng.pick(&[LossNotice::Never, LossNotice::AtExpiry, LossNotice::AtOnce]),
             fence: kind == Kind::Fenced,
         };
         let asked = Asked::Lock {
@@ -177,7 +177,7 @@ impl World {
         match self.rng.below(40) {
             0 if self.knobs.scenario != Scenario::Queue => {
                 self.note_abandonment(holder);
-                self.forget(holder);
+                self.free_lease(holder);
                 self.plan_act(thread);
             }
             // A waiter tries out of turn if its own client releases the lock.
@@ -186,7 +186,7 @@ impl World {
                 self.note_release(holder, releaser);
                 self.history(slot, token).is_chosen = true;
                 if releaser != client {
-                    self.forget(holder);
+                    self.free_lease(holder);
                 }
                 let call = Call::UnlockToken { key, token: token.bytes() };
                 self.submit(releaser, Some(thread), slot, Asked::UnlockToken(holder), call);
@@ -205,7 +205,7 @@ impl World {
     }
 
     /// The owner frees the lease.
-    fn forget(&mut self, holder: usize) {
+    fn free_lease(&mut self, holder: usize) {
         let (now, its) = (self.clocks(), &mut self.holders[holder]);
         let (client, lease) = (its.client, its.lease);
         if !std::mem::replace(&mut its.is_freed, true) && !self.clients[client].has_ended {
@@ -250,7 +250,7 @@ impl World {
         }
         self.note_end(client, &pending);
         if let Asked::Unlock(holder) | Asked::UnlockToken(holder) = pending.asked {
-            self.forget(holder);
+            self.free_lease(holder);
         }
         pending.worker.into_iter().for_each(|thread| self.plan_act(thread));
     }

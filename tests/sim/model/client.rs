@@ -4,7 +4,7 @@ use std::hash::Hash;
 
 use redlock::core::entropy::Entropy;
 use redlock::core::machine::{Context, Machine};
-use redlock::core::operation::{LeaseId, LeaseState, LockParams, Notice, OpId, Operation};
+use redlock::core::operation::{LeaseId, LeaseState, LockParams, LossNotice, OpId, Operation};
 use redlock::core::request::Bytes;
 use redlock::core::time::Now;
 
@@ -111,7 +111,7 @@ impl Client {
                 explain: false,
                 auto_extend: false,
                 max_hold_ms: None,
-                notice: Notice::Never,
+                notice: LossNotice::Never,
                 fence,
             }),
         }

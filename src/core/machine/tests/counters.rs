@@ -5,7 +5,7 @@ use crate::core::config::Config;
 use crate::core::machine::census::Census;
 use crate::core::operation::Operation;
 use crate::core::report::Status;
-use crate::core::request::{Fault, FaultKind, How, Reply, Request};
+use crate::core::request::{Fault, FaultKind, GrantMode, Reply, Request};
 use crate::core::stats::{NodeStats, Stats};
 use crate::core::time::NS_PER_MS;
 
@@ -18,7 +18,7 @@ fn answer_all_requests(script: &mut Scripted, set: &Reply) {
         script.pass_ms(LATENCY_MS);
         for node in 0..3 {
             match script.asked[node].front() {
-                Some(Request::Grant { how: How::Lock, .. }) => drop(script.reply(node, set.clone())),
+                Some(Request::Grant { how: GrantMode::Lock, .. }) => drop(script.reply(node, set.clone())),
                 Some(_) => drop(script.reply(node, Reply::Done)),
                 None => {}
             }
@@ -41,7 +41,7 @@ fn each_end_of_an_operation_is_counted_and_nothing_is_remembered() {
     let op = script.submit(Operation::Unlock { lease });
     answer_all_requests(&mut script, &Reply::Done);
     assert!(script.result(op).unwrap().is_ok());
-    script.forget(lease);
+    script.free_lease(lease);
 
     let op = script.lock(TTL_MS);
     answer_all_requests(&mut script, &Reply::Not);

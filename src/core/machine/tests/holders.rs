@@ -4,7 +4,7 @@ use super::scripted::{Scripted, one_attempt};
 use crate::core::config::{Config, NODE_TIMEOUT_MS};
 use crate::core::operation::{Completion, LockParams, OpId, Operation};
 use crate::core::report::{Failure, HeldBy, Outcome, Status};
-use crate::core::request::{Bytes, Cause, Fault, FaultKind, How, Remaining, Reply, Request, ServerInfo};
+use crate::core::request::{Bytes, Cause, Fault, FaultKind, GrantMode, Remaining, Reply, Request, ServerInfo};
 
 const TTL_MS: u64 = 10_000;
 const LEFT_MS: u64 = 7_000;
@@ -18,7 +18,7 @@ fn refused_reply(cause: Cause, kind: FaultKind) -> Reply {
 fn answer_as_held(script: &mut Scripted, remaining: &Reply) {
     while let Some(node) = script.asked.iter().position(|asked| !asked.is_empty()) {
         let reply = match script.asked[node][0] {
-            Request::Grant { how: How::Lock, .. } => Reply::Not,
+            Request::Grant { how: GrantMode::Lock, .. } => Reply::Not,
             Request::Holder { .. } => Reply::Holder(ANOTHER.into()),
             Request::Remaining { .. } => remaining.clone(),
             Request::Holders { .. } => refused_reply(Cause::Other, FaultKind::Permanent),
@@ -87,7 +87,7 @@ fn a_waiter_gives_up_over_a_key_of_another_type_and_not_over_a_server_that_is_lo
     assert!(script.result(op).is_none(), "it waits");
     script.run_for_ms(1_000, |_| {});
     assert!(
-        script.asked.iter().flatten().any(|request| matches!(request, Request::Grant { how: How::Lock, .. })),
+        script.asked.iter().flatten().any(|request| matches!(request, Request::Grant { how: GrantMode::Lock, .. })),
         "it tries again"
     );
 

@@ -2,7 +2,7 @@
 
 use super::scripted::{Scripted, one_attempt};
 use crate::core::config::Config;
-use crate::core::operation::{LeaseState, LockParams, Notice, OpId, Operation};
+use crate::core::operation::{LeaseState, LockParams, LossNotice, OpId, Operation};
 use crate::core::request::{Reply, Request};
 
 const TTL_MS: u64 = 30_000;
@@ -11,7 +11,7 @@ const TTL_MS: u64 = 30_000;
 fn submit_loop_lock(script: &mut Scripted, resource: &[u8], wait_ms: u64) -> OpId {
     let claim = resource.into();
     let wait_ms = Some(wait_ms);
-    let params = LockParams { claim, wait_ms, notice: Notice::AtOnce, auto_extend: true, ..one_attempt(TTL_MS) };
+    let params = LockParams { claim, wait_ms, notice: LossNotice::AtOnce, auto_extend: true, ..one_attempt(TTL_MS) };
     script.submit(Operation::Lock(params))
 }
 
@@ -101,7 +101,7 @@ fn the_leases_of_a_loop_that_has_ended_extend_themselves_only_when_the_next_one_
 fn an_extension_that_is_reserved_for_the_loop_waits_until_it_runs() {
     for does_loop_run in [true, false] {
         let mut script = Scripted::connected(Config::new(3));
-        let params = LockParams { notice: Notice::AtExpiry, auto_extend: true, ..one_attempt(TTL_MS) };
+        let params = LockParams { notice: LossNotice::AtExpiry, auto_extend: true, ..one_attempt(TTL_MS) };
         let op = script.submit(Operation::Lock(params));
         grant_on_all_nodes(&mut script);
         script.lease(op);
@@ -132,7 +132,8 @@ fn the_lease_of_a_thread_is_found_among_those_of_the_loop() {
         grant_on_all_nodes(&mut script);
         script.lease(op)
     };
-    let leases = [acquire(b"a", Notice::AtOnce), acquire(b"b", Notice::Never), acquire(b"c", Notice::AtOnce)];
+    let leases =
+        [acquire(b"a", LossNotice::AtOnce), acquire(b"b", LossNotice::Never), acquire(b"c", LossNotice::AtOnce)];
     assert!(script.machine.has_leases_that_extend_without_loop());
 
     script.submit(Operation::Unlock { lease: leases[1] });

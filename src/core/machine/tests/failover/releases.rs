@@ -154,7 +154,7 @@ impl Scripted {
 
     /// The number of releases of the lock that node 0 gets before the first request that restores a key.
     fn releases_before_renewal(&self, name: &str) -> usize {
-        let is_renewal = |request: &Request| matches!(request, Request::Grant { how: How::Renew, .. });
+        let is_renewal = |request: &Request| matches!(request, Request::Grant { how: GrantMode::Renew, .. });
         let is_release =
             |request: &&Request| matches!(request, Request::Release { claim, .. } if **claim.key() == *name.as_bytes());
         let renewal = self.asked[0].iter().position(is_renewal).expect("the key is restored");
