@@ -56,7 +56,7 @@ impl Server {
         let min_hold_ms = if !is_shared && rng.one_in(4) { rng.between(1, 600) } else { 0 };
         let claim =
             ClaimSpec { names, is_shared, limit, min_hold_ms, ..ClaimSpec::default() }.claim().expect("possible");
-        claim.in_slot(rng.below(limit.unwrap_or(1)) as u8)
+        claim.with_permit(rng.below(limit.unwrap_or(1)) as u8)
     }
 
     /// Locks something. Whoever is refused must have a rival, unless keys were deleted.
@@ -65,7 +65,7 @@ impl Server {
         let token = TokenId { client: 1, count: number }.bytes();
         let ttl_ms = self.rng.between(50, 800).max(claim.min_hold_ms());
         let is_granted = self.ask(Request::grant(GrantMode::Lock, claim.clone(), token.clone(), ttl_ms)) == Reply::Done;
-        let rests = |(rest, _): &(Claim, u64)| rest.overlaps(&claim) && rest.slot() == claim.slot();
+        let rests = |(rest, _): &(Claim, u64)| rest.overlaps(&claim) && rest.permit() == claim.permit();
         let has_rival = self.holders.iter().any(|other| other.excludes(&claim)) || self.rests.iter().any(rests);
         assert!(is_granted != has_rival || !is_granted && loses_keys, "{}", self.story);
         if is_granted {
@@ -112,7 +112,7 @@ impl Server {
         let reply = self.ask(Request::Names { claim: name.into(), token: token.clone() });
         let Reply::Names(known) = reply else { panic!("it has nothing\n{}", self.story) };
         let found = Claim::known(known.names.clone(), known.how).expect("a name");
-        assert!(found.names().eq(claim.names()) && found.slot() == claim.slot(), "{}", self.story);
+        assert!(found.names().eq(claim.names()) && found.permit() == claim.permit(), "{}", self.story);
         found
     }
 

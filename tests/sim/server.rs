@@ -98,7 +98,7 @@ fn what_is_left_of_a_minimum_does_not_grow_when_the_clock_is_set_back() {
     let (key, token) = (crate::node::key_of(0), TokenId { client: 0, count: 1 }.bytes());
     let spec = ClaimSpec { names: vec![key.clone()], min_hold_ms: 5_000, ..ClaimSpec::default() };
     let claim = spec.claim().expect("a lock that can exist");
-    let found = Claim::known(vec![key.clone()], Granted::Slot(0)).expect("it has a name");
+    let found = Claim::known(vec![key.clone()], Granted::Permit(0)).expect("it has a name");
     let (hour_us, second_us) = (3_600_000_000, 1_000_000);
     for (released, rests_ms) in
         [(claim.clone().with_min_hold_ms(2_000), 2_000), (found, 5_000), (claim.clone().without_min_hold(), 0)]

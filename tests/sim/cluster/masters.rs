@@ -185,7 +185,7 @@ impl Conn {
 pub fn key_of(request: &Request) -> Option<&Bytes> {
     match request {
         Request::Holder { key }
-        | Request::Slots { key, .. }
+        | Request::Permits { key, .. }
         | Request::Holders { key }
         | Request::Enqueue { key, .. }
         | Request::Leave { key, .. }
