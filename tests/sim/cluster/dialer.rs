@@ -144,7 +144,7 @@ impl World {
             return self.settle(client);
         }
         self.give_up(client, link);
-        self.handle(client, MachineEvent::Down { node: link, fault: fault, failed_mono_ns: None });
+        self.handle(client, MachineEvent::Down { node: link, fault, failed_mono_ns: None });
         self.prepare_reconnect(client, link);
     }
 
