@@ -31,7 +31,7 @@ impl Object for redlock_canceller_t {
     type Owner = Box<Self>;
 }
 
-/// Creates a canceller. Never returns NULL, except after a bug in libredlock. Since 0.1.0.
+/// Creates a canceller. Never returns NULL, except after a bug in libredlock.
 #[unsafe(no_mangle)]
 pub extern "C" fn redlock_canceller_new() -> *mut redlock_canceller_t {
     catch_panic_or(ptr::null_mut(), || give_to_c(redlock_canceller_t { engine: Canceller::new() }))
@@ -42,7 +42,7 @@ pub extern "C" fn redlock_canceller_new() -> *mut redlock_canceller_t {
 /// behind.
 ///
 /// Returns REDLOCK_OK also if the canceller was already cancelled or no operation carries it. Never
-/// blocks. Async-signal-safe: signal handlers may call it, and errno is unchanged. Since 0.1.0.
+/// blocks. Async-signal-safe: signal handlers may call it, and errno is unchanged.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_cancel(canceller: *const redlock_canceller_t) -> redlock_status_t {
     // No panic guard is needed, because nothing here allocates, locks or can fail.
@@ -54,7 +54,7 @@ pub unsafe extern "C" fn redlock_canceller_cancel(canceller: *const redlock_canc
 }
 
 /// Returns 1 if redlock_canceller_cancel() was called, and 0 if not or canceller is NULL.
-/// Async-signal-safe. Since 0.1.0.
+/// Async-signal-safe.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_is_cancelled(canceller: *const redlock_canceller_t) -> i32 {
     catch_panic_or(0, || {
@@ -63,8 +63,7 @@ pub unsafe extern "C" fn redlock_canceller_is_cancelled(canceller: *const redloc
     })
 }
 
-/// Frees a canceller. Operations that carry it continue. Does nothing if canceller is NULL. Since
-/// 0.1.0.
+/// Frees a canceller. Operations that carry it continue. Does nothing if canceller is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_canceller_free(canceller: *mut redlock_canceller_t) {
     // SAFETY: `canceller` is NULL, or a canceller that the caller owns and does not use again.

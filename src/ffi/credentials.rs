@@ -57,8 +57,6 @@ pub const REDLOCK_ALL_NODES: i32 = -1;
 /// lifetime_ms: how much longer the credentials are valid, or -1 if they do not expire. With 0 for
 /// an unknown lifetime, the library uses the "exp" claim of a JSON Web Token, or else asks again
 /// after five minutes. It matters only with redlock_options_set_provide_credentials().
-///
-/// Since 0.4.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_set_credentials(
     rl: *const redlock_t,
@@ -94,8 +92,6 @@ pub unsafe extern "C" fn redlock_set_credentials(
 ///
 /// node: the index of a node, or REDLOCK_ALL_NODES.
 /// reason: appears in the errors of nodes that cannot log in, so it must not contain a secret.
-///
-/// Since 0.4.0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_fail_credentials(
     rl: *const redlock_t,
@@ -113,7 +109,7 @@ pub unsafe extern "C" fn redlock_fail_credentials(
 }
 
 /// Returns the nodes that want fresh credentials: bit n stands for node n. Returns 0 if rl is NULL,
-/// is closed or belongs to the parent process. Since 0.4.0.
+/// is closed or belongs to the parent process.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_credentials_wanted(rl: *const redlock_t) -> u32 {
     catch_panic_or(0, || {
@@ -133,7 +129,7 @@ pub unsafe extern "C" fn redlock_credentials_wanted(rl: *const redlock_t) -> u32
 /// nodes: receives the result of redlock_credentials_wanted(), which is 0 after the timeout.
 ///
 /// Returns REDLOCK_OK also after the timeout, and REDLOCK_E_CLOSED as soon as the handle is closed.
-/// Waits: at most timeout_ms. Since 0.4.0.
+/// Waits: at most timeout_ms.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_wait_credentials_wanted(
     rl: *const redlock_t,

@@ -41,7 +41,7 @@ use super::status::redlock_status_t;
 /// Returns REDLOCK_E_NO_QUORUM if too few nodes answered, REDLOCK_E_CONFIG for a key of another type
 /// or a value of more than 256 bytes, and REDLOCK_E_UNKNOWN if something else remains, such as the
 /// readers beyond the first 500. The message says what remains. Waits: at most one node timeout for
-/// each round trip. A plain lock needs three, and 500 readers about 70. Since 0.16.0.
+/// each round trip. A plain lock needs three, and 500 readers about 70.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_force_unlock(
     rl: *const redlock_t,
@@ -60,7 +60,7 @@ pub unsafe extern "C" fn redlock_force_unlock(
 }
 
 /// redlock_force_unlock() for arbitrary bytes. removed_count: NULL if it is not needed.
-/// Waits: as long as that function. Since 0.16.0.
+/// Waits: as long as that function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_force_unlock_bytes(
     rl: *const redlock_t,

@@ -33,7 +33,7 @@ pub const REDLOCK_NODE_UNREACHABLE: i32 = 8;
 pub const REDLOCK_NODE_PROTOCOL: i32 = 9;
 
 /// Returns a short English phrase for one of the REDLOCK_NODE_ values, and "unknown outcome" for
-/// other numbers. The string is static and never NULL. Since 0.1.0.
+/// other numbers. The string is static and never NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn redlock_node_outcome_text(outcome: i32) -> *const c_char {
     catch_panic_or(c"".as_ptr(), || outcome_phrase(outcome).as_ptr())

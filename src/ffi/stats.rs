@@ -33,7 +33,7 @@ impl Object for redlock_stats_t {
 /// copy is current even if the handle is idle. If a connection is being made, it waits up to 20 ms
 /// for it, unless the application uses redlock_fd().
 ///
-/// out: receives the copy. Free it with redlock_stats_free(). Since 0.1.0.
+/// out: receives the copy. Free it with redlock_stats_free().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats(
     rl: *const redlock_t,
@@ -61,49 +61,49 @@ pub unsafe extern "C" fn redlock_stats(
     })
 }
 
-/// Frees a copy of the counters. Does nothing if stats is NULL. Since 0.1.0.
+/// Frees a copy of the counters. Does nothing if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_free(stats: *mut redlock_stats_t) {
     // SAFETY: `stats` is NULL, or a snapshot that the caller owns and does not use again.
     catch_panic_or((), || drop(unsafe { take_from_c(stats) }));
 }
 
-/// Rounds of SET sent to the nodes, including retries. 0 if stats is NULL. Since 0.1.0.
+/// Rounds of SET sent to the nodes, including retries. 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_attempts(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { handle_counter(stats, |stats| stats.attempts) }
 }
 
-/// Locks acquired. 0 if stats is NULL. Since 0.1.0.
+/// Locks acquired. 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_acquired(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { handle_counter(stats, |stats| stats.acquired) }
 }
 
-/// Attempts that failed because another client held the lock. 0 if stats is NULL. Since 0.1.0.
+/// Attempts that failed because another client held the lock. 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_contended(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { handle_counter(stats, |stats| stats.contended) }
 }
 
-/// Operations that failed because too few nodes answered. 0 if stats is NULL. Since 0.1.0.
+/// Operations that failed because too few nodes answered. 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_no_quorum(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { handle_counter(stats, |stats| stats.no_quorum) }
 }
 
-/// Leases whose keys a quorum of nodes deleted on release. 0 if stats is NULL. Since 0.1.0.
+/// Leases whose keys a quorum of nodes deleted on release. 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_released(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { handle_counter(stats, |stats| stats.released) }
 }
 
-/// Successful extensions. 0 if stats is NULL. Since 0.1.0.
+/// Successful extensions. 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_extended(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
@@ -111,7 +111,7 @@ pub unsafe extern "C" fn redlock_stats_extended(stats: *const redlock_stats_t) -
 }
 
 /// Leases that ended before they were released. An expiry is counted when the library notices it, at
-/// the latest when the lease is freed. 0 if stats is NULL. Since 0.1.0.
+/// the latest when the lease is freed. 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_lost(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
@@ -119,14 +119,14 @@ pub unsafe extern "C" fn redlock_stats_lost(stats: *const redlock_stats_t) -> u6
 }
 
 /// Total time from call to acquired lock, in nanoseconds, over all acquired locks. 0 if stats is
-/// NULL. Since 0.1.0.
+/// NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_acquire_ns_sum(stats: *const redlock_stats_t) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { handle_counter(stats, |stats| stats.acquire_ns_sum) }
 }
 
-/// Returns the number of nodes of the handle, or 0 if stats is NULL. Since 0.1.0.
+/// Returns the number of nodes of the handle, or 0 if stats is NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_count(stats: *const redlock_stats_t) -> usize {
     // SAFETY: `stats` is NULL or a live snapshot.
@@ -134,7 +134,7 @@ pub unsafe extern "C" fn redlock_stats_node_count(stats: *const redlock_stats_t)
 }
 
 /// Returns the URL of a node without user name and password. The string is borrowed from stats.
-/// Returns NULL if stats is NULL or has no such node. Since 0.1.0.
+/// Returns NULL if stats is NULL or has no such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_url(stats: *const redlock_stats_t, node: usize) -> *const c_char {
     catch_panic_or(ptr::null(), || {
@@ -146,7 +146,7 @@ pub unsafe extern "C" fn redlock_stats_node_url(stats: *const redlock_stats_t, n
 
 /// Returns 1 if a node is connected and answers in time. Returns 0 if not, or if stats is NULL or
 /// has no such node. A Redis Cluster is down while any master that the handle has used is; the
-/// node's note names that master. Since 0.1.0.
+/// node's note names that master.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_is_up(stats: *const redlock_stats_t, node: usize) -> i32 {
     // SAFETY: `stats` is NULL or a live snapshot.
@@ -157,7 +157,7 @@ pub unsafe extern "C" fn redlock_stats_node_is_up(stats: *const redlock_stats_t,
 /// why the node does not count toward the quorum ("restarted 3.2 s ago", "no answer for 1200 ms",
 /// a connection error) or what is wrong with its configuration (it may evict locks when its memory
 /// is full; it does not permit INFO, so that its restarts cannot be detected). The string is
-/// borrowed from stats. Returns NULL if stats is NULL or has no such node. Since 0.1.0.
+/// borrowed from stats. Returns NULL if stats is NULL or has no such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_note(stats: *const redlock_stats_t, node: usize) -> *const c_char {
     catch_panic_or(ptr::null(), || {
@@ -167,14 +167,14 @@ pub unsafe extern "C" fn redlock_stats_node_note(stats: *const redlock_stats_t, 
     })
 }
 
-/// Requests sent to a node. 0 if stats is NULL or has no such node. Since 0.1.0.
+/// Requests sent to a node. 0 if stats is NULL or has no such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_requests(stats: *const redlock_stats_t, node: usize) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { node_counter(stats, node, |node| node.requests) }
 }
 
-/// Replies received from a node. 0 if stats is NULL or has no such node. Since 0.1.0.
+/// Replies received from a node. 0 if stats is NULL or has no such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_replies(stats: *const redlock_stats_t, node: usize) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
@@ -182,22 +182,21 @@ pub unsafe extern "C" fn redlock_stats_node_replies(stats: *const redlock_stats_
 }
 
 /// Requests that a node did not answer within the node timeout. 0 if stats is NULL or has no such
-/// node. Since 0.1.0.
+/// node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_timeouts(stats: *const redlock_stats_t, node: usize) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { node_counter(stats, node, |node| node.timeouts) }
 }
 
-/// Error replies from a node. 0 if stats is NULL or has no such node. Since 0.1.0.
+/// Error replies from a node. 0 if stats is NULL or has no such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_errors(stats: *const redlock_stats_t, node: usize) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
     unsafe { node_counter(stats, node, |node| node.errors) }
 }
 
-/// Connections made to a node after the first one. 0 if stats is NULL or has no such node. Since
-/// 0.1.0.
+/// Connections made to a node after the first one. 0 if stats is NULL or has no such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_reconnects(stats: *const redlock_stats_t, node: usize) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
@@ -206,7 +205,7 @@ pub unsafe extern "C" fn redlock_stats_node_reconnects(stats: *const redlock_sta
 
 /// Total time from request to reply, in nanoseconds, over all replies of a node. A reply that arrives
 /// while no call is in progress is read, and timed, by the next call. 0 if stats is NULL or has no
-/// such node. Since 0.1.0.
+/// such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_latency_ns_sum(stats: *const redlock_stats_t, node: usize) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.
@@ -214,7 +213,7 @@ pub unsafe extern "C" fn redlock_stats_node_latency_ns_sum(stats: *const redlock
 }
 
 /// Releases that a node has not confirmed yet; decreases as it confirms them. 0 if stats is NULL or
-/// has no such node. Since 0.1.0.
+/// has no such node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_stats_node_pending_releases(stats: *const redlock_stats_t, node: usize) -> u64 {
     // SAFETY: `stats` is NULL or a live snapshot.

@@ -22,7 +22,7 @@ use crate::engine::reset_memory;
 /// url: NULL for all nodes in memory, or the `memory://per-process` URL of one node. If that node
 /// does not exist, the call does nothing.
 ///
-/// Returns REDLOCK_E_INVALID for any other URL. Since 0.10.0.
+/// Returns REDLOCK_E_INVALID for any other URL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn redlock_reset_memory(
     url: *const c_char,

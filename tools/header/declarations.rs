@@ -18,12 +18,11 @@ pub fn json(interface: &Interface, abi_version: u32) -> String {
             format!(r#"{{"name": "{}", "type": "{}", "nullable": {nullable}}}"#, parameter.name, parameter.kind)
         });
         format!(
-            r#"{{"name": "{}", "returns": "{}", "parameters": [{}], "waits": "{}", "since": "{}"}}"#,
+            r#"{{"name": "{}", "returns": "{}", "parameters": [{}], "waits": "{}"}}"#,
             function.name,
             function.returns,
             parameters.collect::<Vec<_>>().join(", "),
-            function.waits(),
-            function.since()
+            function.waits()
         )
     });
     let version = &interface.version;

@@ -47,9 +47,9 @@ pub fn blocks(lines: &[String], parameters: &[&str]) -> Vec<Block> {
         }
         after_gap = false;
     }
-    // "Waits:" and "Since" describe the function, not its last parameter.
+    // "Waits:" describes the function, not its last parameter.
     if let Some(Block::Parameter(_, text)) = found.last_mut()
-        && let Some(end) = text.find("Waits: ").or_else(|| text.rfind("Since "))
+        && let Some(end) = text.find("Waits: ")
     {
         let about_function = text.split_off(end);
         text.truncate(text.trim_end().len());
