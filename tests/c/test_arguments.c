@@ -173,7 +173,6 @@ static void a_handle_that_is_null_answers_nothing(void **state)
     assert_int_equal(redlock_timeout_ms(NULL), -1);
     assert_null(redlock_next_event(NULL));
     assert_int_equal(redlock_credentials_wanted(NULL), 0);
-    assert_null(redlock_next_wait_report(NULL, 0));
     assert_null(redlock_next_report(NULL));
     assert_int_equal(redlock_expects_reports(NULL), 0);
     assert_int_equal(redlock_admit_report(NULL, "jobs were skipped"), 1);

@@ -130,7 +130,7 @@ TEST_CASE("a client says why a call is waiting")
     redlock::lease lease = holder.lock(name);
     std::thread waiter([&] { (void)c.lock(name); });
     redlock::wait_report report;
-    await([&] { return report || (report = c.next_wait_report(milliseconds(200))); });
+    await([&] { return report || (report = c.next_report()); });
     CHECK((report.resource().str() == name && has(report.message(), "web-3:812") && report.level() == REDLOCK_LEVEL_INFO));
     lease.reset();
     waiter.join();

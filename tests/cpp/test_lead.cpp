@@ -83,7 +83,7 @@ TEST_CASE("the end of a jthread stops a standby and a leader")
         const std::jthread leader(lead);
         await([&] { return terms == 1; });
         const std::jthread standby(lead);
-        await([&] { return static_cast<bool>(client.next_wait_report(milliseconds(1))); });
+        await([&] { return static_cast<bool>(client.next_report()); });
     }
     CHECK(terms == 1);
     CHECK_FALSE(client.inspect(name).is_held());

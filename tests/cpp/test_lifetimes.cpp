@@ -107,12 +107,12 @@ static void check_turn_is_kept(const std::string &name, Work lock_and_call)
     const redlock::lease holder = holding.lock(name, seconds(60));
     std::atomic<bool> has_had_turn{ false };
     std::thread first([&] { lock_and_call(c, [&] { has_had_turn = true; }); });
-    await([&] { return static_cast<bool>(c.next_wait_report(milliseconds(500))); });
+    await([&] { return static_cast<bool>(c.next_report()); });
     std::thread second([&] {
         const redlock::lease lease = later.lock(name, seconds(60), seconds(30));
         CHECK(has_had_turn.load());
     });
-    await([&] { return static_cast<bool>(later.next_wait_report(milliseconds(500))); });
+    await([&] { return static_cast<bool>(later.next_report()); });
     for (signals = 0; signals < 5; std::this_thread::sleep_for(milliseconds(20)))
         pthread_kill(first.native_handle(), SIGUSR1);
     holder.unlock();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::locking::*;
 use crate::test;
-use redlock::engine::{LockRequest, Options, Redlock, WaitReason, WaitReport};
+use redlock::engine::{LockRequest, Options, Redlock, Subject, WaitReason, WaitReport};
 use support::{Cluster, Node, Proxy, wait_for};
 
 /// Runs `look` while these requests wait, tagged from 1.
@@ -25,7 +25,9 @@ pub fn while_waiting<T>(handle: &Redlock, requests: &[LockRequest], look: impl F
 fn next(handle: &Redlock, reason: WaitReason) -> WaitReport {
     let mut last = None;
     let is_found = wait_for(Duration::from_secs(20), || {
-        last = handle.next_wait_report(200).expect("an open handle").or(last.take());
+        if let Some(Subject::Wait(wait)) = handle.next_report().expect("an open handle").map(|report| report.subject) {
+            last = Some(wait);
+        }
         last.as_ref().is_some_and(|report| report.reason == reason)
     });
     assert!(is_found, "{last:?}");
@@ -51,7 +53,7 @@ fn the_holder_is_named_once_however_many_calls_wait() {
         assert_eq!((report.holder.as_deref(), &*report.resource), (Some("web-3:812"), &b"held"[..]));
         assert!(report.remaining_ms.is_some_and(|left_ms| left_ms <= TTL_MS) && !report.is_warning());
         assert!(wait_for(Duration::from_secs(20), || handle.wait_reports(200).expect("open").len() == 3));
-        assert_eq!(handle.next_wait_report(0), Ok(None));
+        assert_eq!(handle.next_report(), Ok(None));
         assert_eq!(handle.stats().expect("open").attempts, 1, "reports make no attempt");
         cluster.iter().for_each(Node::kill);
         let report = next(&handle, WaitReason::Nodes);

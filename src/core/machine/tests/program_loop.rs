@@ -47,10 +47,9 @@ fn a_busy_loop_gets_no_lock_that_it_could_not_use() {
 #[test]
 fn the_driver_acquires_no_lock_for_a_loop_that_keeps_its_places() {
     let mut script = Scripted::connected(Config::new(3));
-    script.machine.keep_places_of_slow_loop();
     script.machine.loop_runs(script.now);
     let op = submit_loop_lock(&mut script, b"r", 0);
-    script.machine.driver_runs();
+    script.machine.loop_stands_still();
     grant_on_all_nodes(&mut script);
     script.pass_ms(5_000);
     assert!(script.completed.is_empty() && script.machine.needs_loop());
@@ -63,9 +62,8 @@ fn the_driver_acquires_no_lock_for_a_loop_that_keeps_its_places() {
 #[test]
 fn a_loop_keeps_its_places_only_for_a_limited_time() {
     let mut script = Scripted::connected(Config::new(3));
-    script.machine.keep_places_of_slow_loop();
     script.machine.loop_runs(script.now);
-    script.machine.driver_runs();
+    script.machine.loop_stands_still();
     submit_loop_lock(&mut script, b"r", 60_000);
     let params = LockParams { claim: b"r".as_slice().into(), wait_ms: Some(60_000), ..one_attempt(TTL_MS) };
     let of_thread = script.submit(Operation::Lock(params));
