@@ -82,14 +82,12 @@ static void the_password_applies_unless_the_options_have_one(void **state)
     assert_int_equal(log_in("wrong", NULL), REDLOCK_E_CONFIG);
 }
 
-static void a_held_lock_is_extended_and_redlock_new_ignores_the_variables(void **state)
+static void a_held_lock_is_extended(void **state)
 {
     const struct fixture *f = *state;
     redlock_lease_t *lease = NULL, *second = NULL;
     redlock_t *rl;
 
-    setenv("REDLOCK_TTL", "1h", 1);
-    setenv("REDLOCK_MIN_REPLICAS", "1", 1);
     rl = fixture_handle(f->cluster, NULL);
     INVALID(redlock_hold(rl, "", 0, &lease, NULL));
     INVALID(redlock_hold(rl, "held", -2, &lease, NULL));
@@ -102,12 +100,78 @@ static void a_held_lock_is_extended_and_redlock_new_ignores_the_variables(void *
     redlock_free(rl);
 }
 
+static void redlock_new_follows_the_variables_unless_their_options_are_set(void **state)
+{
+    const struct fixture *f = *state;
+    redlock_options_t *options = redlock_options_new();
+    redlock_lease_t *lease = NULL;
+    redlock_t *rl = NULL;
+
+    setenv("REDLOCK_TTL", "1h", 1);
+    setenv("REDLOCK_MIN_REPLICAS", "yes", 1);
+    setenv("REDLOCK_RESTART_GUARD", "no", 1);
+    assert_int_equal(redlock_new(cluster_urls(f->cluster), 1, options, &rl, NULL), REDLOCK_E_CONFIG);
+    OK(redlock_options_set_min_replicas(options, 0));
+    assert_int_equal(redlock_new(cluster_urls(f->cluster), 1, options, &rl, NULL), REDLOCK_E_CONFIG);
+    OK(redlock_options_default_restart_guard(options, "off", NULL));
+    OK(redlock_new(cluster_urls(f->cluster), 1, options, &rl, NULL));
+    OK(redlock_hold(rl, "long", 10000, &lease, NULL));
+    assert_in_range(redlock_lease_remaining_ms(lease), 1800000, 3600000);
+    fixture_release(lease);
+    redlock_options_free(options);
+    redlock_free(rl);
+}
+
+static void a_wrong_ttl_fails_only_the_locks_that_need_it(void **state)
+{
+    const struct fixture *f = *state;
+    redlock_request_t *request;
+    redlock_lease_t *lease = NULL;
+    redlock_t *rl = NULL;
+
+    setenv("REDLOCK_TTL", "soon", 1);
+    setenv("REDIS_URL", cluster_urls(f->cluster)[0], 1);
+    assert_int_equal(redlock_new_from_environment(NULL, &rl, NULL), REDLOCK_E_CONFIG);
+
+    rl = fixture_handle(f->cluster, NULL);
+    assert_int_equal(redlock_hold(rl, "name", 0, &lease, NULL), REDLOCK_E_CONFIG);
+    fixture_refused(rl, redlock_request_for(rl, "name"), REDLOCK_E_CONFIG, "REDLOCK_TTL");
+    request = redlock_request_for(rl, "name");
+    OK(redlock_request_set_ttl_ms(request, 10000));
+    OK(redlock_check_request(rl, request, NULL));
+    redlock_request_free(request);
+    redlock_free(rl);
+}
+
+static void a_ttl_without_a_unit_is_reported_once_if_a_lock_needs_it(void **state)
+{
+    const struct fixture *f = *state;
+    redlock_wait_report_t *report;
+    redlock_t *rl;
+
+    setenv("REDLOCK_TTL", "5000", 1);
+    rl = fixture_handle(f->cluster, NULL);
+    assert_null(redlock_next_report(rl));
+
+    redlock_request_free(redlock_request_for(rl, "one"));
+    redlock_request_free(redlock_request_for(rl, "other"));
+    report = redlock_next_report(rl);
+    assert_non_null(report);
+    assert_non_null(strstr(redlock_wait_report_message(report), "REDLOCK_TTL is ignored"));
+    assert_null(redlock_next_report(rl));
+    redlock_wait_report_free(report);
+    redlock_free(rl);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(the_list_of_servers_wins_over_the_url_unless_it_is_empty, unset_variables),
         cmocka_unit_test_setup(the_password_applies_unless_the_options_have_one, unset_variables),
-        cmocka_unit_test_setup(a_held_lock_is_extended_and_redlock_new_ignores_the_variables, unset_variables),
+        cmocka_unit_test_setup(a_held_lock_is_extended, unset_variables),
+        cmocka_unit_test_setup(redlock_new_follows_the_variables_unless_their_options_are_set, unset_variables),
+        cmocka_unit_test_setup(a_wrong_ttl_fails_only_the_locks_that_need_it, unset_variables),
+        cmocka_unit_test_setup(a_ttl_without_a_unit_is_reported_once_if_a_lock_needs_it, unset_variables),
     };
 
     return cmocka_run_group_tests_name("environment", tests, fixture_set_up, fixture_tear_down);

@@ -1,6 +1,6 @@
 //! Estimates how long a failover prevents lock extensions, and recommends a TTL that outlasts it (docs/failover.md).
 
-use redlock::engine::environment::Variables;
+use redlock::engine::environment;
 
 use super::cure::Cure;
 use super::exam::{Exam, replica_count};
@@ -43,8 +43,7 @@ impl Ttls {
     /// `given` and `REDLOCK_TTL` stand for all clients, but the packages do not read the CLI's configuration file.
     pub fn gather(settings: &Settings, given: Option<Milliseconds>) -> Result<Ttls, Failure> {
         let own = settings.ttl(given)?;
-        let variables = Variables { min_replicas: None, ..Variables::read() };
-        let is_shared = given.is_some() || variables.parse()?.ttl_ms.is_some();
+        let is_shared = given.is_some() || environment::ttl()?.ttl_ms.is_some();
 
         let shortest = if is_shared { own } else { own.min(PACKAGES_TTL) };
         Ok(Ttls { own, shortest, max: settings.options.max_ttl_ms.map(Milliseconds) })

@@ -314,7 +314,7 @@ impl<'a> Stage<'a> {
         if !scenario["close_timeout_ms"].is_null() {
             builder = builder.close_timeout(duration(&scenario["close_timeout_ms"]));
         }
-        let [main, other] = clients(builder.defaults_from_env(), &recorder);
+        let [main, other] = clients(builder, &recorder);
         Stage {
             name,
             node,
@@ -347,6 +347,8 @@ impl<'a> Stage<'a> {
             "ttl_ms" => lock.ttl(duration(value)),
             "wait_ms" => lock.wait(duration(value)),
             "min_hold_ms" => lock.min_hold(duration(value)),
+            "wait_forever" if value == true => lock.wait(Duration::MAX),
+            "max_hold_ms" => lock.max_hold(duration(value)),
             "limit" => lock.limit(number(value)),
             "auto_extend" => lock.auto_extend(value == true),
             "shared" if value == true => lock.shared(),

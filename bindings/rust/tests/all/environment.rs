@@ -102,7 +102,7 @@ fn a_restart_runs() {
     let case: Value = serde_json::from_str(&std::env::var("CASE").expect("a value")).expect("JSON");
     let mut server = OwnServer::start();
     let builder = with_options(crate::patient(), &case).server(server.read_line());
-    let locks = builder.defaults_from_env().build().expect("a client");
+    let locks = builder.build().expect("a client");
     let outcome = || {
         let result = locks.lock("job").wait(Duration::ZERO).blocking_run(|_| "acquired the lock".to_owned());
         result.unwrap_or_else(|error| error.to_string())
@@ -116,7 +116,7 @@ fn a_restart_runs() {
 }
 
 #[test]
-fn the_variables_apply_however_the_server_is_named_but_only_on_request() {
+fn the_variables_apply_however_the_server_is_named() {
     let node = Node::start(&[]);
     in_child("environment::a_server_is_named_by_the_program", &[("SERVER", &node.url()), ("REDLOCK_TTL", "2m")]);
 }
@@ -124,12 +124,13 @@ fn the_variables_apply_however_the_server_is_named_but_only_on_request() {
 #[test]
 #[ignore = "needs variables"]
 fn a_server_is_named_by_the_program() {
-    let builder = crate::patient().server(std::env::var("SERVER").expect("a server"));
-    for (builder, is_long) in [(builder.clone(), false), (builder.clone().defaults_from_env(), true)] {
-        let left = builder.build().expect("a client").lock("a").blocking_run(libredlock::Lease::remaining);
-        assert_eq!(left.expect("a lock") > LONG / 2, is_long);
+    let server = std::env::var("SERVER").expect("a server");
+    let builder = crate::patient().server(&server);
+    for built in [builder.clone().build(), Client::new([&server])] {
+        let left = built.expect("a client").lock("a").blocking_run(libredlock::Lease::remaining);
+        assert!(left.expect("a lock") > LONG / 2);
     }
-    let error = builder.defaults_from_env().max_ttl(LONG / 2).build().expect_err("the TTL is too long");
+    let error = builder.max_ttl(LONG / 2).build().expect_err("the TTL is too long");
     assert!(error.kind() == ErrorKind::Config && error.to_string().contains("REDLOCK_TTL"), "{error}");
 }
 

@@ -66,7 +66,7 @@ async fn guard(locks: Client) -> Outcome {
 
 fn existing_client() -> Outcome {
     let redis = redis::Client::open(std::env::var("REDIS_URL")?)?;
-    let locks = Client::builder().server_of(&redis).defaults_from_env().build()?;
+    let locks = Client::builder().server_of(&redis).build()?;
     Ok(())
 }
 
