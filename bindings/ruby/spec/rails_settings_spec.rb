@@ -32,31 +32,31 @@ RSpec.describe "The settings that Rails reads with config_for" do
     expect(nodes.call(sentinel.with_indifferent_access)).to eq nodes.call(sentinel)
   end
 
-  context "as a HashWithIndifferentAccess" do
+  context "with parameters in their url" do
     before(:all) do
       @fixture = IO.popen([File.expand_path("../../../tests/conformance/client-servers", __dir__)], "r+")
       @values = JSON.parse(@fixture.gets)
     end
     after(:all) { @fixture.close }
 
-    let!(:log) { capture_log }
     let(:trust) { "ssl_ca_certs=#{value('ca_file')}" }
 
     def value(key) = @values.fetch(key)
     def tls_address(server) = "127.0.0.1:#{value("#{server}.tls_port")}"
 
     def expect_lock(settings)
-      client = connect(settings.with_indifferent_access)
-      expect(client.synchronize(fresh, wait: 20) { :locked }).to be :locked
-    ensure
-      client&.close(timeout: nil)
+      [settings, settings.with_indifferent_access].each do |given|
+        client = connect(given)
+        expect(client.synchronize(fresh, wait: 20) { :locked }).to be :locked
+      ensure
+        client&.close(timeout: nil)
+      end
     end
 
     it "keep the url's way to verify the server beside a database or an empty login" do
       [trust, "ssl_cert_reqs=none", "skip_verify=true", "verifyPeer=NONE"].product([{ db: 1 }, { password: nil }]) do |query, login|
         expect_lock(url: "rediss://#{tls_address('open')}?#{query}", **login)
       end
-      expect(log.string).not_to include "ignored"
     end
 
     it "keep the url's client certificate beside a password" do
@@ -66,17 +66,12 @@ RSpec.describe "The settings that Rails reads with config_for" do
 
     it "do not send their password without TLS if a parameter of the url asks for TLS" do
       ["ssl=true", "tls=true", trust, "ssl_ciphers=HIGH"].each do |query|
-        expect { connect({ url: "#{NOWHERE}?#{query}", password: "sesame" }.with_indifferent_access) }
+        expect { connect({ url: "#{NOWHERE}?#{query}", password: "sesame" }) }
           .to raise_error(Redlock::FFI::ConfigError, /write rediss|ssl_ciphers/) { |error| expect(error.message).not_to include "sesame" }
       end
     end
 
-    it "only warn of the url's other parameters" do
-      expect_lock(url: "rediss://#{tls_address('open')}?reconnect_attempts=3&#{trust}", db: 1)
-      expect(log.string).to include 'ignored: ["reconnect_attempts"]'
-    end
-
-    it "name the same cluster, Sentinels or socket as a plain Hash" do
+    it "name the same cluster, Sentinels or socket in a HashWithIndifferentAccess" do
       servers = Redlock.const_get(:Servers)
       [{ cluster: [NOWHERE] }, { name: "main", sentinels: [NOWHERE] }, { url: value("open.control"), db: 2 }].each do |plain|
         expect(servers.convert([plain.with_indifferent_access], {})).to eq servers.convert([plain], {})

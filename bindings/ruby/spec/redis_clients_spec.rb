@@ -129,7 +129,7 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
   end
 
   def check(server, expected, **options)
-    setting = expected[:setting] || expected[:warning]
+    setting = expected[:setting]
     words = Regexp.new(Regexp.union([expected[:mentions], RedisClients::NAMES.fetch(setting, setting)].compact).source, Regexp::IGNORECASE)
     case expected.fetch(:result)
     when "refused" then expect { connect(server) }.to raise_error(ArgumentError, words)
@@ -139,7 +139,7 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
       expect { client.try_lock(name) }.to raise_error(*refusal) { |error| expect(error.message).not_to include "not-the-secret" }
     else
       expect_lock(server, expected, **options)
-      expected[:warning] ? expect(log.string).to(match(words)) : expect(log.string).not_to(include("WARN"))
+      expect(log.string).not_to include "WARN"
     end
   end
 
@@ -157,7 +157,7 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
   it "keeps the server of a URL, whatever stands beside it" do
     path = value("secured.path").sub(" ", "%20")
     { { url: "unix://#{path}?db=2" } => "unix://#{path}?db=2", { url: value("secured.path") } => "unix://#{path}",
-      { url: "redis://#{address('open')}?db=3" } => "redis://#{address('open')}/3",
+      { url: "redis://#{address('open')}/3?db=3" } => "redis://#{address('open')}/3",
       { url: "valkeys://#{address('open')}/1", db: 0 } => "rediss://#{address('open')}",
       { url: "redis://#{address('open')}/1", ssl: true } => "rediss://#{address('open')}/1",
       { url: "redis://#{address('open')}", port: value("secured.port") } => "redis://#{address('secured')}",
@@ -255,51 +255,63 @@ RSpec.describe "A Redis client of the application (redis-rb #{Redis::VERSION})" 
     expect_lock({ url: "rediss://127.0.0.1:#{value('secured.tls_port')}", password: value("password"), ssl_params: params }, { server: "secured" })
   end
 
-  it "warns of the parameters of a URL that stands beside a login" do
-    expect_lock({ url: "redis://#{address('open')}/2?reconnect_attempts=3", password: nil }, { server: "open", db: 2 })
-    expect(log.string).to match(/WARN.*ignored: \["reconnect_attempts"\]/)
+  it "has the parameters of its URL followed or refused, also beside a login" do
+    url = "redis://#{address('open')}/2"
+    expect_lock({ url: "#{url}?pool_size=3", password: nil }, { server: "open", db: 2 })
+    expect { connect({ url: "#{url}?namespace=shop", password: nil }) }.to raise_error(Redlock::FFI::ConfigError, /namespace.*key_prefix/)
+    expect { connect({ url: "#{url}?virtual_host=3", password: nil }) }.to raise_error(ArgumentError, /virtual_host/)
   end
 
-  it "keeps the database that a parameter of its URL names, and warns that Redis clients may use another" do
+  it "is refused if a parameter of its URL names a database that Redis clients may not use" do
     { "/2?db=5" => 2, "?database=5" => 0 }.each do |ending, other|
-      expect_lock({ url: "redis://#{address('open')}#{ending}" }, { server: "open", db: 5 })
-      expect(log.string.lines.last).to match(/WARN.*locks use database 5,.*may use database #{other}\./)
+      expect { connect({ url: "redis://#{address('open')}#{ending}" }) }
+        .to raise_error(ArgumentError, %r{database 5 for locks.*may use database #{other}:.*the path /5})
     end
   end
 
-  it "does not warn of a database on which all clients agree" do
+  it "may name a database twice if all clients agree" do
     url = "redis://#{address('open')}"
     [{ url: "#{url}/5?db=5" }, { url: "#{url}/5?db=2", password: nil }, { url: "#{url}/2?db=3", db: 5 }].each do |settings|
       expect_lock(settings, { server: "open", db: 5 })
     end
-    expect(log.string).not_to include "may use database"
   end
 
-  it "keeps its database if a cluster's first node names another, and warns of that" do
+  it "is refused if a cluster's first node names another database" do
     url = "redis://#{address('open')}"
     { { nodes: ["#{url}/3", url] } => [0, 3], { cluster: [{ url: url, db: 4 }] } => [0, 4],
       { nodes: ["#{url}/0"], db: 5 } => [5, 0] }.each do |settings, (used, other)|
-      expect_lock(settings, { server: "open", db: used })
-      expect(log.string.lines.last).to match(/WARN.*locks use database #{used},.*may use database #{other},.*pass db: #{other} /)
+      expect { connect(settings) }.to raise_error(ArgumentError, /database #{used} for locks.*may use database #{other}:/)
     end
   end
 
-  it "does not warn of a database on which a cluster's first node and the other settings agree" do
+  it "may name a database on which a cluster's first node and the other settings agree" do
     url = "redis://#{address('open')}"
     [{ nodes: ["#{url}/0"] }, { nodes: [url], db: 3 }, { nodes: ["#{url}/3"], db: 3 }].each do |settings|
       expect_lock(settings, { server: "open", db: settings.fetch(:db, 0) })
     end
-    expect(log.string).not_to include "may use database"
   end
 
-  it "warns if its settings name no host" do
-    expect(Redlock.const_get(:Servers).convert([{ url: nil, db: 2 }], {}).first).to eq ["redis://localhost/2"]
-    expect(log.string).to include "no url, host or path"
+  it "is refused if its settings name no host, unless a port means localhost for every Redis client" do
+    convert = lambda do |settings, variable|
+      stub_const("ENV", ENV.to_h.merge("REDIS_URL" => variable).compact)
+      Redlock.const_get(:Servers).convert([settings], {}).first
+    end
+    port = value("open.port")
+    [nil, "redis://#{address('secured')}"].each { |variable| expect(convert.call({ port: port }, variable)).to eq ["redis://localhost:#{port}"] }
+    { { url: nil, db: 2 } => nil, { port: port } => "redis://127.0.0.2:#{port}" }.each do |settings, variable|
+      expect { convert.call(settings, variable) }.to raise_error(ArgumentError, /no url, host or path/)
+    end
+  end
+
+  it "is refused if it has a connector" do
+    expect { connect({ url: NOWHERE, connector: Object }) }.to raise_error(ArgumentError, /connector/)
   end
 
   it "gets the prefix of its namespace from key_prefix, also with the interface of redlock-rb" do
     shop = Redis::Namespace.new("shop", redis: Redis.new(url: "redis://#{address('open')}"))
     expect_lock(shop, { server: "open", key_prefix: "shop:" }, key_prefix: "shop:")
+    expect_lock(shop, { server: "open" }, key_prefix: "")
+    expect { Redlock::Client.new([shop]) }.to raise_error(ArgumentError, /key_prefix: "".*key_prefix: "shop:"/)
     manager = Redlock::Client.new([shop], key_prefix: "shop:", redis_timeout: 2)
     expect(manager.lock!(name, 30_000) { exists?("open", "shop:#{name}") }).to be true
     expect(log.string).not_to include "WARN"
