@@ -5,7 +5,7 @@ require "redlock/ffi"
 
 # The client finds its servers in REDLOCK_SERVERS or REDIS_URL.
 client = Redlock::FFI::Client.new
-ran = client.lock("jobs/nightly", auto_extend: true, wait: 5, min_hold: 50, max_hold: 3600) do |lease|
+ran = client.lock("jobs/nightly", wait: 5, min_hold: 50, max_hold: 3600) do |lease|
   puts "job runs with token #{lease.token[0, 8]}..."
   true
 end

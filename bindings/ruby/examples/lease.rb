@@ -1,10 +1,10 @@
 # frozen_string_literal: true
 
-# Takes a lease and releases it. The lock is not extended, so the work must end within its TTL.
+# Takes a lease and releases it. The lock is extended until then, so release it in an `ensure` clause.
 require "redlock/ffi"
 
 client = Redlock::FFI::Client.new
-lease = client.lock!("orders/42", ttl: 30)
+lease = client.lock!("orders/42")
 begin
   puts "order shipped"
 ensure

@@ -6,7 +6,7 @@ require "redlock/ffi"
 
 # The client finds its servers in REDLOCK_SERVERS or REDIS_URL.
 client = Redlock::FFI::Client.new
-client.lock!("reports/2024", ttl: 3, auto_extend: true, max_hold: 60, fence: true) do |lease|
+client.lock!("reports/2024", ttl: 3, max_hold: 60, fence: true) do |lease|
   lease.on_lost { warn "lost: stop" }
   5.times do |step|
     lease.check!

@@ -32,7 +32,7 @@ RSpec.describe "A client" do
 
   it "takes a lock that is free but granted too late for an error" do
     expect { connect.try_lock(name, ttl: 0.001) { raise "not reached" } }
-      .to raise_error(Redlock::FFI::NotAcquiredError, /too late for a ttl of 1 ms/)
+      .to raise_error(Redlock::FFI::NoQuorumError, /too late for a ttl of 1 ms/)
   end
 
   describe "with an observer" do

@@ -87,9 +87,16 @@ RSpec.describe "The close at the end of the process" do
   end
 
   it "leaves an explicit close its own timeout" do
-    output, took = with_outage("#{load_gem}; client = hold('job', close_timeout: 120); outage; client.close rescue p $!.class")
+    output, took = with_outage("#{load_gem}; client = hold('job', close_timeout: 120); outage; client.close(release: true) rescue p $!.class")
     expect(output).to include "UnknownError"
     expect(took).to be < Helpers::SOON
+  end
+
+  it "is not needed for an earlier release if an explicit close leaves a lease in place" do
+    program = "#{load_gem}; client = hold('other'); client.synchronize(#{name.dump}, ttl: 600) { outage }; client.close(timeout: 30); exit!(0)"
+    with_outage(program) { sleep(2) && node.restart(0) }
+    eventually { keys("other", node.urls) == 1 }
+    expect(keys(name, node.urls)).to eq 0
   end
 
   it "refuses a close_timeout that is no duration" do

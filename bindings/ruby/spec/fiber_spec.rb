@@ -163,7 +163,7 @@ RSpec.describe "Fibers under a scheduler" do
     expect_no_key(name)
   end
 
-  it "may release a lease that another task's close has released" do
+  it "may release a lease after another task's close" do
     async do |task|
       lease = client.lock!(name, ttl: 600, auto_extend: true)
       task.async { client.close(timeout: nil) }.wait
@@ -176,8 +176,8 @@ RSpec.describe "Fibers under a scheduler" do
   it "close their client and release its locks although the process has no thread left" do
     lease = client.lock!(name, ttl: 600, auto_extend: true)
     allow(Thread).to receive(:new).and_raise(ThreadError)
-    async { client.close(timeout: Helpers::SOON) }
-    expect(lease).to be_released
+    async { client.close(release: true, timeout: Helpers::SOON) }
+    expect(lease).to be_lost
     expect_no_key(name)
   end
 
@@ -186,13 +186,13 @@ RSpec.describe "Fibers under a scheduler" do
     async do |task|
       [hasty, patient].each { |one| one.lock(fresh, ttl: 60) }
       stopping(3) do
-        expect { hasty.close(timeout: 0.1) }.to raise_error(Redlock::FFI::UnknownError)
+        expect { hasty.close(release: true, timeout: 0.1) }.to raise_error(Redlock::FFI::UnknownError)
         # The nodes confirm the release only if this task runs.
         task.async do |resuming|
           resuming.sleep(0.05)
           PIDS.each { |pid| Process.kill(:CONT, pid) }
         end
-        expect { patient.close(timeout: Helpers::SOON) }.not_to raise_error
+        expect { patient.close(release: true, timeout: Helpers::SOON) }.not_to raise_error
       end
     end
   end

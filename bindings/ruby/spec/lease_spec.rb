@@ -204,7 +204,7 @@ RSpec.describe Redlock::FFI::Client do
 
   it "accepts only true and false for tls_insecure" do
     ["false", "true", "0", "", 0, 1].each do |value|
-      expect { connect(tls_insecure: value) }.to raise_error(ArgumentError, "tls_insecure must be true or false, not #{value.inspect}")
+      expect { connect(tls_insecure: value) }.to raise_error(ArgumentError, "tls_insecure must be true or false")
     end
   end
 
@@ -228,8 +228,10 @@ RSpec.describe Redlock::FFI::Client do
                 tls_insecure: false, key_prefix: "ruby:", client_name: "spec" }
     connect(**options).lock(name, ttl: 30) { expect([keys(name), keys("ruby:#{name}")]).to match [0, be >= 3] }
     [:resp9, 4].each { |wrong| expect { connect(protocol: wrong) }.to raise_error(ArgumentError, /protocol must be one of/) }
-    expect { connect(drift_ppm: 10**12) }.to raise_error(Redlock::FFI::InvalidError, "drift_ppm is out of range: #{10**12}")
-    expect { connect(password: "secret\xff") }.to raise_error(Redlock::FFI::InvalidError, "password is invalid")
+    expect { connect(drift_ppm: 10**12) }.to raise_error(Redlock::FFI::InvalidError, "the option drift_ppm has an invalid value")
+    expect { connect(password: "secret\xff") }.to raise_error(Redlock::FFI::InvalidError, "the option password has an invalid value")
+    expect { connect(node_timeout: "secret") }.to raise_error(ArgumentError, /\Anode_timeout must be a number of seconds/) { |e| expect(e.full_message).not_to include '"secret"' }
+    expect { connect(min_replicas: "secret") }.to raise_error(ArgumentError, "min_replicas must be an Integer")
   end
 
   it "takes nil as the default of an option, as from a variable that is not set" do
@@ -303,7 +305,7 @@ RSpec.describe Redlock::FFI::ReentrantLock do
   end
 
   it "tells a thread that its lease was lost, while the next thread holds the lock" do
-    lock = client.reentrant(name, ttl: 1)
+    lock = client.reentrant(name, ttl: 1, auto_extend: false)
     held = Queue.new
     go_on = Queue.new
     expect do

@@ -27,16 +27,26 @@ RSpec.describe "Objects and memory" do
     [reader, writer].each(&:close)
   end
 
-  it "warns if nothing refers to a lease that extends itself, which max_hold ends" do
+  it "warns if nothing refers to a lease that is being extended, which max_hold ends" do
     log = StringIO.new
     Redlock::FFI.logger = Logger.new(log)
     # Some objects are still on the stack.
-    10.times { |index| client.try_lock("#{name}-#{index}", ttl: 3, auto_extend: true, max_hold: 3) }
+    10.times { |index| client.try_lock("#{name}-#{index}", ttl: 3, max_hold: 3) }
     eventually { GC.start; log.string.include?(%(the lock "#{name}-)) }
     expect(keys("#{name}-0")).to be >= 3
     eventually { (0...10).sum { |index| keys("#{name}-#{index}") }.zero? }
   ensure
     Redlock::FFI.logger = nil
+  end
+
+  it "warns of a dropped lease that was given no TTL, but not of one that is meant to expire" do
+    log = capture_log
+    10.times { |index| client.try_lock("#{name}-throttle-#{index}", ttl: 600) }
+    10.times { |index| client.try_lock("#{name}-#{index}") }
+    eventually { GC.start; log.string.match?(/WARN.*the lock "#{name}-\d" is held, but its lease is gone/) }
+    expect(log.string).not_to include "throttle"
+  ensure
+    client.close(release: true, timeout: nil)
   end
 
   it "collects detached leases that extended themselves" do

@@ -81,7 +81,7 @@ RSpec.describe "With the default timeouts and a slow server" do
   end
 
   it "an expired lock is reported although the server does not answer" do
-    expect { client.lock!(name, ttl: 1) { |lease| break lease.wait_lost && stall } }.to raise_error(Redlock::FFI::LostError)
+    expect { client.lock!(name, ttl: 1, auto_extend: false) { |lease| break lease.wait_lost && stall } }.to raise_error(Redlock::FFI::LostError)
   end
 
   # Each of these threads keeps the GVL for 100 ms at a time, which is all the time that the release gets.

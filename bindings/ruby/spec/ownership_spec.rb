@@ -53,7 +53,7 @@ RSpec.describe "The keys of a lock" do
     eventually { log.string.include?("lock lost") }
     3.times { GC.start || sleep(0.1) }
     expect(keys(name, URLS.last(2))).to eq 2
-    client.close(timeout: nil)
+    client.close(release: true, timeout: nil)
     expect_no_key(name)
   end
 
@@ -69,26 +69,13 @@ RSpec.describe "The keys of a lock" do
         expect(told.pop).to be :stop
         expect { lease.check! }.to raise_error(Redlock::FFI::ClosedError)
         expect { lease.extend }.to raise_error(Redlock::FFI::ClosedError)
-        expect_no_key(other.resource)
-        expect(keys(name)).to be >= 3
+        expect([keys(name), keys(other.resource)]).to all(be >= 3)
+        other.unlock
       end
     end.to raise_error(Redlock::FFI::ClosedError)
     expect_no_key(name)
   ensure
     trap(:USR2, before || "DEFAULT")
-  end
-
-  it "expire at their deadline if a block ignores the close" do
-    client = connect
-    expect { client.synchronize(name, ttl: 2) { client.close || expect_no_key(name) } }.to raise_error(Redlock::FFI::Error)
-  end
-
-  it "stay after a close that does not release, which also tells the block" do
-    client = connect
-    expect do
-      client.synchronize(name, ttl: 600) { |lease| client.close(release: false, timeout: nil) || expect(lease.wait_lost).to(be(true)) }
-    end.to raise_error(Redlock::FFI::ClosedError)
-    expect(keys(name)).to be >= 3
   end
 
   it "are released when a process ends while a thread leads" do

@@ -1,9 +1,15 @@
 # frozen_string_literal: true
 
+require "active_support"
+require "active_support/json"
+require "active_support/core_ext/object/json"
 require "pp" # rubocop:disable Lint/RedundantRequireStatement -- It defines pretty_inspect.
 require "redis"
 require "redlock/compat"
+require "yaml"
 require_relative "spec_helper"
+
+RSpec::Matchers.define_negated_matcher :exclude, :include
 
 RSpec.describe "A password" do
   password = "open-sesame"
@@ -31,7 +37,7 @@ RSpec.describe "A password" do
   # Up to Ruby 3.2, the message of a NoMethodError contains the inspected receiver.
   def printed(*objects)
     objects.flat_map do |object|
-      [object.to_s, object.inspect, object.pretty_inspect, failure { object.misspelt }.message,
+      [object.to_s, object.inspect, object.pretty_inspect, { logged: object }.to_json, object.to_yaml, failure { object.misspelt }.message,
        (object.full_message if object.is_a?(Exception))]
     end.join("\n")
   end
@@ -46,10 +52,11 @@ RSpec.describe "A password" do
     end
   end
 
-  it "with an & that is not escaped is not logged as an ignored parameter" do
-    log = capture_log
-    connect([{ url: "#{NOWHERE}?retries=3&password=a&#{password}", db: 1 }]).close
-    expect(log.string).to include 'ignored: ["retries", "***"]'
+  it "with an & that is not escaped is not named as an unknown parameter" do
+    rest = password.delete("-")
+    [{ db: 1 }, { password: "other" }, { password: ->(_) { "other" } }].product([NOWHERE, "unix://#{File::NULL}"]) do |beside, url|
+      expect(failure { connect([{ url: "#{url}?password=a&#{rest}=b", **beside }]) }.message).to include("unknown parameter").and exclude(rest)
+    end
   end
 
   it "in an option or a TLS key is not printed" do
@@ -61,7 +68,8 @@ RSpec.describe "A password" do
   end
 
   it "is not printed with a lease, a lock or a term" do
-    client = connect(servers(1, "--requirepass", password).urls.first.sub("//", "//:#{password}@"))
+    url = servers(1, "--requirepass", password).urls.first.sub("//", "//:#{password}@")
+    client = connect(url, credentials: Struct.new(:call).new(password))
     lock = client.reentrant(fresh)
     texts = [lock.synchronize { |lease| printed(lock, lease, client.inspect_lock(lease.resource)) }, client.lead(fresh) { |term| printed(term) }]
     expect(texts).to all(include("Redlock::FFI::Lease"))

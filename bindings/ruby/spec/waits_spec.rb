@@ -31,10 +31,10 @@ RSpec.describe "What an application hears" do
     expect(log.string).not_to include "WARN"
   end
 
-  it "a wait for oneself is a warning" do
+  it "a limited wait for oneself is a warning" do
     name = fresh
     client = connect
-    thread = Thread.new { client.synchronize(name) { client.synchronize([fresh, name]) { nil } } }
+    thread = Thread.new { client.synchronize(name) { client.synchronize([fresh, name], wait: 600) { nil } } }
     eventually { log.string.match?(/WARN.*waiting for the lock "#{name}", which the same thread or fiber holds/) }
   ensure
     thread.kill.join
@@ -53,7 +53,7 @@ RSpec.describe "What an application hears" do
     end
     expect(log.string).not_to include "for itself"
   ensure
-    client.close(timeout: nil)
+    client.close(release: true, timeout: nil)
   end
 
   it "a wait for a key that never expires is a warning" do
@@ -71,7 +71,7 @@ RSpec.describe "What an application hears" do
     flush(node.urls)
     eventually(60) { lost.size == 500 && log.string.include?("lock lost") }
     # A closed client has its summary at once.
-    client.close
+    client.close(release: true)
     eventually { log.string.match?(/WARN.* more locks were lost/) }
     # The background thread may still be logging a warning that it fetched before the close.
     eventually { log.string.lines.size >= 6 }
@@ -113,7 +113,7 @@ RSpec.describe "What an application hears" do
     leases = [client, connect(label: "reader")].map { |one| one.lock!(name, ttl: 30, shared: true) }
     found = client.inspect_lock(name).holders
     expect(found.map(&:token)).to match_array leases.map(&:token)
-    expect(found.map { |holder| [holder.own, holder.label] }).to contain_exactly([true, nil], [false, "reader"])
+    expect(found.map { |holder| [holder.own, holder.label] }).to contain_exactly([true, end_with(":#{Process.pid}")], [false, "reader"])
     leases.each(&:unlock)
   end
 

@@ -6,7 +6,7 @@ module Redlock
     InspectedNode = Struct.new(:url, :outcome, :text, :token, :remaining, keyword_init: true)
 
     # One of those who hold a lock, which {Client#unlock_token} can release. label: that of its client, if it has one;
-    # remaining: in seconds, nil without expiry: who waits for it waits for ever; own: whether the client that asks holds it.
+    # remaining: in seconds, or nil if its key never expires; own: whether the client that asks holds it.
     LockHolder = Struct.new(:token, :label, :remaining, :node_count, :own, keyword_init: true)
 
     # The nodes' replies about one lock. token: the token that most nodes have; remaining: in seconds, nil without

@@ -1,0 +1,33 @@
+# frozen_string_literal: true
+
+module Redlock
+  module FFI
+    # Recognises a wait for a lock that a block of the waiting thread or fiber holds. That block cannot end during the wait, and its
+    # lock is extended for ever. Not part of the public interface.
+    module Deadlock
+      KEY = :redlock_blocks
+
+      class << self
+        # Returns the locks under which the caller runs blocks, as the keys of a Hash. Without a scheduler, a wait stops all fibers
+        # of its thread, so they share one Hash.
+        def own_blocks
+          thread = Thread.current
+          return thread[KEY] ||= {}.compare_by_identity if Fiber.scheduler
+
+          thread.thread_variable_get(KEY) || thread.thread_variable_set(KEY, {}.compare_by_identity)
+        end
+
+        # Raises an error if an unlimited wait for the lock +wanted+ could never end.
+        def refuse(wanted)
+          # Some frameworks copy the variables of a thread to another one.
+          held = own_blocks.keys.find { |block| block.owner.equal?(wanted.owner) && block.excludes_for_ever?(wanted) }
+          return unless held
+
+          raise ThreadError, "deadlock: the wait for the lock #{wanted.quoted_names} would never end, because a block of the same " \
+                             "thread or fiber holds #{held.quoted_names}. For nested blocks, use Client#reentrant"
+        end
+      end
+    end
+    private_constant :Deadlock
+  end
+end
