@@ -225,6 +225,27 @@ func TestALeakIsLoggedAndNotReleased(t *testing.T) {
 	is(t, err, redlock.ErrNotAcquired)
 }
 
+func TestALeakedLeaseIsExtendedAlthoughItsClientIsLeakedToo(t *testing.T) {
+	t.Parallel()
+	var log lockedBuffer
+	s := newServer(t)
+	func() {
+		c, err := redlock.New([]string{s.url()}, redlock.WithDefaultTTL(shortTTL), logTo(&log))
+		is(t, err, nil)
+		_, err = c.Lock(context.Background(), "single instance")
+		is(t, err, nil)
+	}()
+	eventually(t, "the message about the leak", func() bool { runtime.GC(); return strings.Contains(log.String(), "it is extended") })
+	runtime.GC()
+
+	other := clientOf(t, []string{s.url()})
+	_, err := other.Lock(t.Context(), "single instance", redlock.WithWait(2*shortTTL))
+	is(t, err, redlock.ErrNotAcquired)
+
+	commandTo(t, s.url(), "DEL", "single instance")
+	eventually(t, "the client ends with its last lock", func() bool { runtime.GC(); return strings.Contains(log.String(), "without Close") })
+}
+
 func TestWarningsAboutManyLeasesAreSummarised(t *testing.T) {
 	t.Parallel()
 	var log lockedBuffer

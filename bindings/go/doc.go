@@ -14,7 +14,7 @@
 // the context of the function ends. Pass that context to the work that the lock protects. A paused process can still write after
 // its lock has ended. Only your storage can reject such a write, with a fencing token ([WithFence]).
 //
-// [Client.Lock] returns a [Lease] that you release yourself with [Lease.Unlock].
+// [Client.Lock] returns a [Lease] that is extended until you release it with [Lease.Unlock].
 //
 // # Lock types
 //

@@ -89,7 +89,7 @@ func ExampleLease_Context() {
 	}
 	defer client.Close()
 
-	lease, err := client.Lock(context.Background(), "example/migration", redlock.WithAutoExtend(), redlock.WithFence())
+	lease, err := client.Lock(context.Background(), "example/migration", redlock.WithFence())
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -255,7 +255,7 @@ func ExampleLease_Unlock() {
 	}
 	defer client.Close()
 
-	lease, err := client.Lock(context.Background(), "example/shipment", redlock.WithAutoExtend())
+	lease, err := client.Lock(context.Background(), "example/shipment")
 	if err != nil {
 		log.Fatal(err)
 	}

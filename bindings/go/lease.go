@@ -11,8 +11,8 @@ import (
 
 // Lease is an acquired lock. Any number of goroutines may call its methods at once.
 //
-// End every lease with [Lease.Unlock] or [Lease.Detach]. If a forgotten lease is garbage-collected, the client logs an error and
-// stops extending it. The lock stays taken until its TTL expires.
+// End every lease with [Lease.Unlock] or [Lease.Detach]. If a forgotten lease is garbage-collected, the client logs an error. That
+// neither releases the lock nor ends its automatic extension.
 type Lease struct {
 	_      noCopy
 	client *Client // keeps the client alive as long as its leases
@@ -24,7 +24,7 @@ type Lease struct {
 func newLease(c *Client, s *leaseState) *Lease {
 	l := &Lease{client: c, state: s}
 	if !s.hasWork {
-		l.cleanup = runtime.AddCleanup(l, (*leaseState).handleLeak, s)
+		l.cleanup = runtime.AddCleanup(l, s.handleLeak, c)
 	}
 	return l
 }
@@ -32,8 +32,7 @@ func newLease(c *Client, s *leaseState) *Lease {
 // Context returns a context that is cancelled when the lease ends: with cause [ErrLost] if the lease was lost,
 // [ErrReleased] after an unlock, [ErrClosed] if the client was closed, and [ErrInternal] after a bug in the library. It has
 // the values of the context that the lock was acquired with. That context only limits the wait for the lock, unless
-// [WithCallerContext] is given; see also [Lease.WithContext]. It does not keep the lease: a Lease that nothing refers to is
-// garbage-collected, is no longer extended, and ends.
+// [WithCallerContext] is given; see also [Lease.WithContext].
 func (l *Lease) Context() context.Context { return l.state.context() }
 
 // WithContext returns a context that ends with the lease, like [Lease.Context], and also with parent. Call the returned

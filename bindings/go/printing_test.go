@@ -46,8 +46,9 @@ func TestPrintedCredentialsShowNoPassword(t *testing.T) {
 	if text := fmt.Sprintf("%v %+v %#v", nested, nested, nested); strings.Contains(text, printedPassword) || strings.Count(text, "app") != 9 {
 		t.Error(text)
 	}
-	if encoded, _ := json.Marshal(login); !strings.Contains(string(encoded), printedPassword) {
-		t.Errorf("the password is missing from %s", encoded)
+	showsNoPassword(t, nested)
+	if encoded, _ := json.Marshal(nested); strings.Contains(string(encoded), printedPassword) || strings.Count(string(encoded), "app") != 3 {
+		t.Error(string(encoded))
 	}
 }
 

@@ -41,23 +41,25 @@ func TestShutdownExtendsTheLockOfAFunctionUntilItReturns(t *testing.T) {
 	isFree(t, other)
 }
 
-func TestShutdownStopsExtendingWhenItsContextEnds(t *testing.T) {
+func TestShutdownGoesOnExtendingWhenItsContextEnds(t *testing.T) {
 	t.Parallel()
-	var log lockedBuffer
-	c := client(t, logTo(&log))
+	c, other := client(t), client(t)
 	_, finish := hold(c, t.Name(), redlock.WithTTL(shortTTL))
 	is(t, c.Shutdown(within(t, 100*time.Millisecond)), redlock.ErrUnknown, context.DeadlineExceeded)
-	isFree(t, client(t))
-	eventually(t, "the loss is logged", func() bool { return strings.Contains(log.String(), t.Name()) })
+	_, err := other.Lock(t.Context(), t.Name(), redlock.WithWait(2*shortTTL))
+	is(t, err, redlock.ErrNotAcquired)
 	is(t, finish(), redlock.ErrClosed)
+	isFree(t, other)
 }
 
 func TestShutdownWithoutADeadlineFailsAfterTheTTL(t *testing.T) {
 	t.Parallel()
-	c := client(t, redlock.WithLogger(nil))
+	c := client(t)
 	_, finish := hold(c, t.Name(), redlock.WithTTL(shortTTL))
 	is(t, c.Shutdown(context.Background()), redlock.ErrUnknown)
-	is(t, finish(), redlock.ErrClosed, redlock.ErrLost)
+	if err := finish(); !errors.Is(err, redlock.ErrClosed) || errors.Is(err, redlock.ErrLost) {
+		t.Error(err)
+	}
 }
 
 func TestShutdownDoesNotHideALoss(t *testing.T) {
@@ -145,18 +147,36 @@ func TestShutdownAfterCloseFailsOnlyIfLocksWereLeft(t *testing.T) {
 	is(t, client(t).UnlockToken(t.Context(), t.Name(), lease.Token()), nil)
 }
 
-func TestAFunctionThatOutlivesItsLockAfterCloseIsLogged(t *testing.T) {
+func TestCloseExtendsOnlyTheLocksOfFunctions(t *testing.T) {
 	t.Parallel()
-	var log lockedBuffer
-	c := client(t, logTo(&log))
-	_, finishEarly := hold(c, t.Name()+"/early", redlock.WithTTL(shortTTL))
-	_, finishLate := hold(c, t.Name()+"/late", redlock.WithTTL(shortTTL+time.Second))
+	c, other := clientOf(t, nodes(), redlock.WithDefaultTTL(shortTTL)), client(t)
+	_, finish := hold(c, t.Name(), redlock.WithTTL(shortTTL))
+	lease := lock(t, c, t.Name()+"/lease")
 	is(t, c.Close(), nil)
-	is(t, finishEarly(), redlock.ErrClosed)
-	eventually(t, "the loss is logged", func() bool { return strings.Contains(log.String(), "/late") })
-	if is(t, finishLate(), redlock.ErrClosed); strings.Count(log.String(), "is lost") != 1 {
-		t.Error(log.String())
+	is(t, lease.Unlock(), redlock.ErrClosed)
+
+	is(t, lock(t, other, t.Name()+"/lease", redlock.WithWait(time.Minute)).Unlock(), nil)
+	_, err := other.Lock(t.Context(), t.Name(), redlock.WithWait(time.Second))
+	is(t, err, redlock.ErrNotAcquired)
+	is(t, finish(), redlock.ErrClosed)
+	isFree(t, other)
+}
+
+func TestCloseWaitsForAnEarlierReleaseWhileAFunctionRuns(t *testing.T) {
+	t.Parallel()
+	p := newPausable(t, "?timeout=1m")
+	_, finish := hold(p.Client, "function")
+	lease := lock(t, p.Client, "job", redlock.WithTTL(time.Hour))
+	p.pause(t, "600000")
+	is(t, lease.UnlockContext(within(t, time.Millisecond)), redlock.ErrCanceled)
+
+	begun := time.Now()
+	if is(t, p.Close(), nil); time.Since(begun) < time.Second {
+		t.Error("Close has not waited for the release")
 	}
+	commandTo(t, p.url, "CLIENT", "UNPAUSE")
+	is(t, finish(), redlock.ErrClosed)
+	eventually(t, "both locks are free", func() bool { return commandTo(t, p.url, "DBSIZE") == ":0" })
 }
 
 func TestShutdownUsesItsTimeForAServerThatDoesNotAnswer(t *testing.T) {

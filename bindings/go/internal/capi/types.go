@@ -127,7 +127,7 @@ type NodeStats struct {
 	PendingReleases uint64
 }
 
-// Defaults is a copy of a redlock_defaults_t. A zero value means that the variable sets nothing.
+// Defaults is a copy of a redlock_defaults_t. If its variable sets nothing, MinReplicas is -1, and TTLMs is 0.
 type Defaults struct {
 	MinReplicas, TTLMs int64
 	Warning            string

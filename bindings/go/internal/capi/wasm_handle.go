@@ -341,3 +341,10 @@ func (h Handle) ReleaseGraceMs() int64 {
 	defer h.scheduleAndLeave()
 	return int64(h.Call("redlock_release_grace_ms", h.handle))
 }
+
+// PursueReleases reports whether a released lock would stay taken if the process ended now, and then reconnects without delay.
+func (h Handle) PursueReleases() bool {
+	h.Enter()
+	defer h.scheduleAndLeave()
+	return h.Size("redlock_pursue_releases", h.handle) != 0
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -15,8 +16,10 @@ const pemBytesMax = 4 << 20
 // pemTextPrefix begins a source that is PEM text and not a path.
 const pemTextPrefix = "\x01"
 
-// readPEM returns the text of a source in the strict form that the parser requires, and a name for messages that does not
-// reveal it.
+var pemBoundary = regexp.MustCompile("-----(BEGIN|END) ")
+
+// readPEM returns the text of a source, and a name for messages that does not reveal it. The text may have had a byte order mark or
+// indentation, or have been joined from files without a final line end.
 func readPEM(source, option string) (text []byte, name string, err error) {
 	var contents []byte
 	if given, isText := strings.CutPrefix(source, pemTextPrefix); isText {
@@ -30,13 +33,10 @@ func readPEM(source, option string) (text []byte, name string, err error) {
 		return nil, name, fmt.Errorf("it is larger than %d MiB", pemBytesMax>>20)
 	}
 
-	// PEM is ASCII. Without the other bytes, byte order marks are gone, and UTF-16 has become ASCII too.
-	ascii := slices.DeleteFunc(contents, func(b byte) bool { return b == 0 || b >= 0x80 })
-	text = make([]byte, 0, len(ascii)+1)
-	for line := range bytes.FieldsFuncSeq(ascii, func(r rune) bool { return r == '\r' || r == '\n' }) {
-		text = append(append(text, bytes.TrimSpace(line)...), '\n')
-	}
-	return text, name, err
+	// Without NUL bytes, UTF-16 is ASCII. pem.Decode finds a boundary only at the start of a line, and skips all text between blocks.
+	text = bytes.ReplaceAll(contents, []byte{0}, nil)
+	defer clear(text)
+	return pemBoundary.ReplaceAll(text, []byte("\n$0")), name, err
 }
 
 func isEncrypted(key []byte) bool {

@@ -71,7 +71,7 @@ func (c *caller) obey(order string) { report(c.call(context.Background(), order)
 func (c *caller) call(ctx context.Context, order string) (err error) {
 	switch order {
 	case "acquire":
-		c.lease, err = c.client.Lock(ctx, c.name)
+		c.lease, err = c.client.Lock(ctx, c.name, redlock.WithMaxHold(time.Millisecond)) // No extension, but the TTL of the environment.
 		return err
 	case "extend":
 		return c.lease.Extend(ctx, extension)
@@ -125,7 +125,7 @@ func (h *holder) hold(ctx context.Context, form, name string) error {
 	case "leader":
 		return h.client.Lead(ctx, name, block)
 	case "lease":
-		lease, err := h.client.Lock(ctx, name, redlock.WithAutoExtend())
+		lease, err := h.client.Lock(ctx, name)
 		if err != nil {
 			return err
 		}

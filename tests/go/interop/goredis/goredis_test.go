@@ -78,9 +78,9 @@ type settings struct {
 }
 
 type expectation struct {
-	Result, Server, Warning, Setting, Mentions string
-	DB                                         int
-	Masters                                    map[string]string
+	Result, Server, Setting, Mentions string
+	DB                                int
+	Masters                           map[string]string
 }
 
 // names are those that go-redis has for the settings of the table.
@@ -114,7 +114,7 @@ func TestTheSettingsOfAllPackages(t *testing.T) {
 				t.Skip("go-redis has no such setting")
 			}
 			want := *cmp.Or(c.Differences["go"].Expect, &c.Expect)
-			want.Setting, want.Warning = names[want.Setting], names[want.Warning]
+			want.Setting = names[want.Setting]
 			for _, given := range s.forms(t) {
 				check(t, given, want)
 				// A client fills in options while it connects.
@@ -207,7 +207,7 @@ func check(t *testing.T, given any, want expectation, options ...redlock.Option)
 		t.Fatalf("%T: %v", given, err)
 	}
 	defer client.Close()
-	if warned := log.String(); (warned == "") != (want.Warning == "") || !strings.Contains(warned, want.Warning) {
+	if warned := log.String(); warned != "" {
 		t.Errorf("%T: the log has %q", given, warned)
 	}
 	if want.Masters == nil {
@@ -230,13 +230,15 @@ func TestWhatOnlyGoRedisCanBeGiven(t *testing.T) {
 	plain, secure := "127.0.0.1:"+value("open.port"), "127.0.0.1:"+value("open.tls_port")
 	failover := &redis.FailoverOptions{MasterName: "main", SentinelAddrs: []string{"127.0.0.1:" + value("sentinel.port")}}
 	refused := func(mentions string) expectation { return expectation{Result: "refused", Mentions: mentions} }
-	locks := func(warning string) expectation {
-		return expectation{Result: "locks", Server: "open", Warning: warning}
-	}
+	locks := expectation{Result: "locks", Server: "open"}
+	onConnect := func(context.Context, *redis.Conn) error { return nil }
+	identity := must(tls.LoadX509KeyPair(value("cert_file"), value("key_file")))
+	dialing := *closed(t, redis.NewClient(&redis.Options{Addr: plain, Dialer: new(net.Dialer).DialContext})).(*redis.Client).Options()
+	dialing.Dialer = nil
 	roots := must(x509.SystemCertPool())
 	roots.AppendCertsFromPEM([]byte(value("ca_pem")))
 	constrained := x509.NewCertPool()
-	constrained.AddCertWithConstraint(must(tls.LoadX509KeyPair(value("cert_file"), value("key_file"))).Leaf, func([]*x509.Certificate) error { return nil })
+	constrained.AddCertWithConstraint(identity.Leaf, func([]*x509.Certificate) error { return nil })
 	pinning := &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error { return nil }}
 	for name, test := range map[string]struct {
 		given any
@@ -249,12 +251,17 @@ func TestWhatOnlyGoRedisCanBeGiven(t *testing.T) {
 		"nil client":              {(*redis.Client)(nil), refused("WithTestMode")},
 		"text":                    {"redis://" + plain, refused("give New")},
 		"stream":                  {&redis.Options{Addr: plain, StreamingCredentialsProvider: &stream{}}, refused("WithStreamingCredentials")},
-		"no host":                 {&redis.Options{Addr: ":" + value("open.port")}, locks("")},
-		"dialer":                  {&redis.Options{Addr: plain, Dialer: new(net.Dialer).DialContext}, locks("Dialer")},
-		"system's and own CAs":    {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}}, locks("")},
-		"server name":             {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, ServerName: "redis"}}, locks("ServerName")},
-		"constrained CA":          {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: constrained}}, expectation{Warning: "RootCAs"}},
-		"own verification":        {&redis.Options{Addr: secure, TLSConfig: pinning}, expectation{Warning: "VerifyConnection"}},
+		"no host":                 {&redis.Options{Addr: ":" + value("open.port")}, locks},
+		"dialer":                  {&redis.Options{Addr: plain, Dialer: new(net.Dialer).DialContext}, refused("Dialer")},
+		"copy without the dialer": {&dialing, locks},
+		"hook":                    {&redis.Options{Addr: plain, OnConnect: onConnect}, refused("OnConnect")},
+		"TLS on a socket":         {&redis.Options{Addr: value("open.path"), TLSConfig: &tls.Config{}}, refused("Unix socket")},
+		"TLS 1.3":                 {&redis.Options{Addr: secure, TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13}}, refused("MinVersion")},
+		"two certificates":        {&redis.Options{Addr: secure, TLSConfig: &tls.Config{Certificates: []tls.Certificate{identity, identity}}}, refused("Certificates")},
+		"system's and own CAs":    {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}}, locks},
+		"server name":             {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, ServerName: "redis"}}, refused("ServerName")},
+		"constrained CA":          {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: constrained}}, refused("RootCAs")},
+		"own verification":        {&redis.Options{Addr: secure, TLSConfig: pinning}, refused("VerifyConnection")},
 	} {
 		t.Run(name, func(t *testing.T) { check(t, test.given, test.want) })
 	}
