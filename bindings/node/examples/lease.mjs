@@ -1,8 +1,8 @@
-// Takes a lease and releases it. The lock is not extended, so the work must end within its TTL.
+// Takes a lease and releases it. The lock is extended until then, so release it on every path.
 import { Client } from "libredlock";
 
 const client = new Client();
-const lease = await client.lock("orders/42", { ttl: 30_000 });
+const lease = await client.lock("orders/42");
 try {
   console.log("held:", lease.held);
 } finally {

@@ -1,9 +1,10 @@
+import { NO_LIMIT } from "./constants";
 import { hasCode, LockError } from "./errors";
 import { callBody } from "./lazy-work";
 import { throwUnlessRepeated, type Lease } from "./lease";
 import { debug, summarised } from "./log";
 import { OVERDUE } from "./native";
-import type { LockOptions } from "./options";
+import { count, type LockOptions } from "./options";
 import { follow, newController } from "./signals";
 import { clearTimeout, LONGEST_TIMEOUT, setTimeout, steadyNow } from "./timers";
 
@@ -43,6 +44,10 @@ export async function lead<T>(
   body: (term: Term) => T | PromiseLike<T>,
 ): Promise<T> {
   const { onChange, ...rest } = options;
+  const { autoExtend = true, retries = -1 } = options as LockOptions;
+  if (!autoExtend || count("retries", retries) !== NO_LIMIT) {
+    throw new TypeError("autoExtend and retries are not for lead(), which always extends its lock and repeats its attempts");
+  }
   for (;;) {
     // Without a limit: only what waiting cannot mend ends the campaign.
     const lease = await lock({ ...rest, autoExtend: true, retries: -1 });

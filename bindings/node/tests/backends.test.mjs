@@ -1,5 +1,6 @@
 // The choice between the addon and the WebAssembly module, and what only the module can meet.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { setServers } from "node:dns/promises";
 import { test } from "node:test";
@@ -37,6 +38,14 @@ test("the_module_is_used_where_no_addon_fits", withModule, async () => {
   assert.equal(await load("", "wasm"), "wasm");
   assert.equal(await load(pretend("arch", "riscv64")), "wasm");
   assert.equal(await load(OLD_GLIBC), "wasm");
+});
+
+test("a_limit_of_the_host_is_named_with_its_cure", withModule, () => {
+  const program = `new (require("libredlock").Client)().using("${newName()}", () => "locked").catch((error) => error.message).then(console.log)`;
+  const env = { ...process.env, REDLOCK_BACKEND: "wasm", REDIS_URL: urls[0] };
+  const said = execFileSync("sh", ["-c", 'ulimit -v 4194304; exec "$0" -e "$1"', process.execPath, program], { cwd: PACKAGE, env });
+  // Later versions of Node.js reserve fewer addresses.
+  assert.match(String(said), /^locked|cannot run: .*--disable-wasm-trap-handler/);
 });
 
 test("what_is_missing_on_a_system_is_named", once, async () => {

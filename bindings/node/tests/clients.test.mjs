@@ -110,8 +110,6 @@ async function locksOn(theirs, { server, masters = { "": server }, db = 0, key_p
   }
 }
 
-const warned = new Set();
-
 /** @param {any} theirs @param {Settings} expect */
 async function check(theirs, expect) {
   if (expect.result === "refused") {
@@ -122,10 +120,7 @@ async function check(theirs, expect) {
   } else {
     // On a busy machine, connecting may take long enough for a warning of its own.
     const warnings = (await warningsDuring(() => locksOn(theirs, expect))).filter((warning) => !warning.endsWith("not connected yet"));
-    // Each warning is shown once in a process.
-    const isNew = expect.warning !== undefined && !warned.has(expect.warning);
-    warned.add(expect.warning);
-    assert.match(warnings.join(), isNew ? (NAMES[expect.warning] ?? assert.fail(expect.warning)) : /^$/);
+    assert.deepEqual(warnings, []);
   }
 }
 
@@ -149,7 +144,7 @@ for (const [library, build] of Object.entries(libraries)) {
       if (theirs !== undefined) {
         test(name, () => check(theirs, expected));
       }
-      if (theirs !== undefined && process.env["THOROUGH"] && expected.result === "locks" && !expected.warning) {
+      if (theirs !== undefined && process.env["THOROUGH"] && expected.result === "locks") {
         test(`${name}, after use`, { timeout: 60_000 }, () => checkAfterUse(build(settings), expected));
       }
     }
@@ -170,7 +165,7 @@ test("cluster_members_may_be_urls_and_ports", async () => {
   await check(redis.createCluster({ rootNodes: [{ url: `redis://127.0.0.1:${port}` }], defaults: { password } }), { server: "cluster" });
 });
 
-test("a_cluster_client_with_another_database_keeps_its_keys_and_is_warned_of", async () => {
+test("a_cluster_client_with_another_database_is_refused", () => {
   const url = `redis://127.0.0.1:${values["cluster.port"]}`;
   /** @type {[theirs: any, ofLocks: number, ofClient?: number][]} */
   const rows = [
@@ -182,9 +177,11 @@ test("a_cluster_client_with_another_database_keeps_its_keys_and_is_warned_of", a
     [redis.createCluster({ rootNodes: [{ url: `${url}/0` }] }), 0],
   ];
   for (const [theirs, ofLocks, ofClient] of rows) {
-    const warnings = await warningsDuring(() => assert.deepEqual(describeAll(theirs).urls, [`${url}/${ofLocks}`]));
-    const named = warnings.map((warning) => warning.match(/(?<=database )\d+/g)?.map(Number));
-    assert.deepEqual(named, ofClient === undefined ? [] : [[ofLocks, ofClient]]);
+    if (ofClient === undefined) {
+      assert.deepEqual(describeAll(theirs).urls, [`${url}/${ofLocks}`]);
+    } else {
+      assert.throws(() => describeAll(theirs), RegExp(`would use database ${ofLocks}, .* uses database ${ofClient}`));
+    }
   }
 });
 
@@ -200,7 +197,7 @@ test("tls_is_used_if_any_setting_asks_for_it", async () => {
   ]) {
     assert.deepEqual(describeAll(theirs).urls, [`${asking}/0`]);
   }
-  assert.match((await warningsDuring(() => describeAll(lazy({ path: values["open.path"], tls: { ca } })))).join(), /not used on a Unix socket/);
+  assert.throws(() => describeAll(lazy({ path: values["open.path"], tls: { ca } })), /not used on a Unix socket/);
 });
 
 test("min_replicas_in_the_url_of_a_client_is_honoured", async () => {
@@ -264,9 +261,9 @@ test("each_of_several_servers_has_its_own_provider_or_none", async () => {
   assert.equal(describeAll(redis.createClient({ socket: secured, password })).providers, undefined);
 });
 
-test("a_tls_setting_that_is_not_honoured_is_named", async () => {
+test("a_tls_setting_that_is_not_honoured_is_named", () => {
   const tls = { ca, checkServerIdentity: () => undefined, servername: "127.0.0.1" };
-  assert.match((await warningsDuring(() => lockOnce(lazy({ ...secure, tls })))).join(), /^[^,]* checkServerIdentity is ignored: only the CA, [^:]*$/);
+  assert.throws(() => new Client(lazy({ ...secure, tls, keyPrefix: "shop:" })), /checkServerIdentity is not supported.*keyPrefix: "shop:"/);
   assert.throws(() => new Client(redis.createClientPool({ socket: { ...secure, ...tls, tls: true } })), /checkServerIdentity is not supported/);
   assert.throws(() => new Client(lazy({ Connector: class {} })), /Connector is not supported/);
   const both = [lazy({ ...secure, tls: { ca } }), lazy({ ...secured, tls: { ca: values.cert_pem } })];
@@ -317,25 +314,13 @@ test("a_client_whose_settings_are_hidden_is_refused", () => {
   assert.throws(() => new Client(cluster), /cannot be read: pass a URL instead.*node-redis 5/);
 });
 
-// Each in a process of its own, because the warning appears only once.
-for (const [when, step] of Object.entries({ before: "", after: "await theirs.connect();" })) {
-  test(`a_client_for_several_databases_locks_with_a_warning_${when}_it_connects`, async () => {
-    const databases = [1, 2].map((database) => ({ options: { socket: { ...secured, connectTimeout: 60_000 }, password, database } }));
-    const program = `
-      import { Client } from "libredlock";
-      import redis from "node-redis-6";
-      const { client: theirs } = redis.createMultiDbClient(${JSON.stringify({ databases, healthCheck: { timeout: 60_000, interval: 120_000 } })});
-      ${step}
-      for (const server of [theirs, theirs.withTypeMapping({})]) {
-        await new Client(server, ${JSON.stringify(patient)}).using("${newName()}", () => console.log("locked"));
-      }
-      await theirs.destroy();`;
-    const { out, error, code } = await run(program, { module: true });
-    assert.deepEqual([out, code], ["locked\nlocked\n", 0], error);
-    assert.equal(error.match(/LockWarning: .*createMultiDbClient.*different members.*URL/g)?.length, 1, error);
-    assert.ok(!error.includes(password));
-  });
-}
+test("a_client_for_several_databases_is_refused", () => {
+  const databases = [1, 2].map((database) => ({ options: { socket: secured, password, database } }));
+  const { client } = load(String("node-redis-6")).createMultiDbClient({ databases });
+  for (const theirs of [client, client.withTypeMapping({})]) {
+    assert.throws(() => new Client(theirs), /createMultiDbClient.*same URL/);
+  }
+});
 
 test("a_pool_cluster_or_sentinel_client_for_several_databases_is_refused", () => {
   const kinds = {

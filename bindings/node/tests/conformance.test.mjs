@@ -38,7 +38,16 @@ const table = sharedTable("scenarios");
 const language = table.languages.node;
 const [VALUE, THROWN] = [Symbol("the value of the block"), new Error("the error of the block")];
 /** @type {Record<string, string>} */
-const OPTIONS = { ttl_ms: "ttl", wait_ms: "wait", min_hold_ms: "minHold", limit: "limit", shared: "shared", fence: "fence", auto_extend: "autoExtend" };
+const OPTIONS = {
+  ttl_ms: "ttl",
+  wait_ms: "wait",
+  min_hold_ms: "minHold",
+  max_hold_ms: "maxHold",
+  limit: "limit",
+  shared: "shared",
+  fence: "fence",
+  auto_extend: "autoExtend",
+};
 
 /** @type {string[]} */
 const warnings = [];
@@ -48,8 +57,8 @@ process.on("warning", ({ message }) => warnings.push(message));
 const eventually = (condition) => until(condition, table.patience_ms);
 
 /** @param {Record<string, unknown>} given */
-function optionsOf(given) {
-  const entries = Object.entries(given).filter(([name]) => name !== "name" && name !== "on_change");
+function optionsOf({ wait_forever, ...given }) {
+  const entries = Object.entries(wait_forever ? { ...given, wait_ms: Infinity } : given).filter(([name]) => name !== "name" && name !== "on_change");
   return Object.fromEntries(entries.map(([name, value]) => [OPTIONS[name] ?? assert.fail(`unknown option ${name}`), value]));
 }
 
@@ -225,9 +234,9 @@ class Adapter {
   }
 
   /** @param {Step} step */
-  close({ is = "value" }) {
+  close({ release, is = "value" }) {
     assert.equal(is, "value");
-    return this.#client().close({ timeout: this.#closeTimeout });
+    return this.#client().close({ release, timeout: this.#closeTimeout });
   }
 
   /** @param {Step} step */
@@ -337,7 +346,7 @@ class Adapter {
         await Reflect.apply(Reflect.get(adapter, step["do"]), adapter, [{ ...step, ...step["except"]?.node }]);
       }
     } finally {
-      await Promise.all(Object.values(adapter.#clients).map((client) => client.close()));
+      await Promise.all(Object.values(adapter.#clients).map((client) => client.close({ release: true })));
       adapter.#calls.forEach((call) => call.finish?.("return"));
       adapter.#admin.disconnect();
       server?.end();

@@ -28,7 +28,7 @@ function ordersOfCalls() {
   /** @type {import("libredlock").Lease} */
   let lease;
   return {
-    acquire: () => report(client.lock(name).then((granted) => (lease = granted))),
+    acquire: () => report(client.lock(name, { autoExtend: false }).then((granted) => (lease = granted))),
     extend: () => report(lease.extend(EXTENSION)),
     release: () => report(lease.release()),
     "extend-token": () => report(client.extend(name, lease.token, EXTENSION)),
@@ -49,7 +49,7 @@ async function hold(work) {
     await client.lead(name, { signal: caller.signal }, ({ signal }) => work(signal, () => !signal.aborted));
   } else {
     assert.equal(form, "lease");
-    const lease = await client.lock(name, { autoExtend: true });
+    const lease = await client.lock(name);
     await work(lease.signal, () => lease.held);
     await lease.release();
   }
@@ -69,7 +69,8 @@ function ordersOfHold() {
   return {
     watch: () => (running.signal.aborted ? tell() : running.signal.addEventListener("abort", tell)),
     check: () => console.log("checked", running.isHeld() ? "held" : "lost"),
-    "close-release": () => client.close({ timeout: CLOSE_TIMEOUT }),
+    "close-keep": () => client.close({ timeout: CLOSE_TIMEOUT }),
+    "close-release": () => client.close({ release: true, timeout: CLOSE_TIMEOUT }),
     end: () => running.end(),
     cancel: () => {
       caller.abort();

@@ -93,7 +93,7 @@ test(
       await once(process, "warning");
       assert.ok(leases[0]?.held);
       await until(() => leases.every(({ signal }) => signal.aborted));
-      await client.close();
+      await client.close({ release: true });
     });
     assert.match(String(warnings[0]), /^the lock "unlucky-\d+" could not be extended and ends in .*node 2/);
     assert.equal(warnings.filter((warning) => warning.includes("unless this changes")).length, 5);

@@ -42,7 +42,7 @@ test(
 async function giveUpLocks(client, name) {
   const controller = new AbortController();
   // More than the addon reports with one call: the first result ends the wait for locks that are already granted.
-  const options = { ttl: 60_000, minHold: 60_000, signal: controller.signal };
+  const options = { ttl: 60_000, minHold: 60_000, wait: Infinity, signal: controller.signal };
   const locks = Array.from({ length: 400 }, (_, i) => client.lock(`${name}-${i}`, options));
   void locks[0]?.then(() => controller.abort());
   // Before the first `await`, because a rejection without a handler fails the test.

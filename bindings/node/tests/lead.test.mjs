@@ -33,7 +33,7 @@ test(
     await untilAwaited(name);
     controller.abort();
     await assert.rejects(leading, { name: "AbortError" });
-    await holder.close();
+    await holder.close({ release: true });
     await untilReleased(client, name);
   }),
 );

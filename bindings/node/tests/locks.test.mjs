@@ -72,7 +72,7 @@ test(
     controller.abort(reason);
     await assert.rejects(waiting, reason);
     await assert.rejects(client.lock(name, { signal: controller.signal }), reason);
-    await holder.close();
+    await holder.close({ release: true });
     await untilReleased(client, name);
   }),
 );
@@ -398,14 +398,11 @@ test(
   "options_that_are_probably_a_mistake_are_reported",
   withClient(async (client, name) => {
     const warnings = await warningsDuring(async () => {
-      for (const [i, options] of [{ tll: 5_000 }, { tll: 5_000 }, { ttl: 90, autoExtend: true }].entries()) {
-        (await client.lock(`${name}-${i}`, /** @type {object} */ (options))).detach();
-      }
-      await client.lead(name, /** @type {object} */ ({ tl: 5_000 }), () => undefined);
+      (await client.lock(name, { ttl: 90, autoExtend: true })).detach();
     });
-    assert.equal(warnings.length, 3);
-    assert.match(String(warnings[0]), /"tll"/);
-    assert.match(String(warnings[1]), /90 ms .* milliseconds/);
+    assert.equal(warnings.length, 1);
+    assert.match(String(warnings[0]), /90 ms .* milliseconds/);
+    await assert.rejects(client.lead(name, /** @type {object} */ ({ tl: 5_000 }), () => undefined), /no option "tl"/);
     await assert.rejects(client.lock(name, /** @type {any} */ ("5 s")), TypeError);
     await assert.rejects(client.lock(name, /** @type {object} */ ({ token: 5 })), TypeError);
   }),

@@ -48,7 +48,7 @@ describe("ended_leases", { concurrency: true }, () => {
         const lease = await client.lock(name, 60_000);
         await loseMajority(lease);
         assert.equal(await keyCount(name), 2);
-        await (end === "close" ? client.close() : assert.rejects(lease.release(), { code: "LOST" }));
+        await (end === "close" ? client.close({ release: true }) : assert.rejects(lease.release(), { code: "LOST" }));
         await until(async () => (await keyCount(name)) === 0);
       }),
     );
@@ -70,15 +70,15 @@ describe("ended_leases", { concurrency: true }, () => {
   );
 
   test(
-    "a_function_that_outlasts_the_close_of_its_client_keeps_the_lock_only_for_its_ttl",
+    "a_function_that_outlasts_the_close_of_its_client_keeps_its_lock",
     withClient(async (other, name) => {
       const stubborn = await connected();
       const work = stubborn.using(name, { ttl: 3_000 }, async (_, lease) => {
         await stubborn.close();
         await assert.rejects(lease.extend(), { code: "CLOSED" });
-        await (await other.lock(name, { wait: 20_000 })).release();
+        assert.equal(await other.tryLock(name, { wait: 4_000 }), undefined);
       });
-      await assert.rejects(work, { code: "LOST" });
+      await assert.rejects(work, { code: "CLOSED" });
     }),
   );
 });

@@ -24,7 +24,7 @@ describe("a program", { concurrency: 2 }, () => {
   test("a_key_in_memory_outlives_all_clients_and_keeps_no_process_alive", async () => {
     const output = await outputOf(`
       const first = new Client();
-      await first.using("job", { minHold: 60_000 }, () => undefined);
+      await first.using("job", { minHold: 60_000, wait: 0 }, () => undefined);
       await first.close();
       // The thread of the WebAssembly module would end in this time.
       await new Promise((resolve) => setTimeout(resolve, 600));

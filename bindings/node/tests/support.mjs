@@ -69,7 +69,7 @@ export function withClient(body, options) {
       await body(client, newName());
     } finally {
       clearInterval(alive);
-      await client.close();
+      await client.close({ release: true });
     }
   };
 }

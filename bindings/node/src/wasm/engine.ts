@@ -144,6 +144,10 @@ export class Engine implements Orders, Questions {
     return this.#host.call("release_grace_ms", this.#handle);
   }
 
+  pursueReleases(): boolean {
+    return this.#host.call("pursue_releases", this.#handle) !== 0;
+  }
+
   credentialsWanted(): number {
     return this.#host.call("credentials_wanted", this.#handle);
   }

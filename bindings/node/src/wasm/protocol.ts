@@ -33,6 +33,7 @@ export interface Questions {
   checkReady(): Failure | undefined;
   stats(): Stats;
   releaseGrace(): number;
+  pursueReleases(): boolean;
   credentialsWanted(): number;
   isClosing(): boolean;
   setCredentials(node: number, ...login: Login): Failure | undefined;

@@ -3,7 +3,7 @@ import { createHash, X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
 
-import { strictPem } from "../pem";
+import { textOf } from "../pem";
 import { Fault, wordsOf } from "./fault";
 import { readInto } from "./files";
 
@@ -69,9 +69,11 @@ function read(part: Part, source: string | undefined): string | undefined {
   }
   const what = part === "key" ? "private key" : "certificate";
   try {
-    const text = strictPem(source.startsWith(INLINE) ? source.slice(1) : readFile(source));
+    const given = source.startsWith(INLINE) ? source.slice(1) : textOf(readFile(source));
+    // OpenSSL finds a boundary only at the start of a line, so not after indentation, or a file that lacks its last line end.
+    const text = given.replaceAll("-----BEGIN ", "\n$&").replaceAll(/^[ \t]+/gm, "");
     // Node.js would take an empty list of CA certificates as the wish for its own.
-    if (!text.includes(`${what.toUpperCase()}-----`) || (part === "key" && /ENCRYPTED( PRIVATE|\n)/.test(text))) {
+    if (!text.includes(`${what.toUpperCase()}-----`) || (part === "key" && /ENCRYPTED( PRIVATE|\s)/.test(text))) {
       throw new Error(`no ${what} in it (PEM without encryption is expected)`);
     }
     return text;
