@@ -26,7 +26,7 @@ def write(batches: int, fence: int) -> None:
 
 
 with Client() as client:
-    with client.lock("examples/migration", ttl=30, auto_extend=True, fence=True) as lock:
+    with client.lock("examples/migration", ttl=30, fence=True) as lock:
         assert lock.fence is not None
         for _ in range(3):
             lock.ensure_held()
@@ -35,7 +35,7 @@ with Client() as client:
 
     # Simulates an operator who deletes the lock.
     try:
-        with client.lock("examples/migration", ttl=30, auto_extend=True) as lock:
+        with client.lock("examples/migration", ttl=30) as lock:
             client.unlock("examples/migration", lock.token)
             lock.wait_lost(timeout=20)
             lock.ensure_held()

@@ -10,7 +10,7 @@ async def main() -> None:
         async with client.lock("examples/migration-2", ttl=30, wait=5) as lock:
             print("held for", round(lock.remaining), "s")
         try:
-            async with client.lock("examples/migration-2", ttl=30, auto_extend=True) as lock:
+            async with client.lock("examples/migration-2", ttl=30) as lock:
                 await client.unlock("examples/migration-2", lock.token)
                 await asyncio.sleep(60)
                 print("never printed")

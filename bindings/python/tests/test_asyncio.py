@@ -13,7 +13,7 @@ from libredlock import AsyncClient, LockLostError, RedlockError
 
 def run(urls, body):
     async def main():
-        async with AsyncClient(urls, node_timeout_ms=2000) as client:
+        async with AsyncClient(urls, node_timeout=2) as client:
             return await body(client)
 
     return asyncio.run(main())

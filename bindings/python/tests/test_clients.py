@@ -25,7 +25,7 @@ from conftest import ROOT, ask, environment, until
 
 from libredlock import AsyncClient, Client, ConfigError, NoQuorumError, RedlockError, testing
 from libredlock.compat.redis_py import AsyncLock, Lock, UnreachableError
-from libredlock.compat.redlock import RedLock, RedLockError
+from libredlock.compat.redlock import RedLock
 from libredlock.compat.redlock_ng import Redlock
 
 CASES = json.loads((ROOT / "tests/conformance/clients.json").read_text())["cases"]
@@ -174,7 +174,7 @@ def test_min_replicas_in_a_url_reaches_the_library_on_every_way(values: Any, nam
     # Each waits for a replica until its timeout.
     with ThreadPoolExecutor(len(calls)) as pool:
         for result in [pool.submit(call) for call in calls]:
-            with pytest.raises((NoQuorumError, UnreachableError, RedLockError), match="replica"):
+            with pytest.raises((NoQuorumError, UnreachableError), match="replica"):
                 result.result()
 
 
@@ -258,8 +258,7 @@ def test_nothing_that_only_looks_true_weakens_tls(values: Any, value: Any) -> No
 
 @pytest.mark.parametrize(
     "setting",
-    [{"ssl_ciphers": "HIGH"}, {"ssl_check_hostname": False}, {"ssl_min_version": ssl.TLSVersion.TLSv1_3}]
-    + [{"ssl_validate_ocsp": True}, {"redis_connect_func": print}],
+    [{"ssl_ciphers": "HIGH"}, {"ssl_check_hostname": False}, {"ssl_min_version": ssl.TLSVersion.TLSv1_3}],
     ids=str,
 )
 def test_a_setting_without_which_locks_work_is_named_in_a_warning(values: Any, caplog: Any, setting: Any) -> None:
@@ -269,10 +268,19 @@ def test_a_setting_without_which_locks_work_is_named_in_a_warning(values: Any, c
     assert f"the setting {next(iter(setting))} of the Redis client is ignored" in record.getMessage()
 
 
-def test_the_hook_of_valkey_py_is_named_in_a_warning(urls: list[str], caplog: Any) -> None:
+@pytest.mark.parametrize("setting", [{"ssl_validate_ocsp": True}, {"redis_connect_func": print}], ids=str)
+def test_a_setting_that_can_choose_or_reject_a_server_is_refused(values: Any, setting: Any) -> None:
+    refusal = f"the setting {next(iter(setting))} .* pass a URL"
+    with pytest.raises(ConfigError, match=refusal):
+        Client(secure(values, **setting))
+    with pytest.raises(ConfigError, match=refusal):
+        RedLock("x", [{"url": f"rediss://127.0.0.1:{values['open.tls_port']}", **setting}])
+
+
+def test_the_hook_of_valkey_py_is_refused(urls: list[str]) -> None:
     valkey = pytest.importorskip("valkey")
-    Client(valkey.Valkey.from_url(urls[0], valkey_connect_func=print)).close()
-    assert "the setting valkey_connect_func of the Redis client is ignored" in caplog.text
+    with pytest.raises(ConfigError, match="the setting valkey_connect_func"):
+        Client(valkey.Valkey.from_url(urls[0], valkey_connect_func=print))
 
 
 def test_the_address_of_a_maintenance_is_not_copied_but_a_changed_host_is(urls: list[str]) -> None:

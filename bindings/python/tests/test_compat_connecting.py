@@ -30,24 +30,24 @@ def test_a_slow_connection_is_awaited(layer: str, name: str, monkeypatch: pytest
 
 
 @pytest.mark.parametrize(
-    ("url", "timeouts", "redlock_ms", "ng_ms"),
+    ("url", "timeouts", "of_redlock", "of_ng"),
     [
-        ("redis://a", {"socket_timeout": 0.1}, 500, 500),
-        ("redis://a", {"socket_timeout": 0.7}, 700, 1400),
-        ("rediss://a", {"socket_timeout": 0.3}, 500, 600),
-        ("redis://:a,b@sentinel", {"socket_timeout": 30}, 2000, 2000),
-        ("redis://a", {"socket_timeout": 30, "socket_connect_timeout": 0.2}, 200, 200),
-        ("redis://a?socket_connect_timeout=0.2", {"socket_timeout": 30}, 200, 200),
+        ("redis://a", {"socket_timeout": 0.1}, 0.5, 0.5),
+        ("redis://a", {"socket_timeout": 0.7}, 0.7, 1.4),
+        ("rediss://a", {"socket_timeout": 0.3}, 0.5, 0.6),
+        ("redis://:a,b@sentinel", {"socket_timeout": 30}, 2, 2),
+        ("redis://a", {"socket_timeout": 30, "socket_connect_timeout": 0.2}, 0.2, 0.2),
+        ("redis://a?socket_connect_timeout=0.2", {"socket_timeout": 30}, 0.2, 0.2),
         ("redis+sentinel://a/master", {"socket_timeout": 30}, None, None),
         ("redis://a,b", {"socket_timeout": 30}, None, None),
     ],
 )
 def test_the_time_for_connecting_follows_the_settings(
-    url: str, timeouts: dict[str, Any], redlock_ms: int | None, ng_ms: int | None, monkeypatch: pytest.MonkeyPatch
+    url: str, timeouts: dict[str, Any], of_redlock: float | None, of_ng: float | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert RedlockConfig(masters=[url], **timeouts).arguments(0, 0)[1].get("connect_timeout_ms") == ng_ms
-    monkeypatch.setattr("libredlock.compat.redlock.nodes.Client", lambda _, **options: options.get("connect_timeout_ms"))
-    assert Nodes([{"url": url, **timeouts}]).client == redlock_ms
+    assert RedlockConfig(masters=[url], **timeouts).arguments(0, 0)[1].get("connect_timeout") == of_ng
+    monkeypatch.setattr("libredlock.compat.redlock.nodes.Client", lambda _, **options: options.get("connect_timeout"))
+    assert Nodes([{"url": url, **timeouts}]).client == of_redlock
 
 
 @pytest.mark.parametrize(

@@ -94,15 +94,14 @@ def test_a_dead_minority_costs_nothing_and_a_dead_majority_is_an_error(urls, nam
     lock = RedLock(name, [*dead, *({"url": url} for url in urls[:3])], ttl=10_000)
     assert lock.acquire()
     lock.release()
-    with pytest.raises(RedLockError, match="no quorum"):
+    with pytest.raises(redis.ConnectionError, match="no quorum"):
         RedLock(name, [*dead, {"url": urls[0]}], retry_times=1).acquire()
 
 
-def test_with_raises_both_errors_in_an_outage_and_logs_it(name, caplog):
-    with pytest.raises(RedLockError, match="no quorum") as raised, RedLock(name, [{"url": NOWHERE}], retry_times=1):
+def test_an_outage_does_not_look_like_a_busy_lock(name):
+    with pytest.raises(redis.ConnectionError, match="no quorum") as raised, RedLock(name, [{"url": NOWHERE}], retry_times=1):
         pytest.fail("the block runs without a lock")
-    assert isinstance(raised.value, redis.ConnectionError)
-    assert [(record.levelname, name in record.getMessage()) for record in caplog.records] == [("WARNING", True)]
+    assert not isinstance(raised.value, RedLockError)
 
 
 def test_one_try_is_one_attempt_even_after_a_split_vote(details, urls, name, caplog):
@@ -199,7 +198,7 @@ def test_urls_are_read_like_redis_py_does(urls, name):
     assert node("unix://bob:pass@/run/x.sock?db=1").url == "unix:///run/x.sock?db=1&user=bob&pass=pass"
     secured = node("rediss://h?ssl_cert_reqs=none&socket_timeout=0.5&decode_responses=True")
     assert secured.url == "rediss://h:6379/0"
-    assert secured.options == {"tls_insecure": 1, "node_timeout_ms": 500}
+    assert secured.options == {"tls_insecure": 1, "node_timeout": 0.5}
     with pytest.raises(ValueError) as refused:
         node("redis://h:hidden?db=1")
     assert "hidden" not in str(refused.value)

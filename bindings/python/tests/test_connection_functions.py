@@ -29,17 +29,18 @@ def test_a_function_that_creates_fakes_is_a_test_double(urls: list[str], name: s
             lock.acquire()
 
 
-def test_another_function_gives_real_locks_and_a_warning(urls: list[str], name: str, caplog: Any) -> None:
-    cache = redis.Redis.from_url(urls[0], connection_class=lambda **given: redis.Connection(**given))
-    with Client(cache, node_timeout=2) as client, client.lock(name):
-        assert cache.exists(name)
-    assert "the setting connection_class of the Redis client is ignored" in caplog.text
+class Tunnelled(redis.Connection):
+    def _connect(self) -> Any:
+        raise NotImplementedError
 
 
-@pytest.mark.parametrize("kind", [functools.partial(redis.SSLConnection), lambda **given: redis.SSLConnection(**given)])
-def test_a_function_that_uses_tls_does_not_lose_it(urls: list[str], kind: Any) -> None:
-    with Client(redis.Redis.from_url(urls[0], connection_class=kind)) as client:
-        assert client.node_stats()[0].url.startswith("rediss://")
+@pytest.mark.parametrize("kind", [Tunnelled, functools.partial(redis.SSLConnection), lambda **given: redis.Connection(**given)])
+def test_other_code_that_can_choose_the_server_is_refused(urls: list[str], name: str, kind: Any) -> None:
+    cache = redis.Redis.from_url(urls[0], connection_class=kind)
+    details = {"url": urls[0], "connection_class": kind}
+    for call in (lambda: Client(cache), lambda: Lock(cache, name), lambda: RedLock(name, [details])):
+        with pytest.raises(ConfigError, match="the setting connection_class .* pass a URL"):
+            call()
 
 
 def test_a_function_that_fails_is_a_configuration_error(urls: list[str]) -> None:

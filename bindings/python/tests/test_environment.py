@@ -13,7 +13,7 @@ from conftest import ROOT, ask, own_server, until
 
 from libredlock import AsyncClient, Client, ConfigError, NoQuorumError, RedlockError, _defaults
 from libredlock.compat.redis_py import Lock, UnreachableError
-from libredlock.compat.redlock import RedLock, RedLockError
+from libredlock.compat.redlock import RedLock
 from libredlock.compat.redlock_ng import Redlock
 
 TABLE = json.loads((ROOT / "tests/conformance/environment.json").read_text())
@@ -102,7 +102,7 @@ def test_the_layers_read_the_variable_for_the_restart_guard(urls: list[str], nam
         lambda: RedLock(name, [redis.Redis.from_url(urls[0])]).acquire(),
         lambda: Redlock(urls[:1]).acquire(name, 30_000),
     ):
-        with pytest.raises((ConfigError, RedLockError), match="REDLOCK_RESTART_GUARD"):
+        with pytest.raises((ConfigError, UnreachableError), match="REDLOCK_RESTART_GUARD"):
             call()
 
 
@@ -145,5 +145,5 @@ def test_existing_clients_and_the_layers_follow_min_replicas_and_only_that(urls:
     # Each waits for a replica until its timeout.
     with ThreadPoolExecutor(len(calls)) as pool:
         for result in [pool.submit(call) for call in calls]:
-            with pytest.raises((NoQuorumError, UnreachableError, RedLockError), match="replica"):
+            with pytest.raises((NoQuorumError, UnreachableError), match="replica"):
                 result.result()

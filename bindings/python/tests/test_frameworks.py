@@ -8,7 +8,7 @@ import pytest
 CLIENT = """
 import asyncio, os
 from libredlock import AsyncClient
-client = AsyncClient(os.environ["NODES"].split(","), node_timeout_ms=2000)
+client = AsyncClient(os.environ["NODES"].split(","), node_timeout=2)
 lock = client.lock(os.environ["NAME"], ttl=30)
 """
 FASTAPI = """

@@ -46,7 +46,7 @@ def run(kind, place, name):
 import os, threading, time
 from libredlock import *
 urls, name, nowhere = os.environ["NODES"].split(","), {name!r}, {NOWHERE!r}
-client = Client(urls, node_timeout_ms=2000)
+client = Client(urls, node_timeout=2)
 
 def until(check):
     while not check():
@@ -294,7 +294,7 @@ with client.lock(name, ttl=30):
 
 #: The signal arrives while all greenlets wait, so that its handler runs in the hub.
 CLOSING_HANDLER = """
-import greenlet, logging, signal
+import greenlet, signal
 
 def close(*_):
     if greenlet.getcurrent() is hub:
@@ -318,35 +318,31 @@ def schedule(term):
 try:
     client.lead(name, schedule, ttl=600)
 except ClosedError:
-    with Client(urls, node_timeout_ms=2000).lock(name, wait=20):
+    with Client(urls, node_timeout=2).lock(name, wait=20):
         print("free")
 """
     assert run(CLOSING_HANDLER + program) == "free\n"
 
 
-def test_one_thread_logs_the_blocks_that_outlive_a_close_in_the_hub(run):
+def test_a_block_stays_extended_after_a_close_in_the_hub(run):
     program = """
-class Keep(logging.Handler):
-    def emit(self, record):
-        lines.append(record.getMessage())
-
-lines = []
-logging.getLogger("libredlock").addHandler(Keep())
 try:
-    with client.lock(name, ttl=3, auto_extend=True), client.lock(name + "-2", ttl=3, auto_extend=True):
+    with client.lock(name, ttl=2) as lock:
         signal_soon()
-        until(lambda: sum("expired after the close" in line for line in lines) == 2)
-except LockLostError:
-    print([thread.name for thread in threading.enumerate()].count("redlock-watch"))
+        until(lock.lost.is_set)
+        time.sleep(2.5)
+        print(Client(urls).inspect(name).held)
+except ClosedError:
+    print("closed")
 """
-    assert run(CLOSING_HANDLER + program) == "1\n"
+    assert run(CLOSING_HANDLER + program) == "True\nclosed\n"
 
 
 APPLICATION = """
 import os, time
 from pathlib import Path
 from libredlock import Client
-client = Client(os.environ["NODES"].split(","), node_timeout_ms=2000)
+client = Client(os.environ["NODES"].split(","), node_timeout=2)
 lock = client.lock({name!r}, ttl=60, auto_extend=True)
 
 def application(environ, start_response):
@@ -380,7 +376,7 @@ nodes = os.environ["NODES"].split(",")
 app = Celery("tasks", broker=nodes[0] + "/1", backend=nodes[0] + "/1")
 # The worker of another test may run, or end, at the same time.
 app.conf.task_default_queue = {name!r}
-client = Client(nodes, node_timeout_ms=2000)
+client = Client(nodes, node_timeout=2)
 
 @app.task
 def work(number):

@@ -71,8 +71,11 @@ def test_any_number_of_threads_and_tasks_share_an_object(client, urls, name):
 
 def test_a_wait_that_is_explained_does_not_use_up_the_interval(client, other, name, caplog, until_explained):
     caplog.set_level("INFO")
-    with client.lock(f"{name}-b", ttl=30), until_explained(other):
-        other.lock([f"{name}-a", f"{name}-b"], ttl=10, min_hold=60).acquire()
+    held = client.lock(f"{name}-b")
+    assert held.acquire()
+    with until_explained(other):
+        other.lock([f"{name}-a", f"{name}-b"], ttl=10, min_hold=60, wait=None).acquire()
+    held.release()
     [record] = caplog.records
     assert f"{name}-b" in record.getMessage() and "waits for itself" in record.getMessage()
     assert client.lock([f"{name}-a", f"{name}-b"], ttl=10, min_hold=60).acquire(timeout=30)
@@ -82,7 +85,7 @@ def test_a_lock_that_was_granted_too_late_does_not_use_up_the_interval(client, o
     def interrupt(*_):
         raise KeyboardInterrupt
 
-    lock = client.lock(name, ttl=60, min_hold=60)
+    lock = client.lock(name, ttl=60, min_hold=60, wait=30)
     # A signal may arrive when the lock was just acquired.
     monkeypatch.setattr(lock, "_add", interrupt)
     with pytest.raises(KeyboardInterrupt):

@@ -89,4 +89,4 @@ def test_the_layer_for_redlock_ng_passes_on_only_chosen_timeouts(name: str, monk
     urls = [Proxy(monkeypatch, round_trip_ms=150).url]
     with Redlock(urls) as manager:
         assert manager.acquire(name, 10_000).valid
-    assert RedlockConfig(masters=urls, socket_timeout=0.1).arguments(0, 0)[1]["node_timeout_ms"] == 100
+    assert RedlockConfig(masters=urls, socket_timeout=0.1).arguments(0, 0)[1]["node_timeout"] == 0.1

@@ -4,6 +4,7 @@ import asyncio
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -18,7 +19,8 @@ from libredlock._lease import Lease
 
 def test_a_block_holds_the_lock_and_releases_it(client, name):
     with client.lock(name, ttl=30) as lock:
-        assert lock.locked() and 25 < lock.remaining <= 30 and len(lock.token) == 32 and lock.fence is None
+        assert lock.locked() and 25 < lock.remaining <= 30 and lock.fence is None
+        assert lock.token[32:].decode() == f"@{socket.gethostname()}:{os.getpid()}"
         assert not client.lock(name, ttl=30).acquire(blocking=False)
         seen = client.inspect(name)
         assert seen.held and seen.token == lock.token and seen.node_count_held >= 3 and len(seen.nodes) == 5
@@ -49,7 +51,7 @@ def test_a_free_lock_whose_ttl_is_too_short_is_an_error(client, urls, name):
         lambda: client.locked(name, ttl=0.001, wait=0, skip=True)(pytest.fail)(),
         lambda: asyncio.run(AsyncClient(urls, node_timeout=2).lock(name, ttl=0.001).acquire(timeout=0)),
     ):
-        with pytest.raises(NotAcquiredError, match="too late for a ttl of 1 ms"):
+        with pytest.raises(NoQuorumError, match="too late for a ttl of 1 ms"):
             attempt()
 
 
@@ -86,7 +88,7 @@ def test_the_arguments_of_a_function_name_its_lock(client, urls, name):
 def test_retries_end_a_wait_without_a_time_limit(client, urls, name):
     with client.lock(name, ttl=60):
         for options, retries in (({}, 3), ({"retry_count": 3}, None)):
-            with Client(urls, wake=0, queue=0, retry_delay_ms=400, retry_jitter_ms=0, **options) as other:
+            with Client(urls, wake=0, queue=0, retry_delay=0.4, retry_jitter=0, **options) as other:
                 assert in_thread(other.lock(name, ttl=60, retries=retries).acquire) is False
 
 
@@ -171,7 +173,7 @@ def test_a_lock_that_was_released_in_its_block_does_not_hide_the_exception_of_th
 
 @pytest.mark.parametrize("kind", ["lock", "rlock"])
 def test_a_block_that_ended_normally_does_not_fail_because_its_release_is_unconfirmed(name, kind):
-    with servers(3) as (urls, pids), Client(urls, node_timeout_ms=2000) as client:
+    with servers(3) as (urls, pids), Client(urls, node_timeout=2) as client:
         with getattr(client, kind)(name, ttl=30):
             for pid in pids[:2]:
                 os.kill(pid, signal.SIGKILL)

@@ -37,7 +37,7 @@ def run(request, urls):
 
     def run(body):
         async def main():
-            async with AsyncClient(urls, node_timeout_ms=2000) as client:
+            async with AsyncClient(urls, node_timeout=2) as client:
                 if options:
                     assert "uvloop" in type(asyncio.get_running_loop()).__module__
                 with anyio.fail_after(300):
@@ -124,7 +124,7 @@ def test_a_loss_before_the_task_runs_is_noticed(run, name, client):
     holder = client.lock(name, ttl=30)
 
     async def body(client):
-        lock = client.lock(name, ttl=0.3)
+        lock = client.lock(name, ttl=0.3, auto_extend=False)
 
         async def enter():
             with pytest.raises(LockLostError):
@@ -231,7 +231,7 @@ def test_a_turn_that_comes_after_closing_does_nothing(run, name):
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 def test_a_client_serves_one_loop_after_the_other_with_the_same_connections(urls, name, backend):
-    client = AsyncClient(urls, node_timeout_ms=2000)
+    client = AsyncClient(urls, node_timeout=2)
     lock = client.lock(name, ttl=3, auto_extend=True)
 
     async def take():
@@ -253,7 +253,7 @@ def test_a_client_serves_one_loop_after_the_other_with_the_same_connections(urls
 
 @pytest.mark.parametrize(("backend", "options"), [loop.values[0] for loop in LOOPS], ids=["asyncio", "uvloop", "trio"])
 def test_a_lock_extends_itself_while_its_loop_is_busy_but_not_when_that_has_ended(urls, name, backend, options):
-    client = AsyncClient(urls, node_timeout_ms=2000)
+    client = AsyncClient(urls, node_timeout=2)
     lock = client.lock(name, ttl=3, auto_extend=True)
 
     async def work():
@@ -267,7 +267,7 @@ def test_a_lock_extends_itself_while_its_loop_is_busy_but_not_when_that_has_ende
 
 @pytest.mark.parametrize(("backend", "options"), [loop.values[0] for loop in LOOPS], ids=["asyncio", "uvloop", "trio"])
 def test_a_lock_that_outlives_its_loop_is_logged_and_its_loss_is_explained(urls, name, backend, options, caplog):
-    client = AsyncClient(urls, node_timeout_ms=2000)
+    client = AsyncClient(urls, node_timeout=2)
     left, fixed = client.lock(name, ttl=3, auto_extend=True), client.lock(f"{name}-fixed", ttl=30)
 
     async def take():
@@ -283,7 +283,7 @@ def test_a_lock_that_outlives_its_loop_is_logged_and_its_loss_is_explained(urls,
 
 
 def test_loops_that_run_at_the_same_time_share_a_client(urls, name):
-    client, both = AsyncClient(urls, node_timeout_ms=2000), threading.Barrier(2)
+    client, both = AsyncClient(urls, node_timeout=2), threading.Barrier(2)
     lock, inside, turns = client.lock(name, ttl=30), [0], []
 
     async def work():
@@ -306,7 +306,7 @@ def test_loops_that_run_at_the_same_time_share_a_client(urls, name):
         asyncio.run(lock.acquire())
 
 
-def test_closing_tells_a_task_that_holds_a_lock_which_stays(run, name, client):
+def test_a_plain_close_cancels_a_body_like_a_loss(run, name):
     ends = []
 
     async def body(closing):
@@ -315,7 +315,7 @@ def test_closing_tells_a_task_that_holds_a_lock_which_stays(run, name, client):
                 async with closing.lock(name, ttl=30, auto_extend=True):
                     ends.append("began")
                     await anyio.sleep(60)
-            ends.append(client.inspect(name).held)
+            ends.append("ended")
 
         async with anyio.create_task_group() as group:
             group.start_soon(work)
@@ -324,11 +324,11 @@ def test_closing_tells_a_task_that_holds_a_lock_which_stays(run, name, client):
             await closing.close()
 
     run(body)
-    assert ends == ["began", True]
+    assert ends == ["began", "ended"]
 
 
 def test_closing_ends_what_waits_in_other_loops(urls, name):
-    client, results = AsyncClient(urls, node_timeout_ms=2000), []
+    client, results = AsyncClient(urls, node_timeout=2), []
 
     async def wait():
         with pytest.raises(ClosedError):
@@ -345,7 +345,7 @@ def test_closing_ends_what_waits_in_other_loops(urls, name):
 
 
 def test_a_lock_stays_in_a_loop_that_is_still_in_use(urls, name):
-    client = AsyncClient(urls, node_timeout_ms=2000)
+    client = AsyncClient(urls, node_timeout=2)
     lock, first = client.lock(name, ttl=30), asyncio.new_event_loop()
     assert first.run_until_complete(lock.acquire())
 
@@ -402,7 +402,7 @@ def test_a_wait_that_nobody_can_end_is_explained(run, name, client, caplog, unti
     run(body)
     [nobody, held] = [record for record in caplog.records if record.name == "libredlock"]
     assert nobody.levelname == "WARNING" and "refused" in nobody.getMessage() and f'"{name}"' in nobody.getMessage()
-    assert held.levelname == "INFO" and "held by another client (2" in held.getMessage()
+    assert held.levelname == "INFO" and f":{os.getpid()} (2" in held.getMessage()
 
 
 def test_a_decorated_coroutine_is_skipped_if_another_client_holds_the_lock(run, name, client):

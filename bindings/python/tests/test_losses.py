@@ -59,9 +59,12 @@ def test_a_wait_for_oneself_and_one_for_ever_are_warnings(urls, name, caplog, un
         [record] = caplog.records
         assert record.levelno == logging.INFO and "held by this client" in record.getMessage()
     caplog.clear()
-    with Client(urls[0], node_timeout=2) as client, client.lock(name, ttl=30):
+    with Client(urls[0], node_timeout=2) as client:
+        held = client.lock(name)
+        assert held.acquire()
         with until_explained(client):
             client.lock(name, ttl=30).acquire()
+        held.release()
         assert [record.levelno for record in caplog.records] == [logging.WARNING] and "waits for itself" in caplog.text
     caplog.clear()
     ask(urls[0], "set", name, "cache")

@@ -13,8 +13,8 @@ import pytest
 from freezegun import freeze_time
 
 from libredlock import Client, ConfigError, InvalidError, testing
-from libredlock.compat.redis_py import Lock
-from libredlock.compat.redlock import RedLock, RedLockError
+from libredlock.compat.redis_py import Lock, UnreachableError
+from libredlock.compat.redlock import RedLock
 from libredlock.compat.redlock_ng import Redlock
 
 MEMORY = "memory://per-process"
@@ -133,7 +133,7 @@ LAYERS = {
 @pytest.mark.parametrize("layer", LAYERS)
 def test_a_layer_shares_the_locks_and_passes_min_replicas_on(url: str, layer: str, monkeypatch: Any) -> None:
     monkeypatch.setenv("REDLOCK_MIN_REPLICAS", "1")
-    with pytest.raises((ConfigError, RedLockError), match="min_replicas"):
+    with pytest.raises((ConfigError, UnreachableError), match="min_replicas"):
         LAYERS[layer](url)
     url += "?min_replicas=0"
     with Client(url) as client, client.lock("job"):
@@ -143,5 +143,5 @@ def test_a_layer_shares_the_locks_and_passes_min_replicas_on(url: str, layer: st
 
 @pytest.mark.parametrize("layer", LAYERS)
 def test_a_layer_refuses_the_bare_scheme_with_advice(layer: str) -> None:
-    with pytest.raises((ConfigError, RedLockError), match=MEMORY):
+    with pytest.raises((ConfigError, UnreachableError), match=MEMORY):
         LAYERS[layer]("memory://?min_replicas=0")

@@ -1,7 +1,9 @@
 """What a program is told: errors, wrong arguments, and the log of a long wait."""
 
+import os
 import pickle
 import re
+import socket
 import subprocess
 import sys
 import threading
@@ -31,7 +33,8 @@ def test_a_refusal_names_what_each_node_said(client, name):
         with pytest.raises(NotAcquiredError) as refused:
             with client.lock(name, ttl=30, wait=0.05):
                 pass
-    assert f'"{name}" is held on nodes' in str(refused.value) and len(refused.value.nodes) == 5
+    assert f'"{name}" is held by {socket.gethostname()}:{os.getpid()} on nodes' in str(refused.value)
+    assert len(refused.value.nodes) == 5
     assert sum(node.outcome == Outcome.HELD for node in refused.value.nodes) >= 3
 
 
@@ -104,7 +107,7 @@ def test_a_wait_that_nobody_can_end_is_explained(urls, name, caplog, until_expla
     assert first.getMessage() == second.getMessage() and first.levelname == "WARNING"
     assert first.getMessage().startswith(f'waiting for the lock "{name}", but ') and "refused" in first.getMessage()
     caplog.clear()
-    with Client(urls) as client, Client(urls) as other, client.lock(name, ttl=30):
+    with Client(urls, label="") as client, Client(urls) as other, client.lock(name, ttl=30):
         assert in_thread(lambda: wait(other)) is None
     [record] = caplog.records
     assert record.levelname == "INFO" and "held by another client (2" in record.getMessage()
@@ -155,7 +158,7 @@ def test_wrong_arguments_are_refused_with_a_reason(client, urls):
         lambda: client.lock("", ttl=1),
         lambda: client.lock("x", ttl=0),
         lambda: client.lock("x", ttl=-1),
-        lambda: Client(urls, node_timeout_ms=0),
+        lambda: Client(urls, node_timeout=0),
     ):
         with pytest.raises(InvalidError):
             wrong()
@@ -203,7 +206,7 @@ def test_values_are_never_converted_to_other_ones(client, urls):
         lambda: client.lock("x", ttl=None),
         lambda: client.lock("x", ttl=1, retries=1.5),
         lambda: client.lock("x", ttl=1, fence="no"),
-        lambda: Client(urls, node_timeout_ms=1.5),
+        lambda: Client(urls, spin_us=1.5),
         lambda: Client(urls, password=5),
         lambda: Client([5]),
     ):
@@ -211,7 +214,7 @@ def test_values_are_never_converted_to_other_ones(client, urls):
             wrong()
     for wrong in (
         lambda: client.lock("x", ttl=1, retries=2**64),
-        lambda: Client(urls, node_timeout_ms=2**64 + 5),
+        lambda: Client(urls, spin_us=2**64 + 5),
         lambda: Client(urls, interruptible=2**32),
         lambda: Client(urls, key_prefix="a\0b"),
         lambda: Client(["redis://127.0.0.1\0.example"]),
@@ -229,7 +232,8 @@ def test_no_error_contains_a_password(urls, password):
         assert "hidden" not in repr(refused.value) + str(refused.value)
 
 
-def test_an_ignored_setting_is_logged_by_the_first_lock(urls, name, caplog):
-    with Client(urls[0], tls_insecure=True) as client:
-        client.lock(name, ttl=5).take()
-        assert "the TLS options are ignored" in caplog.text
+def test_unused_tls_options_are_refused_if_a_password_would_be_sent_in_plain_text(urls, name):
+    with pytest.raises(RedlockError, match="password would not be encrypted"):
+        Client(urls[0], tls_ca_file="ca.pem", password="secret")
+    with Client(urls[0], tls_ca_file="ca.pem") as client:
+        assert client.lock(name, ttl=5).acquire()

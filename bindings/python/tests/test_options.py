@@ -88,8 +88,8 @@ def test_a_client_of_redis_py_stands_for_its_server_and_login(urls, name):
     assert (found, options) == (["rediss://a:b%2Fc@[::1]:1/2"], {"tls_ca_file": "ca.pem"})
 
 
-def test_times_are_seconds_in_the_new_names_and_milliseconds_in_the_older_ones():
-    given = _options.in_native_units({"node_timeout": 0.25, "max_ttl": timedelta(hours=1), "wake": None}, {"retry_delay_ms": 5})
+def test_times_are_given_in_seconds():
+    given = _options.in_native_units({"node_timeout": 0.25, "max_ttl": timedelta(hours=1), "wake": None, "retry_delay": 0.005})
     assert given == {"node_timeout_ms": 250, "max_ttl_ms": 3_600_000, "retry_delay_ms": 5}
 
 
@@ -110,7 +110,7 @@ def test_every_option_of_the_library_has_a_parameter_that_is_explained(monkeypat
 def test_a_wrong_option_is_refused_with_the_cure(urls):
     for options, error, message in (
         ({"node_timout": 1}, TypeError, "did you mean 'node_timeout'?"),
-        ({"node_timeout": 1, "node_timeout_ms": 1}, TypeError, "the same option"),
+        ({"node_timeout_ms": 1}, TypeError, "did you mean 'node_timeout', in seconds?"),
         ({"restart_guard": "hard"}, ValueError, "'off', 'seen', 'strict'"),
         ({"node_timeout": 0}, InvalidError, "node_timeout is 0"),
     ):
@@ -127,7 +127,7 @@ def test_a_strict_guard_is_a_word(urls, name):
 PROGRAM = """
 from libredlock import AsyncClient, Client
 client = Client("redis://x", node_timeout=0.1, restart_guard="strict", password=None)
-Client(["redis://x"], node_timeout_ms=100, restart_guard=2, wake=False)
+Client(["redis://x"], restart_guard=2, wake=False)
 pair = ["x", "y"]
 with client.lock(pair, ttl=1, min_hold=0.5) as lock:
     lock.ensure_held()

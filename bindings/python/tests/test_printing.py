@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import pickle
 import pprint
 import socket
@@ -55,7 +56,7 @@ def failure(kind: type[Exception], call: Callable[[], object]) -> Any:
 def test_the_nodes_of_a_layer_and_its_errors_show_no_password(form: str, port: int) -> None:
     factory = redlock.RedLockFactory([FORMS[form](port)])
     lock = factory.create_lock("x", retry_times=1)
-    error = failure(redlock.RedLockError, lock.acquire)
+    error = failure(redis.ConnectionError, lock.acquire)
     with factory.redis_nodes.client as client:
         text = printed(factory, vars(factory), lock, vars(lock), error, error.__cause__.nodes, client, client.node_stats())
     assert "<Node " in text and PASSWORD not in text
@@ -84,6 +85,21 @@ def test_no_part_of_a_password_is_shown_as_a_host_or_a_parameter(rest: str) -> N
     with pytest.raises((TypeError, ValueError), match="password") as raised:
         redlock.RedLockFactory([details])
     assert PASSWORD not in printed(raised.value)
+
+
+@pytest.mark.parametrize("rest", ["?db=0?password={0}", "?client_name=a?password={0}", "/0&password={0}", "&password={0}"])
+def test_a_password_behind_a_wrong_separator_is_refused_and_not_shown(rest: str) -> None:
+    with pytest.raises(ValueError, match="separated by") as raised:
+        redlock.RedLockFactory([{"url": "redis://127.0.0.1" + rest.format(PASSWORD), "ssl": False}])
+    assert PASSWORD not in printed(raised.value)
+
+
+def test_json_shows_no_password(port: int) -> None:
+    url = f"redis://:{PASSWORD}@127.0.0.1:{port}"
+    with Client(url) as client:
+        objects = [Credentials("app", PASSWORD), client, redlock.RedLockFactory([{"url": url}]).redis_nodes]
+        assert PASSWORD not in json.dumps(objects, default=repr) + json.dumps(objects, default=str)
+    assert PASSWORD not in json.dumps(objects[0], default=lambda one: getattr(one, "__dict__", repr(one)))
 
 
 def test_options_and_credentials_show_no_password(port: int) -> None:

@@ -19,7 +19,7 @@ _inherited = []
 
 def count(urls, name, path):
     """Reads, increments and writes a counter; loses updates unless the lock works."""
-    with Client(urls, node_timeout_ms=2000) as client:
+    with Client(urls, node_timeout=2) as client:
         for _ in range(20):
             with client.lock(name, ttl=30):
                 with open(path) as file:
@@ -169,12 +169,12 @@ def test_locks_are_not_sent_to_other_processes(urls, client, name):
 def test_a_program_may_end_with_locks_held_and_in_any_order(urls, name, order):
     program = f"""
 from libredlock import Client
-client = Client({urls!r}, node_timeout_ms=2000)
+client = Client({urls!r}, node_timeout=2)
 lock = client.lock({name!r}, ttl=30, auto_extend=True)
 lock.acquire()
 del {order}
 import gc; gc.collect()
-kept = Client({urls!r}, node_timeout_ms=2000)
+kept = Client({urls!r}, node_timeout=2)
 held = kept.lock({name!r} + "b", ttl=30, auto_extend=True)
 held.acquire()
 print("end", flush=True)

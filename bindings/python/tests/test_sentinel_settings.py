@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-import re
 from typing import Any
 
 import pytest
 import redis
 import redis.asyncio
 
-from libredlock import Client
+from libredlock import Client, ConfigError
 from libredlock.compat.redis_py import Lock
 
 
@@ -35,27 +34,26 @@ def master_of(kind: type, **settings: Any) -> Any:
     return kind([("127.0.0.1", int(os.environ["REDLOCK_TEST_FREE_PORT"]))], **settings).master_for("main")
 
 
+@pytest.mark.parametrize("kind", [redis.Sentinel, redis.asyncio.Sentinel, Unchanged, Counting])
+def test_a_sentinel_object_without_a_guard_is_accepted(kind: type, caplog: pytest.LogCaptureFixture) -> None:
+    Client(master_of(kind)).close()
+    assert "setting" not in caplog.text
+
+
 @pytest.mark.parametrize(
-    "kind, minimum, ignored",
+    "kind, settings, named",
     [
-        (redis.Sentinel, 0, []),
-        (redis.asyncio.Sentinel, 0, []),
-        (Unchanged, 0, []),
-        (Counting, 0, []),
-        (redis.Sentinel, 1, ["min_other_sentinels"]),
-        (redis.asyncio.Sentinel, 2, ["min_other_sentinels"]),
-        (Choosy, 0, ["check_master_state"]),
+        (redis.Sentinel, {"min_other_sentinels": 1}, "min_other_sentinels"),
+        (redis.asyncio.Sentinel, {"min_other_sentinels": 2}, "min_other_sentinels"),
+        (redis.Sentinel, {"force_master_ip": "127.0.0.1"}, "force_master_ip"),
+        (Choosy, {}, "check_master_state"),
     ],
 )
-def test_only_an_ignored_guard_gets_a_warning(
-    kind: type, minimum: int, ignored: list[str], caplog: pytest.LogCaptureFixture
-) -> None:
-    Client(master_of(kind, min_other_sentinels=minimum)).close()
-    assert re.findall(r"the setting (\w+)", caplog.text) == ignored
+def test_a_guard_that_locks_cannot_follow_is_refused(kind: type, settings: dict[str, Any], named: str) -> None:
+    with pytest.raises(ConfigError, match=f"the setting {named} .* pass a URL"):
+        Client(master_of(kind, **settings))
 
 
-def test_the_layer_warns_once_for_a_sentinel_object(name: str, caplog: pytest.LogCaptureFixture) -> None:
-    sentinel = master_of(redis.Sentinel, min_other_sentinels=1).connection_pool.sentinel_manager
-    for _ in range(3):
-        sentinel.master_for("main").lock(name, lock_class=Lock)
-    assert caplog.text.count("min_other_sentinels") == 1
+def test_the_layer_refuses_it_too(name: str) -> None:
+    with pytest.raises(ConfigError, match="min_other_sentinels"):
+        master_of(redis.Sentinel, min_other_sentinels=1).lock(name, lock_class=Lock)

@@ -73,7 +73,7 @@ def test_everybody_gets_every_lock():
         with client.rlock("global", ttl=10) as again, again:
             pass
         assert client.locked("global", ttl=10)(lambda: 1)() == 1
-        for kind in ({"min_hold": 60}, {"shared": True}, {"limit": 2}):
+        for kind in ({"min_hold": 60, "wait": 0}, {"shared": True}, {"limit": 2}):
             with client.lock(["a", "b"], ttl=10), client.lock("a", ttl=10, **kind):
                 pass
         with Lock(NOWHERE, "global", timeout=10) as theirs:

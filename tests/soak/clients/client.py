@@ -19,7 +19,7 @@ random.seed(f"{seed} {number} {incarnation}")
 log = open(log_path, "ab", buffering=0)
 store = socket.create_connection(("127.0.0.1", int(port))).makefile("rwb")
 prefix = os.environ["REDLOCK_SOAK_PREFIX"]
-client = Client(urls.split(","), key_prefix=prefix, max_ttl_ms=3000, restart_guard=2)  # REDLOCK_GUARD_STRICT
+client = Client(urls.split(","), key_prefix=prefix, max_ttl=3, restart_guard=2)  # REDLOCK_GUARD_STRICT
 lease_id = int(number) << 56 | int(incarnation) << 32
 
 

@@ -53,12 +53,12 @@ class RedlockConfig:
         nodes = Nodes({"url": url, **chosen} for url in self.masters)
         options = nodes.options()
         # The original's default timeouts are shorter than ours.
-        if "node_timeout_ms" in options:
+        if "node_timeout" in options:
             options = nodes.patient_options(commands=2)  # The attempt and its release.
         return nodes.urls, {
             **options,
-            "retry_delay_ms": max(1, round(retry_delay_min * 1000)),
-            "retry_jitter_ms": round((retry_delay_max - retry_delay_min) * 1000),
+            "retry_delay": max(0.001, retry_delay_min),
+            "retry_jitter": retry_delay_max - retry_delay_min,
         }
 
 

@@ -1,0 +1,104 @@
+"""Which locks are extended, and which waits are refused. The shared scenarios have the basic cases."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import threading
+import time
+from typing import Any
+
+import pytest
+from conftest import in_thread
+
+from libredlock import AsyncClient, Client, InvalidError, RedlockError
+
+
+def test_every_kind_of_block_is_extended_whatever_its_ttl(client: Client, name: str) -> None:
+    @client.locked(f"{name}/decorator", ttl=2)
+    def work() -> list[bool]:
+        time.sleep(2.5)
+        return [client.inspect(f"{name}/{kind}").held for kind in ("decorator", "stack", "rlock", "again", "token", "bare")]
+
+    with_token, bare = client.lock(f"{name}/token", ttl=2), client.lock(f"{name}/bare", ttl=2)
+    with_token.set_token(b"mine")
+    with bare:
+        pass
+    assert bare.acquire()
+    with contextlib.ExitStack() as stack, client.rlock(f"{name}/rlock", ttl=2), client.lock(f"{name}/again", ttl=2) as again:
+        stack.enter_context(client.lock(f"{name}/stack", ttl=2))
+        assert stack.enter_context(with_token).token == b"mine"
+        again.release()
+        assert again.acquire()
+        assert work() == [True, True, True, True, True, False]
+
+
+def test_a_minimum_hold_time_without_a_wait_is_refused_on_every_route(urls: list[str], client: Client, name: str) -> None:
+    async def enter() -> None:
+        async with AsyncClient(urls) as tasks, tasks.lock(name, min_hold=5):
+            pass
+
+    lock, rlock = client.lock(name, min_hold=5), client.rlock(name, min_hold=5)
+    calls = [lock.acquire, lock.__enter__, rlock.acquire, rlock.__enter__, lambda: client.locked(name, min_hold=5)]
+    for call in [*calls, lambda: asyncio.run(enter())]:
+        with pytest.raises(InvalidError, match="wait=0 .* once per interval.* wait=None"):
+            call()
+    assert not client.inspect(name).held
+
+
+@pytest.mark.parametrize("options", [{"wait": None}, {"wait": math.inf}, {"wait": 5}, {"retries": 3}], ids=str)
+def test_a_minimum_hold_time_is_accepted_with_any_explicit_wait(client: Client, name: str, options: dict[str, Any]) -> None:
+    assert client.locked(name, min_hold=5, **options)(lambda: "ran")() == "ran"
+    assert client.rlock(f"{name}/rlock", min_hold=5, **options).acquire()
+
+
+def test_a_call_or_its_client_may_limit_that_wait_too(urls: list[str], client: Client, name: str) -> None:
+    assert client.lock(f"{name}/call", ttl=5, min_hold=5).acquire(timeout=5)
+    assert client.locked(f"{name}/skip", min_hold=5, skip=True)(lambda: "ran")() == "ran"
+    with Client(urls, retry_count=3) as limited:
+        assert limited.lock(f"{name}/client", ttl=5, min_hold=5).acquire()
+
+
+@pytest.mark.parametrize(
+    "held, wanted",
+    [([{}], {}), ([{"ttl": 60}], {"shared": True}), ([{"shared": True}], {}), ([{"limit": 2}] * 2, {"limit": 2})],
+    ids=str,
+)
+def test_a_wait_that_can_never_end_is_refused(urls: list[str], client: Client, name: str, held: Any, wanted: Any) -> None:
+    def nest(rest: list[dict[str, Any]]) -> None:
+        if rest:
+            with client.lock(name, **rest[0]):
+                return nest(rest[1:])
+        assert not client.lock(name, **wanted).acquire(timeout=0.1) and not client.lock(name, retries=1, **wanted).acquire()
+        with Client(urls) as other, pytest.raises(RuntimeError, match="would never end"):
+            other.lock(name, **wanted).acquire()
+
+    nest(held)
+    assert in_thread(lambda: nest(held)) is None
+
+
+def test_a_blocking_wait_for_the_lock_of_a_task_in_the_same_thread_is_refused(urls: list[str], client: Client, name: str) -> None:
+    async def work() -> None:
+        async with AsyncClient(urls) as tasks, tasks.lock(name):
+            client.lock(name).acquire()
+
+    with pytest.raises(RuntimeError, match="would never end"):
+        asyncio.run(work())
+
+
+def test_a_wait_for_an_own_lock_goes_on_if_something_else_can_end_it(client: Client, name: str) -> None:
+    def rows() -> Any:
+        with client.lock(name):
+            yield
+
+    def wait() -> None:
+        begun = rows()
+        next(begun)
+        threading.Timer(0.3, list, [begun]).start()
+        list(rows())
+        with contextlib.suppress(RedlockError), client.lock(name, ttl=1, max_hold=0.5), client.lock(name):
+            pass
+
+    wait()
+    assert in_thread(wait) is None
