@@ -50,7 +50,7 @@ impl Ttls {
     }
 
     /// The value to recommend for `REDLOCK_TTL`. That variable overrides the CLI's TTL, and must not shorten it, because
-    /// nothing extends a lock of `redlock lock`.
+    /// scripts rely on the time that `redlock extend` gives them.
     fn recommend_s(self, needed_s: u64) -> u64 {
         needed_s.max(self.own.0.div_ceil(1_000))
     }
@@ -98,7 +98,7 @@ pub fn check_failover_ttl(node: usize, exam: &Exam, ttls: Ttls) -> Option<Findin
     };
 
     // Give the advice about a spare replica even if this client does not use `min_replicas` yet.
-    if replica_count(exam) <= exam.min_replicas.max(1) {
+    if replica_count(exam) <= exam.required_replicas().max(1) {
         cure = cure.with_remark(
             "with min_replicas and no spare replica, the outage lasts until the failed server is back as a replica: add \
              1.5 times that time, or add a replica",
@@ -110,7 +110,7 @@ pub fn check_failover_ttl(node: usize, exam: &Exam, ttls: Ttls) -> Option<Findin
 /// Checks the TTL when the length of a failover is unknown, as with a hosted service. Clients without `min_replicas`
 /// are skipped, because another finding recommends a TTL for them.
 fn check_ttl_for_unknown_outage(node: usize, exam: &Exam, ttls: Ttls) -> Option<Finding> {
-    if exam.min_replicas == 0 {
+    if exam.required_replicas() == 0 {
         return None;
     }
 

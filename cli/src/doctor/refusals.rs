@@ -15,7 +15,12 @@ const UPSTREAM_FAILURE: &str = "upstream failure";
 const NO_UPSTREAM_HOST: &str = "no upstream host";
 
 /// The cure for a connection error that contains one of the words. The first matching entry counts.
-const CURES: [(&[&str], &str); 21] = [
+const CURES: [(&[&str], &str); 22] = [
+    (
+        &["Envoy does not keep a client in a database"],
+        "stop all clients, wait until their locks and minimum hold times have expired, restart Envoy, and start them with \
+         database 0; if they use fencing tokens, first read about Envoy in docs/proxies.md",
+    ),
     (
         &["sentinel_password"],
         "put the Sentinels' login into the URL of every client: ?sentinel_password=… or ?sentinel_username=…&sentinel_password=…",
@@ -306,6 +311,7 @@ mod tests {
             ("ERR SELECT is not allowed in cluster mode", "correct the database"),
             ("NOPERM needs +select: User app has no permissions to run the 'select' command", "that permission"),
             ("10.0.0.1:6379: ERR max number of clients reached", "maxclients"),
+            ("Envoy does not keep a client in a database other than 0", "start them with database 0"),
             ("connection refused", "start the server"),
         ] {
             let found = describe_unreachable(0, error).cure.expect("a cure").to_string();

@@ -191,7 +191,7 @@ fn a_sentinel_is_recognised_without_further_advice() {
     let monitor = ["SENTINEL", "MONITOR", "shop", "127.0.0.1", &master.port().to_string(), "1"];
     assert_eq!(Node::given(&format!("redis://127.0.0.1:{port}")).cli(&monitor), "OK");
     let url = format!("redis+sentinel://127.0.0.1:{port}/shop");
-    for command in [&["doctor"][..], &["top", "-c", "1"], &["lock", "x"]] {
+    for command in [&["doctor"][..], &["top", "-c", "1"], &["lock", "-t", "30s", "x"]] {
         let output = bare(&[&["--json", "-S", &url], command].concat()).output().unwrap();
         assert!([0, 1].contains(&code(&output)) && !stdout(&output).contains("error"), "{output:?}");
     }
@@ -344,10 +344,13 @@ fn a_master_with_replicas_needs_clients_that_wait_for_them() {
     finds("?min_replicas=1", "note", "failover-ttl", "REDLOCK_TTL=90s");
     master.cli(&["CONFIG", "SET", "appendonly", "no"]);
     finds("?min_replicas=1", "warning", "persistence", "let a replica take over");
-    finds("", "warning", "has-replicas", "REDLOCK_MIN_REPLICAS=1 and REDLOCK_TTL=90s");
+    finds("", "note", "one-replica", "REDLOCK_MIN_REPLICAS=1 and REDLOCK_TTL=90s");
+    assert_eq!(checks(&doctor("")).len(), 2, "only persistence and the single replica");
+    finds("?min_replicas=0", "warning", "has-replicas", "min_replicas is 0");
+    master.cli(&["ACL", "SETUSER", "default", "-wait"]);
+    finds("", "warning", "has-replicas", "ACL SETUSER default +wait");
     master.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     finds("", "note", "has-replicas", "keep min-replicas-to-write");
-    master.cli(&["ACL", "SETUSER", "default", "-wait"]);
     finds("?min_replicas=1", "error", "min-replicas", "ACL SETUSER default +wait");
 }
 
