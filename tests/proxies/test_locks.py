@@ -117,7 +117,7 @@ def test_a_close_releases_all_locks(client: Client, rival: Client, name: str) ->
 def test_a_forced_unlock_removes_all_readers_and_permits(deployment: Deployment, client: Client, name: str) -> None:
     for kind in "--shared", "--limit=3":
         for _ in range(3):
-            assert deployment.redlock("lock", kind, name).returncode == 0
+            assert deployment.redlock("lock", "--ttl=30s", kind, name).returncode == 0
         assert client.force_unlock(name) == 3
 
 

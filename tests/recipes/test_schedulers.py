@@ -247,7 +247,7 @@ def test_the_crontab_stops_a_job_that_hangs(site: Site) -> None:
     command = crontab(site)
     command[command.index("--min-hold") + 1] = "1s"
     command[command.index("--max-hold") + 1] = "3s"
-    site.join(site.start(*command), 128 + signal.SIGTERM)
+    site.join(site.start(*command), 76)
     assert "--max-hold" in site.errors()
     site.wait_for(lambda: not site.server.exists("report"))
 

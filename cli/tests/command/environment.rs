@@ -1,19 +1,28 @@
 //! REDLOCK_MIN_REPLICAS, REDLOCK_TTL and REDLOCK_RESTART_GUARD.
 
 use std::fs;
+use std::process::Output;
 
 use serde_json::Value;
 
-use crate::{bare, code, redlock, stderr, stdout};
+use crate::{bare, code, json, redlock, stderr, stdout};
 use support::{Cluster, TempDir};
 
 const TABLE: &str = include_str!("../../../tests/conformance/environment.json");
 const DEFAULT_TTL_MS: i64 = 30_000;
 
+/// A job that prints the state of its own lock.
+const PRINT_STATUS: [&str; 4] = [
+    "sh",
+    "-c",
+    r#"env -i "$0" -S "${REDLOCK_SERVERS%\?*}" --node-timeout 2s --json status "$REDLOCK_NAME""#,
+    env!("CARGO_BIN_EXE_redlock"),
+];
+
 #[track_caller]
-fn assert_ttl(cluster: &Cluster, name: &str, ttl_ms: i64) {
-    let left_ms = cluster[0].pttl_ms(name);
-    assert!((ttl_ms * 3 / 4..=ttl_ms).contains(&left_ms), "{name} has {left_ms} of {ttl_ms} ms left");
+fn assert_ttl(status: &Output, ttl_ms: i64) {
+    let left_ms = json(status)["remaining_ms"].as_i64().expect("a held lock");
+    assert!((ttl_ms * 3 / 4..=ttl_ms).contains(&left_ms), "{left_ms} of {ttl_ms} ms are left: {status:?}");
 }
 
 /// A lock's own section in the configuration file takes the place of a client's option for the default TTL.
@@ -25,7 +34,8 @@ fn the_variables_mean_the_same_as_in_the_packages() {
     for case in cases {
         let (name, expect) = (case["id"].as_str().unwrap(), &case["expect"]);
         let url = cluster[0].url() + case["url_query"].as_str().unwrap_or_default();
-        let mut command = bare(&["-S", &url, "--node-timeout", "1s", "lock", name]);
+        let mut command = bare(&["--node-timeout", "1s", "run", "-n"]);
+        command.env("REDLOCK_SERVERS", url);
         command
             .envs(case["variables"].as_object().unwrap().iter().map(|(name, value)| (name, value.as_str().unwrap())));
         for (option, value) in ["options", "lock"].iter().filter_map(|part| case[part].as_object()).flatten() {
@@ -41,7 +51,7 @@ fn the_variables_mean_the_same_as_in_the_packages() {
                 unknown => panic!("{name}: unknown option {unknown}"),
             };
         }
-        let output = command.output().unwrap();
+        let output = command.arg(name).args(PRINT_STATUS).output().unwrap();
         let said = stderr(&output);
         if let Some(words) = expect["error"].as_str() {
             assert!(code(&output) == 78 && said.contains(words), "{name}: {output:?}");
@@ -49,7 +59,7 @@ fn the_variables_mean_the_same_as_in_the_packages() {
             assert_eq!(code(&output), 69, "{name}: {output:?}");
         } else {
             assert!(expect["warning"].as_str().map_or(said.is_empty(), |words| said.contains(words)), "{name}: {said}");
-            assert_ttl(&cluster, name, expect["ttl_ms"].as_i64().unwrap_or(DEFAULT_TTL_MS));
+            assert_ttl(&output, expect["ttl_ms"].as_i64().unwrap_or(DEFAULT_TTL_MS));
         }
     }
 }
@@ -60,13 +70,13 @@ fn the_variables_override_the_defaults_of_the_file_but_not_its_limit() {
     let path = directory.path().join("redlock.toml");
     fs::write(&path, "ttl = \"1m\"\nmin-replicas = 1\nmax-ttl = \"5m\"").unwrap();
     let lock = |ttl| {
-        let mut command = redlock(&cluster, &["lock", "job"]);
+        let mut command = redlock(&cluster, &["run", "job"]);
+        command.args(PRINT_STATUS);
         command.env("REDLOCK_CONFIG", &path).env("REDLOCK_MIN_REPLICAS", "0").env("REDLOCK_TTL", ttl).output().unwrap()
     };
     let refused = lock("6m");
     assert!(code(&refused) == 64 && stderr(&refused).contains("REDLOCK_TTL"), "{refused:?}");
-    assert_eq!(code(&lock("2m")), 0);
-    assert_ttl(&cluster, "job", 120_000);
+    assert_ttl(&lock("2m"), 120_000);
 }
 
 /// The doctor shows which guard applies, because this server keeps no data.

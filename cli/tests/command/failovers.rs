@@ -95,7 +95,7 @@ fn a_signal_ends_the_wait_for_a_release_and_leaves_the_status_of_the_job() {
 #[test]
 fn a_scheduled_job_outlasts_a_failover_of_more_than_fifteen_seconds() {
     let service = Service::start();
-    let job = service.end_job(&["--min-hold", "1s"]);
+    let job = service.end_job(&["-w", "10s", "--min-hold", "1s"]);
     std::thread::sleep(Duration::from_secs(17));
     let _replica = service.fail_over();
     let output = job.finish();
@@ -106,7 +106,7 @@ fn a_scheduled_job_outlasts_a_failover_of_more_than_fifteen_seconds() {
 #[test]
 fn a_key_that_stays_is_reported_even_with_quiet() {
     let service = Service::start();
-    let job = service.end_job(&["-q", "--min-hold", "1s"]);
+    let job = service.end_job(&["-q", "-w", "10s", "--min-hold", "1s"]);
     job.signal(libc::SIGTERM);
     let output = job.finish();
     let said = stderr(&output);
@@ -116,7 +116,7 @@ fn a_key_that_stays_is_reported_even_with_quiet() {
 #[test]
 fn the_expiry_of_the_key_ends_the_wait_for_its_release_quietly() {
     let service = Service::start();
-    let output = service.end_job(&["-q", "--ttl", "10s", "--min-hold", "1s"]).finish();
+    let output = service.end_job(&["-q", "--ttl", "10s", "-w", "10s", "--min-hold", "1s"]).finish();
     assert_eq!((code(&output), stderr(&output).as_str()), (7, ""));
 }
 
@@ -125,7 +125,8 @@ fn a_request_to_stop_or_a_master_s_confirmation_keeps_the_wait_of_a_scheduled_jo
     for is_asked_to_stop in [true, false] {
         let service = Service::start();
         let script = format!("trap '' TERM; {PATIENT}");
-        let mut job = Running::begin(service.redlock(&["run", "--min-hold", "1s", "job", "sh", "-c", &script]));
+        let mut job =
+            Running::begin(service.redlock(&["run", "-w", "10s", "--min-hold", "1s", "job", "sh", "-c", &script]));
         if is_asked_to_stop {
             job.signal(libc::SIGTERM);
             job.await_delivery();
@@ -170,7 +171,7 @@ fn a_scheduled_job_that_fails_for_lack_of_replicas_does_not_wait_for_them() {
 #[test]
 fn unlock_outlasts_a_failover() {
     let service = Service::start();
-    let token = stdout(&service.redlock(&["lock", "-w", "10", "job"]).output().unwrap());
+    let token = stdout(&service.redlock(&["lock", "-t", "30s", "-w", "10", "job"]).output().unwrap());
     service.refuse_writes();
     let unlock = service.await_request(|| Running::start(service.redlock(&["unlock", "job", token.trim()])));
     let _replica = service.fail_over();

@@ -26,18 +26,40 @@ fn force_prints_each_removed_holder_and_succeeds_for_a_free_lock() {
     let again = run(&cluster, "unlock --force job");
     assert_eq!((code(&again), stdout(&again).as_str()), (0, "job: removed 0 holders\n"));
 
-    assert_eq!(code(&run(&cluster, "run --min-hold 5m job true")), 0);
+    assert_eq!(code(&run(&cluster, "run -n --min-hold 5m job true")), 0);
     assert_eq!(stdout(&run(&cluster, "unlock --force job")), "job: ended a minimum hold time\n");
+}
+
+#[test]
+fn force_spares_a_string_that_may_be_data_unless_any_token_is_accepted() {
+    let cluster = Cluster::start(1);
+    let random_id = "5f0c1c0e6c1b4f0f9a3d7e52b8a4c611";
+    for value in [&[r#"{"state":"paid"}"#][..], &["worker-7", "EX", "3600"], &[random_id]] {
+        cluster[0].cli(&[&["SET", "job"], value].concat());
+        let refused = run(&cluster, "unlock --force job");
+        assert_eq!((code(&refused), cluster[0].cli(&["GET", "job"]).as_str()), (78, value[0]), "{refused:?}");
+        assert!(stderr(&refused).contains("--prefix") && stderr(&refused).contains("--any-token"), "{refused:?}");
+
+        assert_eq!(code(&run(&cluster, "unlock --force --any-token job")), 0);
+        assert_eq!(cluster.holding("job"), 0);
+    }
+
+    for value in [&[random_id, "EX", "3600"][..], &[&format!("{random_id}@web-3:7")]] {
+        cluster[0].cli(&[&["SET", "job"], value].concat());
+        assert_eq!(code(&run(&cluster, "unlock --force job")), 0, "{value:?}");
+        assert_eq!(cluster.holding("job"), 0);
+    }
+    assert_eq!(code(&run(&cluster, "unlock --any-token job token")), 64);
 }
 
 #[test]
 fn force_escapes_a_foreign_token_in_text_and_json() {
     let cluster = Cluster::start(1);
     cluster[0].cli(&["SET", "job", "a\x1b[2J"]);
-    assert_eq!(stdout(&run(&cluster, "unlock --force job")), "job: removed a holder (token a\\u{1b}[2J)\n");
+    assert_eq!(stdout(&run(&cluster, "unlock --force --any-token job")), "job: removed a holder (token a\\u{1b}[2J)\n");
 
     cluster[0].cli(&["SET", "job", "a\x1b[2J"]);
-    let result = json(&run(&cluster, "--json unlock --force job"));
+    let result = json(&run(&cluster, "--json unlock --force --any-token job"));
     assert!(result["removed"] == 1 && result["holders"][0]["token"] == "a\x1b[2J", "{result}");
 }
 
@@ -46,7 +68,7 @@ fn json_has_no_raw_control_characters() {
     let cluster = Cluster::start(1);
     let token = "a\x7f\u{9b}\u{202e}";
     cluster[0].cli(&["SET", "job", token]);
-    for line in ["--json status job", "--json unlock --force job"] {
+    for line in ["--json status job", "--json unlock --force --any-token job"] {
         let output = run(&cluster, line);
         assert!(stdout(&output).contains(r"a\u007f\u009b\u202e") && stdout(&output).is_ascii(), "{output:?}");
         assert_eq!(json(&output)["holders"][0]["token"], token);
@@ -83,7 +105,7 @@ fn force_outlasts_an_outage_and_spares_the_successor() {
     let proxy = Proxy::to(server.port());
     proxy.delay_to_client(300);
     let mut command = isolated();
-    command.args(["-S", &proxy.url(), "unlock", "--force", "job"]);
+    command.args(["-S", &proxy.url(), "unlock", "--force", "--any-token", "job"]);
     let running = Running::start(command);
 
     assert!(wait_for(SOON, || server.cli(&["SET", "job", "successor", "NX"]) == "OK"));

@@ -89,9 +89,13 @@ fn what_the_configuration_says_of_a_lock_counts_for_every_command() {
     let token = stdout(&run(&["lock", "-t", "5", "copy"]));
     assert_eq!(code(&run(&["extend", "copy", token.trim()])), 0);
     assert!(cluster[0].pttl_ms("copy") > 50_000);
-    let output = run(&["lock", "move", "-a", "convert"]);
+    let output = run(&["lock", "-t", "30s", "move", "-a", "convert"]);
     assert!(code(&output) == 64 && stderr(&output).contains("the configuration file sets a limit"), "{output:?}");
-    assert_eq!(code(&run(&["lock", "move", "-a", "convert", "--limit", "1"])), 0, "the command line counts");
+    assert_eq!(
+        code(&run(&["lock", "-t", "30s", "move", "-a", "convert", "--limit", "1"])),
+        0,
+        "the command line counts"
+    );
 }
 
 /// Jobs have died, and somebody has to find and release their locks.
@@ -146,7 +150,8 @@ fn a_job_runs_once_per_interval_however_short_it_is() {
         code(&redlock(&cluster, &[&["run", "-qn", "--min-hold", "4s"], more, &[&name], job].concat()).output().unwrap())
     };
     let full = File::options().write(true).open("/dev/full").expect("Linux has it");
-    let unprinted = redlock(&cluster, &["lock", "--min-hold", "60s", &name]).stdout(full).output().unwrap();
+    let unprinted =
+        redlock(&cluster, &["lock", "-t", "30s", "--min-hold", "60s", &name]).stdout(full).output().unwrap();
     assert_eq!(code(&unprinted), 74, "{unprinted:?}");
     let begun = Instant::now();
     assert_eq!(run(&["--retry-failed", "-E", "9"], &["false"]), 1, "nobody has used the lock");
@@ -164,11 +169,50 @@ fn a_job_runs_once_per_interval_however_short_it_is() {
 }
 
 #[test]
+fn a_minimum_hold_time_needs_a_wait() {
+    let (cluster, directory) = (Cluster::start(1), TempDir::new());
+    let path = directory.path().join("redlock.toml");
+    std::fs::write(&path, "[locks.job]\nmin-hold = \"1s\"").unwrap();
+    let run =
+        |options: &[&str]| redlock(&cluster, &[&["run", "-q"], options, &["job", "echo"]].concat()).output().unwrap();
+
+    for options in [["--min-hold", "1s"], ["--config", path.to_str().expect("UTF-8")]] {
+        let output = run(&options);
+        assert_eq!((code(&output), stdout(&output).as_str()), (64, ""), "{output:?}");
+        assert!(stderr(&output).contains("use -n") && stderr(&output).contains("-w forever"), "{output:?}");
+    }
+
+    // Without a limit, every caller gets its turn.
+    let begun = Instant::now();
+    for _ in 0..2 {
+        assert_eq!(stdout(&run(&["--min-hold", "1s", "-w", "forever"])), "\n");
+    }
+    assert_eq!(code(&redlock(&cluster, &["wait", "-w", "forever", "job"]).output().unwrap()), 0);
+    assert!(begun.elapsed() >= Duration::from_secs(2));
+}
+
+#[test]
+fn a_lock_that_nothing_extends_takes_its_ttl_from_no_default() {
+    let (cluster, directory) = (Cluster::start(1), TempDir::new());
+    let path = directory.path().join("redlock.toml");
+    std::fs::write(&path, "ttl = \"9s\"\n[locks.copy]\nttl = \"10m\"").unwrap();
+    let lock = |name| {
+        redlock(&cluster, &["lock", name]).env("REDLOCK_CONFIG", &path).env("REDLOCK_TTL", "20s").output().unwrap()
+    };
+
+    let refused = lock("deploy");
+    assert_eq!((code(&refused), cluster.holding("deploy")), (64, 0), "{refused:?}");
+    assert!(stderr(&refused).contains("needs a TTL"), "{refused:?}");
+    assert_eq!(code(&lock("copy")), 0);
+    assert!(cluster[0].pttl_ms("copy") > 500_000);
+}
+
+#[test]
 fn what_does_not_fit_together_is_wrong_usage() {
     for (arguments, reason) in [
         (&["run", "--shared", "--limit", "2", "x", "true"][..], "shared"),
-        (&["lock", "--fence", "--shared", "x"], "fencing token"),
-        (&["lock", "--limit", "0", "x"], "1 to 64"),
+        (&["lock", "-t", "30s", "--fence", "--shared", "x"], "fencing token"),
+        (&["lock", "-t", "30s", "--limit", "0", "x"], "1 to 64"),
         (
             &["--max-ttl", "40s", "run", "--min-hold", "50s", "x", "true"],
             "a minimum hold time of 50.0 s is longer than --max-ttl or max-ttl, 40.0 s",

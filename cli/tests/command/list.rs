@@ -23,7 +23,7 @@ fn names(cluster: &Cluster, options: &str) -> Vec<String> {
 
 /// Leaves only the second permit of a semaphore held, which is not stored under the lock's own key.
 fn take_second_permit(cluster: &Cluster, name: &str) {
-    let tokens = [(); 2].map(|()| succeed(cluster, &format!("lock --limit 2 {name}")));
+    let tokens = [(); 2].map(|()| succeed(cluster, &format!("lock -t 30s --limit 2 {name}")));
     let holds_first = |token: &&String| cluster.iter().any(|node| node.cli(&["GET", name]).starts_with(*token));
     succeed(cluster, &format!("unlock {name} {}", tokens.iter().find(holds_first).unwrap()));
 }
@@ -32,7 +32,13 @@ fn take_second_permit(cluster: &Cluster, name: &str) {
 fn every_kind_of_lock_is_listed_with_its_holders_and_its_time() {
     let cluster = Cluster::start(3);
     assert_eq!(succeed(&cluster, "status"), "no locks are held");
-    for line in ["lock --fence plain", "lock -s read", "lock -s read", "lock a -a b", "run --min-hold 1m rest true"] {
+    for line in [
+        "lock -t 30s --fence plain",
+        "lock -t 30s -s read",
+        "lock -t 30s -s read",
+        "lock -t 30s a -a b",
+        "run -n --min-hold 1m rest true",
+    ] {
         succeed(&cluster, line);
     }
     take_second_permit(&cluster, "permit");
@@ -81,7 +87,7 @@ fn a_lock_that_is_split_between_owners_is_shown_as_blocked() {
 #[test]
 fn a_node_that_hangs_is_named_and_gets_only_the_configured_time() {
     let cluster = Cluster::start(3);
-    succeed(&cluster, "lock job");
+    succeed(&cluster, "lock -t 30s job");
     cluster[2].stop();
     let run = |command: &[&str]| {
         redlock(&cluster, command).args(["--node-timeout", "1s", "--connect-timeout", "1s"]).output().unwrap()
@@ -112,8 +118,8 @@ fn the_keys_of_the_application_are_not_listed() {
     }
     cluster[0].cli(&["SET", "permanent", TOKEN]);
     cluster[0].cli(&["HSET", "hash", "field", TOKEN]);
-    succeed(&cluster, "lock -k [l]*: job");
-    succeed(&cluster, "lock other:[l]*:job");
+    succeed(&cluster, "lock -t 30s -k [l]*: job");
+    succeed(&cluster, "lock -t 30s other:[l]*:job");
     assert_eq!(names(&cluster, "--json"), ["[l]*:job", "other:[l]*:job"]);
     assert_eq!(names(&cluster, "--json -k [l]*:"), ["job"]);
 }
@@ -132,7 +138,7 @@ fn application_data_under_the_prefix_is_counted_but_not_shown() {
     assert_eq!((code(&output), stdout(&output).as_str()), (0, ""));
     assert!(stderr(&output).contains("left out 3 keys") && stderr(&output).contains("--any-token"), "{output:?}");
 
-    succeed(&cluster, "lock -k shop: report");
+    succeed(&cluster, "lock -t 30s -k shop: report");
     assert_eq!(names(&cluster, "--json -k shop:"), ["report"]);
     let output = status(&["--json", "-q"]);
     assert_eq!((&json(&output)["keys_left_out"], stderr(&output).as_str()), (&3.into(), ""));
@@ -148,9 +154,15 @@ fn application_data_under_the_prefix_is_counted_but_not_shown() {
 fn the_keys_of_locks_do_not_count_as_left_out() {
     for prefix in ["l:", "{l}:"] {
         let cluster = Cluster::start(1);
-        let permit = "lock --limit 2 permit";
-        for line in ["lock --fence plain", "lock -s read", "lock a -a b", permit, permit, "run --min-hold 1m rest true"]
-        {
+        let permit = "lock -t 30s --limit 2 permit";
+        for line in [
+            "lock -t 30s --fence plain",
+            "lock -t 30s -s read",
+            "lock -t 30s a -a b",
+            permit,
+            permit,
+            "run -n --min-hold 1m rest true",
+        ] {
             succeed(&cluster, &format!("-k {prefix} {line}"));
         }
         let chosen = format!("{prefix}chosen");
@@ -191,7 +203,7 @@ fn a_search_that_stops_at_its_limit_says_so() {
 #[test]
 fn a_user_sees_its_own_locks_or_learns_which_permission_is_missing() {
     let cluster = Cluster::start(1);
-    for line in ["lock mine", "lock theirs"] {
+    for line in ["lock -t 30s mine", "lock -t 30s theirs"] {
         succeed(&cluster, line);
     }
     cluster[0].cli(&["ACL", "SETUSER", "locker", "on", "nopass", "~mine*", "+@all"]);
@@ -207,7 +219,7 @@ fn a_user_sees_its_own_locks_or_learns_which_permission_is_missing() {
 fn the_locks_of_a_cluster_are_found_through_any_member() {
     let Some(cluster) = cluster_mode::members_with(2, 0) else { return };
     let run = |arguments: &[&str]| bare(&["-S", &cluster[1].url(), "-k", "{locks}:"]).args(arguments).output().unwrap();
-    assert_eq!(code(&run(&["lock", "job"])), 0);
+    assert_eq!(code(&run(&["lock", "-t", "30s", "job"])), 0);
     assert_eq!(json(&run(&["status", "--json"]))["locks"][0]["name"], "job");
     assert_eq!(json(&run(&["top", "--json", "-c", "1"]))["nodes"][0]["keys"], 1);
 }

@@ -373,10 +373,9 @@ fn a_job_continues_when_its_guardian_was_stopped_for_less_than_the_lock() {
 #[test]
 fn a_job_is_stopped_although_nobody_reads_its_output() {
     let flood = "echo; trap 'echo term >\"$0\"; exit 3' TERM; yes >&2 & wait";
-    for (options, is_outage, status, reason) in [
-        (&["--max-hold", "1s"][..], false, 3, "longer than --max-hold"),
-        (&["--ttl", "3s"], true, 76, "stopping the job"),
-    ] {
+    for (options, is_outage, reason) in
+        [(&["--max-hold", "1s"][..], false, "longer than --max-hold"), (&["--ttl", "3s"], true, "stopping the job")]
+    {
         let cluster = Cluster::start(1);
         let directory = support::TempDir::new();
         let path = directory.path().join("signals");
@@ -392,6 +391,6 @@ fn a_job_is_stopped_although_nobody_reads_its_output() {
 
         let said = std::io::read_to_string(job.0.stderr.take().expect("a pipe")).unwrap();
         assert!(said.contains(reason), "{options:?}: {}", said.replace("y\n", ""));
-        assert_eq!(code(&job.finish()), status);
+        assert_eq!(code(&job.finish()), 76);
     }
 }

@@ -78,6 +78,12 @@ fn isolated() -> Command {
     command
 }
 
+/// Takes a lock for 5 seconds, and extends it without naming a TTL. Returns the output of the extension.
+fn lock_for_default_ttl(command: impl Fn() -> Command, name: &str) -> Output {
+    let token = stdout(&command().args(["lock", "--ttl", "5s", name]).output().unwrap());
+    command().args(["extend", name, token.trim()]).output().unwrap()
+}
+
 /// The exit status as a shell reports it. Only SIGINT may end the command itself.
 fn code(output: &Output) -> i32 {
     let interrupted = (output.status.signal() == Some(libc::SIGINT)).then_some(128 + libc::SIGINT);

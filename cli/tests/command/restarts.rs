@@ -127,7 +127,9 @@ fn try_to_lose_grant(arguments: &[&str]) -> Option<(Node, Proxy, Running)> {
 
 #[test]
 fn a_lost_grant_does_not_block_the_schedule() {
-    for arguments in [&["run", "-n", "--min-hold", "50s", "job", "true"][..], &["lock", "--min-hold", "50s", "job"]] {
+    for arguments in
+        [&["run", "-n", "--min-hold", "50s", "job", "true"][..], &["lock", "-t", "30s", "--min-hold", "50s", "job"]]
+    {
         let (server, proxy, mut running) = lose_grant(arguments);
         running.await_message("for the nodes to confirm the release");
         proxy.refuse_new(false);
@@ -160,7 +162,7 @@ fn a_scheduled_job_that_reaches_no_server_fails_without_a_wait() {
 fn the_wait_for_a_lost_grant_counts_from_the_signal_that_ended_the_wait_for_the_lock() {
     for replicas in ["0", "1"] {
         let (_server, _proxy, running) =
-            lose_grant(&["--min-replicas", replicas, "run", "--min-hold", "50s", "job", "true"]);
+            lose_grant(&["--min-replicas", replicas, "run", "-w", "forever", "--min-hold", "50s", "job", "true"]);
         let begun = Instant::now();
         running.signal(libc::SIGTERM);
         let output = running.finish();

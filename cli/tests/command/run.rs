@@ -47,7 +47,7 @@ fn a_line_for_flock_works_with_the_same_options() {
     for wrong in [&["a"][..], &["a", "-c"], &["a", "-c", "echo", "more"]] {
         assert_eq!(run("", wrong).0, 64, "{wrong:?}");
     }
-    assert_eq!(code(&redlock(&cluster, &["lock", "-s", "read"]).output().unwrap()), 0);
+    assert_eq!(code(&redlock(&cluster, &["lock", "-t", "30s", "-s", "read"]).output().unwrap()), 0);
     for (options, expected) in [("-ns", 0), ("-nx", 1), ("-nsx", 1), ("-nxs", 0)] {
         assert_eq!(run("", &[options, "read", "true"]).0, expected, "{options}");
     }
@@ -55,8 +55,9 @@ fn a_line_for_flock_works_with_the_same_options() {
         assert_eq!(run("", &[option, "-E", "9", "read", "true"]).0, 9, "{option}");
     }
     assert_eq!(run("", &["a", "echo", "--timeout", "1", "--nb"]), (0, "--timeout 1 --nb\n".to_owned()));
-    for command in ["lock", "wait"] {
-        assert_eq!(code(&redlock(&cluster, &[command, "--timeout", "0.05", "read"]).output().unwrap()), 1, "{command}");
+    for command in [&["lock", "-t", "30s"][..], &["wait"]] {
+        let output = redlock(&cluster, command).args(["--timeout", "0.05", "read"]).output().unwrap();
+        assert_eq!(code(&output), 1, "{command:?}");
     }
 }
 
@@ -130,15 +131,13 @@ fn a_job_ends_when_it_has_held_the_lock_for_the_longest_time() {
     let cluster = Cluster::start(1);
     let name = resource("job");
     // The second job needs time to set its trap, and its lock is extended in the meantime.
-    for (ttl, grace, hold_ms, trap, expected) in
-        [("30s", "5s", 700, "", 143), ("3s", "100ms", 2_000, "trap '' TERM;", 137)]
-    {
+    for (ttl, grace, hold_ms, trap) in [("30s", "5s", 700, ""), ("3s", "100ms", 2_000, "trap '' TERM;")] {
         let hold = format!("{hold_ms}ms");
         let script = format!("{trap} while :; do sleep 0.05; done");
         let arguments = ["run", "-t", ttl, "--grace", grace, "--max-hold", &hold, &name, "sh", "-c", &script];
         let begun = Instant::now();
         let output = redlock(&cluster, &arguments).output().unwrap();
-        assert_eq!(code(&output), expected, "{output:?}");
+        assert_eq!(code(&output), 76, "{output:?}");
         assert!(begun.elapsed() >= Duration::from_millis(hold_ms), "{output:?}");
         assert!(stderr(&output).contains("--max-hold"), "{output:?}");
         assert_eq!(cluster.holding(&name), 0, "released");
@@ -246,7 +245,7 @@ fn the_metrics_of_a_job_go_on_with_its_next_run() {
     assert_eq!(code(&run(&cluster, "exit 0")), 0);
     let succeeded = value("last_success_timestamp_seconds");
     assert!(succeeded.is_some_and(|time| time >= before), "{succeeded:?}");
-    let token = stdout(&redlock(&cluster, &["lock", &name]).output().unwrap());
+    let token = stdout(&redlock(&cluster, &["lock", "-t", "30s", &name]).output().unwrap());
     assert_eq!(code(&run(&cluster, "exit 0")), 1);
     assert_eq!((value("acquired_total"), value("contended_total")), (Some(2.0), Some(1.0)));
     assert_eq!(code(&redlock(&cluster, &["unlock", &name, token.trim()]).output().unwrap()), 0);

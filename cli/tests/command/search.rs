@@ -33,7 +33,7 @@ fn under_a_prefix_a_lock_may_have_any_token() {
         let cluster = Cluster::start(1);
         let run =
             |arguments: &[&str]| json(&redlock(&cluster, arguments).args(["--json", "-k", prefix]).output().unwrap());
-        run(&["lock", "--fence", "fenced"]);
+        run(&["lock", "-t", "30s", "--fence", "fenced"]);
         cluster[0].cli(&["SET", &format!("{prefix}chosen"), "task-1", "EX", "600"]);
         cluster[0].cli(&["SET", &format!("{prefix}permanent"), "task-2"]);
         cluster[0].cli(&["SET", &format!("cache:{prefix}page"), "html", "EX", "600"]);

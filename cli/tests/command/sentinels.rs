@@ -40,7 +40,7 @@ fn the_advice_for_a_refused_login_can_be_followed_and_shows_no_password() {
     }
 
     let url = format!("redis+sentinel://{host}/main?sentinel_password=k%23Zebra");
-    assert_eq!(code(&bare(&["-S", &url, "run", "job", "true"]).output().unwrap()), 0);
+    assert_eq!(code(&bare(&["run", "job", "true"]).env("REDLOCK_SERVERS", &url).output().unwrap()), 0);
 }
 
 const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];

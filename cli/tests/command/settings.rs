@@ -3,9 +3,9 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 
-use crate::{bare, code, redlock, stderr};
+use crate::{bare, code, lock_for_default_ttl, redlock, stderr, stdout};
 use support::{Cluster, Node, TempDir, resource};
 
 #[test]
@@ -54,13 +54,14 @@ fn arguments_come_before_the_environment_and_that_before_the_file() {
     let path = directory.path().join("redlock.toml");
     fs::write(&path, format!("servers = [\"{}\"]\nttl = \"7s\"\nprefix = \"conf:\"", cluster[0].url())).unwrap();
     let config = path.to_str().expect("UTF-8");
-    assert_eq!(code(&bare(&["--config", config, "lock", &name]).output().unwrap()), 0);
+    assert_eq!(code(&lock_for_default_ttl(|| bare(&["--config", config]), &name)), 0);
     let left_ms = cluster[0].pttl_ms(&format!("conf:{name}"));
-    assert!((1..=7_000).contains(&left_ms), "{left_ms}");
-    let mut command = redlock(&other, &["--config", config, "-k", "arg:", "lock", &name]);
+    assert!((5_001..=7_000).contains(&left_ms), "{left_ms}");
+    let mut command = redlock(&other, &["--config", config, "-k", "arg:", "lock", "-t", "30s", &name]);
     assert_eq!(code(&command.output().unwrap()), 0);
     assert_eq!(other.holding(&format!("arg:{name}")), 1);
-    let mut command = redlock(&other, &["--config", config, "-S", &cluster[0].url(), "-k", "", "lock", &name]);
+    let mut command =
+        redlock(&other, &["--config", config, "-S", &cluster[0].url(), "-k", "", "lock", "-t", "30s", &name]);
     assert_eq!(code(&command.output().unwrap()), 0);
     assert_eq!(cluster.holding(&name), 1);
     for (text, said) in [
@@ -78,7 +79,7 @@ fn arguments_come_before_the_environment_and_that_before_the_file() {
         assert!(stderr(&output).contains(said) && !stderr(&output).contains("s3cret"), "{output:?}");
     }
     let both = format!("{},{}", cluster[0].url(), other[0].url());
-    assert_eq!(code(&bare(&["-S", &both, "--max-ttl", "9s", "lock", "listed"]).output().unwrap()), 0);
+    assert_eq!(code(&lock_for_default_ttl(|| bare(&["-S", &both, "--max-ttl", "9s"]), "listed")), 0);
     assert!(cluster[0].pttl_ms("listed") <= 9_000 && other.holding("listed") == 1, "the default TTL is not too long");
     // As Docker Compose passes variables that are not set.
     let mut command = bare(&["-S", &cluster[0].url(), "status", &name]);
@@ -102,7 +103,7 @@ fn arguments_come_before_the_environment_and_that_before_the_file() {
 fn a_number_that_was_probably_meant_as_milliseconds_is_told_once_and_keeps_its_meaning() {
     let (cluster, directory) = (Cluster::start(1), TempDir::new());
     let path = directory.path().join("redlock.toml");
-    fs::write(&path, "ttl = 30000\nmax-ttl = \"1d\"").unwrap();
+    fs::write(&path, "max-ttl = \"1d\"\n[locks.x]\nttl = 30000").unwrap();
     let path = path.to_str().expect("UTF-8");
     let output = redlock(&cluster, &["--config", path, "lock", "x"]).output().unwrap();
     assert_eq!(stderr(&output), "redlock: a time of 30000 means 8 h 20 min: write 30000ms for milliseconds\n");
@@ -120,7 +121,7 @@ fn a_number_that_was_probably_meant_as_milliseconds_is_told_once_and_keeps_its_m
 fn redis_url_counts_only_if_nothing_else_names_servers() {
     let (cluster, other, directory) = (Cluster::start(1), Cluster::start(1), TempDir::new());
     let lock = |arguments: &[&str], servers: &str, name: &str| {
-        let mut command = bare(&[arguments, &["lock", name]].concat());
+        let mut command = bare(&[arguments, &["lock", "-t", "30s", name]].concat());
         let output = command.env("REDIS_URL", cluster[0].url()).env("REDLOCK_SERVERS", servers).output().unwrap();
         assert_eq!(code(&output), 0, "{output:?}");
     };
@@ -135,7 +136,7 @@ fn redis_url_counts_only_if_nothing_else_names_servers() {
         assert_eq!((cluster.holding(name), other.holding(name)), (0, 1), "{name}");
     }
     for servers in ["\"\"", "''", "[]", " "] {
-        let mut command = bare(&["lock", "fallback"]);
+        let mut command = bare(&["lock", "-t", "30s", "fallback"]);
         let output = command.env("REDIS_URL", cluster[0].url()).env("REDLOCK_SERVERS", servers).output().unwrap();
         assert_eq!((code(&output), cluster.holding("fallback")), (64, 0), "{servers}: {output:?}");
     }
@@ -156,7 +157,8 @@ fn a_password_is_taken_from_where_nobody_sees_it_and_is_shown_nowhere() {
         let shown = bare(&["-S", &url, "--password-file", path.to_str().unwrap(), "status", &name]).output().unwrap();
         assert_eq!((code(&shown), stderr(&shown).contains("chmod 600")), (1, warns), "{shown:?}");
     }
-    let by_file = bare(&["-S", &url, "--password-file", path.to_str().unwrap(), "lock", &name]).output().unwrap();
+    let by_file =
+        bare(&["-S", &url, "--password-file", path.to_str().unwrap(), "lock", "-t", "30s", &name]).output().unwrap();
     assert_eq!(code(&by_file), 0, "{by_file:?}");
     // As editors and shells of other systems write it.
     fs::write(&path, "\u{feff}\r\ns3cret\r\n\r\n").unwrap();
@@ -196,15 +198,58 @@ fn a_password_is_taken_from_where_nobody_sees_it_and_is_shown_nowhere() {
 }
 
 #[test]
-fn a_section_that_looks_like_a_pattern_gets_a_warning() {
+fn a_lock_that_a_section_seems_to_match_as_a_pattern_is_refused() {
     let (cluster, directory) = (Cluster::start(1), TempDir::new());
     let path = directory.path().join("redlock.toml");
-    fs::write(&path, "[locks.\"jobs/*\"]\nttl = 600").unwrap();
-    let lock = |name| redlock(&cluster, &["--config", path.to_str().expect("UTF-8"), "lock", name]).output().unwrap();
-    let output = lock("jobs/nightly");
-    assert!(code(&output) == 0 && stderr(&output).contains("does not apply to jobs/nightly"), "{output:?}");
-    assert_eq!((stderr(&lock("other")), stderr(&lock("jobs/*"))), (String::new(), String::new()));
-    assert!(cluster[0].pttl_ms("jobs/nightly") <= 30_000 && cluster[0].pttl_ms("jobs/*") > 500_000);
+    fs::write(&path, "[locks.\"jobs/*\"]\nmin-hold = 600").unwrap();
+    let run = |names: &[&str]| {
+        let mut command = redlock(&cluster, &["--config", path.to_str().expect("UTF-8"), "run", "-q", "-n"]);
+        command.args(names).args(["echo", "ran"]).output().unwrap()
+    };
+
+    for names in [&["jobs/nightly"][..], &["--and", "jobs/nightly", "other"]] {
+        let output = run(names);
+        assert_eq!((code(&output), stdout(&output).as_str()), (78, ""), "{output:?}");
+        assert!(stderr(&output).contains("does not apply to jobs/nightly"), "{output:?}");
+    }
+    for name in ["other", "jobs/*"] {
+        assert_eq!(stdout(&run(&[name])), "ran\n");
+    }
+    assert!(cluster.holding("other") == 0 && cluster[0].pttl_ms("jobs/*") > 500_000);
+}
+
+#[test]
+fn a_configuration_file_that_a_mount_has_failed_to_provide_is_an_error() {
+    let cluster = Cluster::start(1);
+    for is_link in [true, false] {
+        let directory = TempDir::new();
+        let path = directory.path().join("redlock.toml");
+        if is_link { symlink("missing", &path) } else { fs::create_dir(&path) }.unwrap();
+
+        let output = redlock(&cluster, &["status", "x"]).env("XDG_CONFIG_HOME", directory.path()).output().unwrap();
+        assert!(code(&output) == 78 && stderr(&output).contains("redlock.toml: "), "{output:?}");
+    }
+}
+
+#[test]
+fn a_job_does_not_run_with_a_password_on_the_command_line() {
+    let server = Node::start(&["--requirepass", "s3cret"]);
+    let address = format!("127.0.0.1:{}", server.port());
+    let url = format!("redis://:s3cret@{address}");
+    for servers in [
+        url.clone(),
+        format!("unix:///dev/null,redis://{address}?password=s3cret"),
+        format!("redis+sentinel://{address}/main?sentinel_password=s3cret"),
+    ] {
+        let output = bare(&["-S", &servers, "run", "-q", "-n", "job", "echo", "ran"]).output().unwrap();
+        let said = stderr(&output);
+        assert_eq!((code(&output), stdout(&output).as_str()), (64, ""), "{output:?}");
+        assert!(said.contains("REDLOCK_PASSWORD") && said.contains("--password-file"), "{said}");
+        assert!(!said.contains("s3cret"), "{said}");
+    }
+
+    let output = bare(&["run", "job", "echo", "ran"]).env("REDLOCK_SERVERS", url).output().unwrap();
+    assert_eq!(stdout(&output), "ran\n", "{output:?}");
 }
 
 #[test]
@@ -219,7 +264,7 @@ fn a_lock_can_require_the_confirmation_of_replicas() {
         (&["--config", path, "--min-replicas", "0"], 0, ""),
         (&["--min-replicas", "1000"], 64, "min_replicas"),
     ] {
-        let arguments = [options, &["--node-timeout", "2s", "lock"]].concat();
+        let arguments = [options, &["--node-timeout", "2s", "lock", "-t", "30s"]].concat();
         let output = redlock(&cluster, &arguments).arg(resource("job")).output().unwrap();
         assert!(code(&output) == status && stderr(&output).contains(said), "{options:?}: {output:?}");
     }
@@ -227,7 +272,8 @@ fn a_lock_can_require_the_confirmation_of_replicas() {
 
 #[test]
 fn a_node_in_memory_is_refused_because_no_other_process_would_see_its_locks() {
-    for command in [&["run", "x", "--", "echo", "ran"][..], &["lock", "x"], &["status", "x"], &["doctor"]] {
+    for command in [&["run", "x", "--", "echo", "ran"][..], &["lock", "-t", "30s", "x"], &["status", "x"], &["doctor"]]
+    {
         let output = bare(command).env("REDLOCK_SERVERS", "memory://per-process").output().unwrap();
         assert!(code(&output) == 78 && stderr(&output).contains("needs a server"), "{output:?}");
         assert!(output.stdout.is_empty(), "{output:?}");

@@ -101,7 +101,7 @@ fn it_can_be_the_first_process_of_a_container() {
 fn orphans_are_reaped_during_the_wait_for_a_lock() {
     let (cluster, name) = (Cluster::start(1), resource("job"));
     assert_eq!(code(&redlock(&cluster, &["lock", "--ttl", "10m", &name]).output().unwrap()), 0);
-    for arguments in [&["run", &name, "true"][..], &["lock", "-w", "10m", &name], &["wait", &name]] {
+    for arguments in [&["run", &name, "true"][..], &["lock", "-t", "30s", "-w", "10m", &name], &["wait", &name]] {
         let inner = redlock(&cluster, arguments);
         let mut outer = std::process::Command::new("sh");
         outer.args(["-c", "for i in 1 2 3; do sleep 60 >&- 2>&- & done; exec \"$@\"", "sh"]);
@@ -203,7 +203,7 @@ fn ctrl_c_on_a_terminal_ends_the_script_around_the_job() {
     }
     let cluster = Cluster::start(1);
     let held = resource("held");
-    assert_eq!(code(&redlock(&cluster, &["lock", &held]).output().unwrap()), 0);
+    assert_eq!(code(&redlock(&cluster, &["lock", "-t", "30s", &held]).output().unwrap()), 0);
     let itself = env!("CARGO_BIN_EXE_redlock");
     for script in [
         format!("'{itself}' run {} sh -c 'echo ready; exec sleep 30'; echo next", resource("job")),

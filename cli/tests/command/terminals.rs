@@ -1,4 +1,4 @@
-//! `top`, `status` and `doctor` on a terminal.
+//! The commands on a terminal.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -6,10 +6,11 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::pty::{PtyMaster, grantpt, posix_openpt, ptsname_r, unlockpt};
-use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
+use nix::sys::termios::{FlowArg, LocalFlags, SetArg, Termios, tcflow, tcgetattr, tcsetattr};
 use nix::unistd::tcgetpgrp;
 use support::{Cluster, Node, SOON, wait_for};
 use unicode_width::UnicodeWidthStr as _;
@@ -246,4 +247,30 @@ fn the_doctor_wraps_its_prose_but_no_command() {
         assert!(commands.iter().all(|command| shown.contains(command.trim())), "{shown}");
     }
     assert_eq!(Terminal::output_of(&server.url(), 0, "--quiet doctor"), piped, "the width is unknown");
+}
+
+/// The command erases its status line after the grant, and that write waits for Ctrl-Q.
+#[test]
+fn a_job_does_not_start_if_its_lock_has_expired_on_a_stopped_terminal() {
+    let server = Node::start(&[]);
+    // If the terminal stops an update of the status line instead, the command does not get the lock. Try again then.
+    let (mut terminal, name) = (0..10)
+        .find_map(|attempt| {
+            let name = format!("job-{attempt}");
+            assert_eq!(server.cli(&["SET", &name, "first"]), "OK");
+            let script = format!("$REDLOCK run --ttl 2s {name} echo started; echo status $?");
+            let mut terminal = Terminal::run(&server.url(), 80, &script);
+            terminal.await_text("waiting for");
+
+            tcflow(&terminal.device, FlowArg::TCOOFF).unwrap();
+            server.cli(&["DEL", &name]);
+            wait_for(Duration::from_secs(3), || server.get(&name).is_some()).then_some((terminal, name))
+        })
+        .expect("the command gets the lock");
+
+    assert!(wait_for(SOON, || server.cli(&["SET", &name, "next", "NX"]) == "OK"), "the lock does not expire");
+    tcflow(&terminal.device, FlowArg::TCOON).unwrap();
+    let shown = terminal.await_text("status 76");
+    assert!(shown.contains("before the job could start") && !shown.contains("started"), "{shown}");
+    assert_eq!(server.cli(&["GET", &name]), "next");
 }

@@ -34,7 +34,7 @@ fn a_lock_lives_by_its_token() {
     assert_eq!((&held["held"], held["token"].as_str()), (&true.into(), Some(token)), "{held}");
     assert!(held["nodes"].as_array().is_some_and(|nodes| nodes.len() == 3), "{held}");
 
-    let again = redlock(&cluster, &["lock", "-E", "42", &name]).output().unwrap();
+    let again = redlock(&cluster, &["lock", "-t", "30s", "-E", "42", &name]).output().unwrap();
     assert_eq!(code(&again), 42);
     assert!(stderr(&again).contains("s left)"), "{again:?}");
 
@@ -107,7 +107,7 @@ fn a_lock_whose_token_cannot_be_printed_is_released() {
     let cluster = Cluster::start(3);
     let name = resource("lock");
     let full = File::options().write(true).open("/dev/full").expect("Linux has it");
-    let output = redlock(&cluster, &["lock", &name]).stdout(Stdio::from(full)).output().unwrap();
+    let output = redlock(&cluster, &["lock", "-t", "30s", &name]).stdout(Stdio::from(full)).output().unwrap();
     assert_eq!(code(&output), 74, "{output:?}");
     assert_eq!(cluster.holding(&name), 0);
 }
@@ -116,7 +116,7 @@ fn a_lock_whose_token_cannot_be_printed_is_released() {
 fn a_lock_whose_token_nobody_gets_is_told() {
     let cluster = Cluster::start(1);
     for (redirection, is_told) in [(">&-", true), (">/dev/null", false)] {
-        let inner = redlock(&cluster, &["lock", &resource("lock")]);
+        let inner = redlock(&cluster, &["lock", "-t", "30s", &resource("lock")]);
         let mut shell = Command::new("sh");
         shell
             .args(["-c", &format!("exec \"$0\" \"$@\" {redirection}")])
@@ -160,7 +160,7 @@ fn a_resized_terminal_ends_no_wait() {
 fn top_and_bench_print_what_they_see() {
     let cluster = Cluster::start(3);
     cluster[0].kill();
-    let held = redlock(&cluster, &["-k", "shop:", "lock", "orders/7"]).output().unwrap();
+    let held = redlock(&cluster, &["-k", "shop:", "lock", "-t", "30s", "-w", "10s", "orders/7"]).output().unwrap();
     assert_eq!(code(&held), 0, "{held:?}");
     let top = redlock(&cluster, &["top", "-c", "2", "-i", "10ms", "-k", "shop:"]).output().unwrap();
     assert_eq!(code(&top), 0, "{top:?}");

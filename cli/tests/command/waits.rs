@@ -56,7 +56,7 @@ fn a_signal_ends_a_wait_and_leaves_no_key() {
 #[test]
 fn a_failed_attempt_leaves_no_key_when_the_process_has_ended() {
     let cluster = Cluster::start(1);
-    for command in [&["run", "-n", "job", "true"][..], &["lock", "job"]] {
+    for command in [&["run", "-n", "job", "true"][..], &["lock", "-t", "30s", "job"]] {
         let options = ["--node-timeout", "1s", "--min-replicas", "1"];
         let output = redlock(&cluster, &options).args(command).output().unwrap();
         assert_eq!((code(&output), cluster.holding("job")), (69, 0), "{output:?}");
@@ -160,7 +160,7 @@ fn a_command_that_waits_for_the_lock_of_its_own_job_says_so() {
     let itself = env!("CARGO_BIN_EXE_redlock");
     for (outer, inner) in [
         ("a", "run -q a true"),
-        ("b", &format!("run between {itself} --node-timeout 2s lock -w 1m --and b all-of-them")),
+        ("b", &format!("run between {itself} --node-timeout 2s lock -t 30s -w 1m --and b all-of-them")),
         ("--shared c", "run c true"),
         ("d", "wait d"),
     ] {
