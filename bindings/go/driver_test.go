@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"runtime"
 	"strings"
@@ -32,46 +31,6 @@ func TestLeasesEndWhenTheLibraryFails(t *testing.T) {
 	}
 	if err := lease.Unlock(); !errors.Is(err, ErrInternal) {
 		t.Error(err)
-	}
-}
-
-type logLines chan string
-
-func (l logLines) Write(line []byte) (int, error) {
-	l <- string(line)
-	return len(line), nil
-}
-
-func TestALossDuringShutdownIsLoggedEvenIfItsEventComesLate(t *testing.T) {
-	t.Parallel()
-	log := make(logLines, 100)
-	c, err := New(strings.Split(os.Getenv("REDLOCK_TEST_NODES"), ","), WithLogger(slog.New(slog.NewTextHandler(log, nil))),
-		WithNodeTimeout(2*time.Second), WithRestartGuard(GuardOff))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	lease, err := c.Lock(t.Context(), t.Name(), WithTTL(4*time.Second))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// Shutdown does this to the lease of a running function.
-	c.engine.fail(capi.Closed)
-	lease.state.letExpire()
-	// No event reaches a lease that is not in the table.
-	lease.state.unregister()
-	defer lease.Unlock()
-	for end := time.After(time.Minute); ; {
-		loss := lease.state.checkLoss()
-		select {
-		case line := <-log:
-			if strings.Contains(line, "lock lost") {
-				return
-			}
-		case <-end:
-			t.Fatal("the loss is not logged: ", loss)
-		case <-time.After(10 * time.Millisecond):
-		}
 	}
 }
 

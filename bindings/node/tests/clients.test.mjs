@@ -270,6 +270,11 @@ test("a_tls_setting_that_is_not_honoured_is_named", () => {
   assert.throws(() => new Client(both), /differ in the TLS setting ca.*tlsCa/);
 });
 
+test("a_tls_setting_that_cannot_weaken_a_lock_only_causes_a_warning", async () => {
+  const warnings = await warningsDuring(() => lockOnce(lazy({ ...secure, tls: { ca, minVersion: "TLSv1.3" } })));
+  assert.match(warnings.join(), /minVersion is ignored/);
+});
+
 test("the_options_of_the_lock_client_replace_the_certificates_of_the_redis_client", async () => {
   assert.equal(await lockOnce(lazy({ ...secure, tls: { ca: values.cert_pem } }), { tlsCaFile: values.ca_file }), "locked");
 });

@@ -27,9 +27,13 @@ export function unsupportedTls(connection: Connection): Connection["unsupported"
       ...present({ servername }, ["servername"], "the certificate must be valid for the host to which the client connects"),
       ...present(isInsecure(tls) ? {} : tls, ["checkServerIdentity", "crl"], "only the CA, the dates and the host name are verified"),
       ...present(tls, ["pfx", "secureContext"], "pass the certificates and the key in PEM format, as ca, cert and key"),
-      ...present({ ...tls, minVersion: tls["minVersion"] === "TLSv1.3" }, [...PROTOCOL_SETTINGS, "minVersion"], "restrict TLS on the server"),
     ];
   });
+}
+
+/** Lists the settings without which a connection is still encrypted and verified, or else fails. */
+export function ignoredTls(tls: Tls): Connection["unsupported"] {
+  return present({ ...tls, minVersion: tls["minVersion"] === "TLSv1.3" }, [...PROTOCOL_SETTINGS, "minVersion"], "restrict TLS on the server");
 }
 
 /** Returns the certificates that these connections use, leaving out those that the lock client's own options replace. */

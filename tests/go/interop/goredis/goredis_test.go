@@ -78,9 +78,9 @@ type settings struct {
 }
 
 type expectation struct {
-	Result, Server, Setting, Mentions string
-	DB                                int
-	Masters                           map[string]string
+	Result, Server, Warning, Setting, Mentions string
+	DB                                         int
+	Masters                                    map[string]string
 }
 
 // names are those that go-redis has for the settings of the table.
@@ -207,7 +207,7 @@ func check(t *testing.T, given any, want expectation, options ...redlock.Option)
 		t.Fatalf("%T: %v", given, err)
 	}
 	defer client.Close()
-	if warned := log.String(); warned != "" {
+	if warned := log.String(); (warned == "") != (want.Warning == "") || !strings.Contains(warned, want.Warning) {
 		t.Errorf("%T: the log has %q", given, warned)
 	}
 	if want.Masters == nil {
@@ -231,6 +231,9 @@ func TestWhatOnlyGoRedisCanBeGiven(t *testing.T) {
 	failover := &redis.FailoverOptions{MasterName: "main", SentinelAddrs: []string{"127.0.0.1:" + value("sentinel.port")}}
 	refused := func(mentions string) expectation { return expectation{Result: "refused", Mentions: mentions} }
 	locks := expectation{Result: "locks", Server: "open"}
+	warns := func(setting string) expectation {
+		return expectation{Result: "locks", Server: "open", Warning: setting}
+	}
 	onConnect := func(context.Context, *redis.Conn) error { return nil }
 	identity := must(tls.LoadX509KeyPair(value("cert_file"), value("key_file")))
 	dialing := *closed(t, redis.NewClient(&redis.Options{Addr: plain, Dialer: new(net.Dialer).DialContext})).(*redis.Client).Options()
@@ -256,8 +259,8 @@ func TestWhatOnlyGoRedisCanBeGiven(t *testing.T) {
 		"copy without the dialer": {&dialing, locks},
 		"hook":                    {&redis.Options{Addr: plain, OnConnect: onConnect}, refused("OnConnect")},
 		"TLS on a socket":         {&redis.Options{Addr: value("open.path"), TLSConfig: &tls.Config{}}, refused("Unix socket")},
-		"TLS 1.3":                 {&redis.Options{Addr: secure, TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13}}, refused("MinVersion")},
-		"two certificates":        {&redis.Options{Addr: secure, TLSConfig: &tls.Config{Certificates: []tls.Certificate{identity, identity}}}, refused("Certificates")},
+		"TLS 1.3":                 {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS13}}, warns("MinVersion")},
+		"two certificates":        {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{identity, identity}}}, warns("Certificates")},
 		"system's and own CAs":    {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}}, locks},
 		"server name":             {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: roots, ServerName: "redis"}}, refused("ServerName")},
 		"constrained CA":          {&redis.Options{Addr: secure, TLSConfig: &tls.Config{RootCAs: constrained}}, refused("RootCAs")},
