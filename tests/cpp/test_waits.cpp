@@ -10,6 +10,8 @@ namespace {
 using std::chrono::hours;
 using distant_deadline = std::chrono::time_point<std::chrono::system_clock, seconds>;
 
+milliseconds converted(redlock::wait_time time) { return time; }
+
 /// A setting of an application that converts to a duration.
 struct setting {
     operator milliseconds() { return milliseconds(7); }
@@ -30,20 +32,21 @@ bool outwaits_a_holder(const std::function<bool(const redlock::client &, const s
 
 } // namespace
 
-TEST_CASE("a wait accepts whatever converts to milliseconds")
+TEST_CASE("a wait accepts what converts to milliseconds, and saturates")
 {
+    CHECK(converted(seconds::max()) == redlock::no_limit);
+    CHECK(converted(hours::max()) == redlock::no_limit);
+    CHECK(converted(std::chrono::duration<std::uint64_t, std::milli>::max()) == redlock::no_limit);
+    CHECK(converted(derived()) == redlock::no_limit);
+    CHECK(converted(hours::min()) == milliseconds(0));
+    CHECK(converted(hours(24 * 365)) == hours(24 * 365));
+    CHECK(converted({ seconds(2) }) == milliseconds(2000));
+    CHECK(converted({}) == milliseconds(0));
+    CHECK(converted(setting()) == milliseconds(7));
     const std::atomic<milliseconds> shared{ milliseconds(3) };
+    CHECK(converted(shared) == milliseconds(3));
     CHECK(redlock::request("name").wait({}).has_wait());
-    CHECK(redlock::request("name").wait({ seconds(2) }).has_wait());
-    CHECK(redlock::request("name").wait(setting()).has_wait());
-    CHECK(redlock::request("name").wait(shared).has_wait());
-
-    // A program that binds one of several overloads has to name its type.
-    using redlock::client;
-    const auto lock = static_cast<redlock::lease (client::*)(redlock::bytes, milliseconds, milliseconds) const>(&client::lock);
-    const client c = patient();
-    c.wait_ready(seconds(10), 0);
-    CHECK(bool((c.*lock)(fresh("wait"), seconds(30), seconds(10))));
+    static_assert(!std::is_convertible<int, redlock::wait_time>::value, "a number has no unit");
 }
 
 TEST_CASE("a wait that is too long for milliseconds has no limit")
@@ -52,10 +55,7 @@ TEST_CASE("a wait that is too long for milliseconds has no limit")
     using name = const std::string &;
     const seconds ttl(30), longest = seconds::max();
     CHECK(outwaits_a_holder([&](const client &c, name n) { return bool(c.try_lock(redlock::request(n).wait(longest))); }));
-    CHECK(outwaits_a_holder([&](const client &c, name n) { return bool(c.try_lock(n, ttl, derived())); }));
-    CHECK(outwaits_a_holder([&](const client &c, name n) { return bool(c.try_lock({ n, n + "/2" }, ttl, hours::max())); }));
-    std::error_code code;
-    CHECK(outwaits_a_holder([&](const client &c, name n) { return bool(c.lock(n, ttl, longest, code)); }));
+    CHECK(outwaits_a_holder([&](const client &c, name n) { return bool(c.try_lock(n, ttl, longest)); }));
     CHECK(outwaits_a_holder([&](const client &c, name n) { return bool(c.lock({ n, n + "/2" }, ttl, longest)); }));
     CHECK(outwaits_a_holder([&](const client &c, name n) { return redlock::mutex(c, n).try_lock_until(distant_deadline::max()); }));
 
