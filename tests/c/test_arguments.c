@@ -189,7 +189,6 @@ static void an_error_that_is_null_says_nothing(void **state)
     assert_null(redlock_error_node_text(NULL, 0));
     assert_null(redlock_error_node_holder(NULL, 0));
     assert_int_equal(redlock_error_node_causes(NULL, 0), 0);
-    assert_int_equal(redlock_error_node_login_causes(NULL, 0), 0);
     assert_int_equal(redlock_error_node_elapsed_ms(NULL, 0), 0);
     assert_int_equal(redlock_error_node_remaining_ms(NULL, 0), -1);
 }

@@ -35,7 +35,6 @@ type Node struct {
 	URL         string
 	Outcome     int32
 	Causes      int32 // only in a Failure
-	LoginCauses int32 // only in a Failure
 	Text, Token string
 	Holder      string
 	ElapsedMs   uint64
