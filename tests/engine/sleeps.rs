@@ -1,4 +1,4 @@
-//! Followers that sleep without a descriptor. `tests/c/test_crowds.c` tests the real limit.
+//! A main thread that waits as a follower, and finds no free descriptor to sleep on.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,10 +12,13 @@ use support::Cluster;
 
 /// Runs `test` while another thread polls the sockets. The lock "taken" belongs to another client.
 fn as_follower(test: impl FnOnce(&Cluster, &Redlock)) {
-    sys::use_up_quota();
     let cluster = Cluster::start(1);
     let handle = connect_with(&cluster.urls(), &Options { interruptible: true, ..options() });
     cluster[0].cli(&["SET", "taken", "other", "PX", "600000"]);
+    // The background thread gets its descriptor with the first lock that is extended.
+    let extended = handle.lock(&LockRequest { auto_extend: true, ..request("first", 0) });
+    extended.expect("a free lock").unlock().expect("ours");
+    sys::refuse_eventfds();
     thread::scope(|scope| {
         scope.spawn(|| handle.lock(&request("taken", 60_000)).expect_err("it stays taken"));
         await_waiters(&handle, 1);

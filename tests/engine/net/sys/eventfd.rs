@@ -26,6 +26,9 @@ pub struct EventFd(Owned);
 
 impl EventFd {
     pub fn new() -> io::Result<EventFd> {
+        if ARE_REFUSED.get() {
+            return Err(io::Error::other("too many open files"));
+        }
         Ok(EventFd(Owned(files::open(File::Event(Cell::new(false))))))
     }
 
@@ -131,4 +134,17 @@ impl Epoll {
             _ => unreachable!("an open epoll set"),
         }
     }
+}
+
+std::thread_local! {
+    static ARE_REFUSED: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(super) fn begin() {
+    ARE_REFUSED.set(false);
+}
+
+/// For the rest of this schedule, the process has no descriptor left for a new eventfd.
+pub fn refuse_eventfds() {
+    ARE_REFUSED.set(true);
 }

@@ -92,7 +92,7 @@ pub fn begin() {
     drop(TABLE.take());
     signals::begin();
     futex::begin();
-    super::quota::begin();
+    super::eventfd::begin();
 }
 
 /// The number of open files.
