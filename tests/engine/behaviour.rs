@@ -7,6 +7,7 @@ extern crate self as support;
 
 #[path = "../locks/behaviour/mod.rs"]
 mod behaviour;
+mod blocks;
 mod digests;
 mod fairness;
 #[path = "../locks/locking.rs"]

@@ -135,7 +135,9 @@ fn a_close_waits_for_each_leader_and_treats_other_leases_as_usual() {
 
 #[test]
 fn a_close_leaves_the_lock_to_a_leader_that_outlasts_its_timeout() {
-    for (releases, timeout_ms, result) in [(false, 0, Ok(())), (true, 2_000, Err(Status::Unknown))] {
+    for (releases, timeout_ms, result) in
+        [(false, 0, Ok(())), (false, 2_000, Err(Status::Unknown)), (true, 2_000, Err(Status::Unknown))]
+    {
         let cluster = Cluster::start(1);
         let handle = connect(&cluster);
         let _leader = lead(&handle, "job");
@@ -146,7 +148,7 @@ fn a_close_leaves_the_lock_to_a_leader_that_outlasts_its_timeout() {
 }
 
 #[test]
-fn a_close_waits_for_at_most_one_ttl_and_then_reports_the_loss() {
+fn a_close_that_releases_waits_for_at_most_one_ttl_and_then_reports_the_loss() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);
     let (_leader, begun) = (lead(&handle, "job"), Instant::now());
@@ -168,4 +170,22 @@ fn a_close_ignores_terms_that_were_released_or_freed() {
     handle.close(true, -1).expect("nothing is left");
     assert!(begun.elapsed().as_millis() < 100 && cluster.holding("plain") == 0);
     assert!(handle.next_report().expect("a handle of this process").is_none());
+}
+
+#[test]
+fn a_leader_stays_extended_after_its_own_close_without_a_limit() {
+    let cluster = Cluster::start(1);
+    let handle = connect(&cluster);
+    let (leader, begun) = (lead(&handle, "job"), Instant::now());
+    assert_eq!(handle.close(false, -1).expect_err("the leader is still working").status, Status::Unknown);
+    assert!((14_000..15_000).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
+    assert_eq!(
+        warnings(&handle),
+        ["the leader of \"job\" has not stopped in time, and its lock is extended until it does"]
+    );
+
+    sleep_ms(3 * TTL_MS);
+    assert_eq!((end_of(&leader), cluster.holding("job")), (Status::Closed, 1));
+    assert_eq!(leader.0.unlock().expect_err("closed").status, Status::Closed);
+    assert_eq!(cluster.holding("job"), 0);
 }
