@@ -9,8 +9,8 @@
 //
 // Or with a separate lease and a deadline:
 //
-//     if (redlock::lease lease = client.try_lock("orders/42", 10s, 500ms))   // ttl, wait
-//         ship_order(42, lease.fence());                                     // released at the end of the block
+//     if (const redlock::lease lease = client.try_lock(redlock::request("orders/42").wait(500ms)))
+//         ship_order(42);                                       // released at the end of the block
 //
 // redlock.h describes what a lock guarantees and what the status codes mean.
 //

@@ -7,7 +7,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <cstdio>
 #include <cstdlib>
+#include <memory>
 #include <sstream>
 #include <string>
 #include <thread>
@@ -88,6 +90,20 @@ inline void await_extension(const redlock::lease &lease)
     const std::chrono::nanoseconds before = lease.valid_until();
     await([&] { return !lease.held() || lease.valid_until() > before; });
     CHECK(lease.held());
+}
+
+/// Returns what the function writes to stderr.
+template <class Function>
+std::string stderr_of(Function function)
+{
+    const std::unique_ptr<FILE, int (*)(FILE *)> file(std::tmpfile(), std::fclose);
+    const int saved = dup(STDERR_FILENO);
+    dup2(fileno(file.get()), STDERR_FILENO);
+    function();
+    dup2(saved, STDERR_FILENO);
+    close(saved);
+    char text[1024] = "";
+    return pread(fileno(file.get()), text, sizeof text - 1, 0) > 0 ? text : "";
 }
 
 /// What an observer was told.

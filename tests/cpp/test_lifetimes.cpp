@@ -34,7 +34,7 @@ TEST_CASE("a permit outlives held() although another thread releases it meanwhil
         CHECK(has(name, "permit"));
     };
     const redlock::client c = patient(redlock::options().observed_by(told));
-    redlock::semaphore own(c, fresh("permit"), seconds(1), 2);
+    redlock::semaphore own(c, redlock::request(fresh("permit"), seconds(1)).limit(2).auto_extend(false));
     permits = &own;
 
     own.acquire();
