@@ -101,7 +101,7 @@ static void the_functions_by_token_need_both_names(void **state)
     REFUSES(redlock_extend_token_bytes, f->rl, "r", 1, "t", 1, UINT64_MAX);
 }
 
-static void a_request_keeps_what_it_had_when_a_setter_refuses(void **state)
+static void the_setters_of_a_request_refuse_what_is_out_of_range(void **state)
 {
     struct fixture *f = *state;
     redlock_request_t *request = redlock_request_new();
@@ -124,10 +124,8 @@ static void a_request_keeps_what_it_had_when_a_setter_refuses(void **state)
     INVALID(redlock_request_set_token(request, ""));
     INVALID(redlock_request_set_token_bytes(request, "x", 0));
     INVALID(redlock_request_set_token_bytes(request, long_token, sizeof long_token));
-    OK(redlock_lock_request(f->rl, request, &lease, NULL));
-    assert_string_equal(redlock_lease_resource(lease, NULL), resource);
-    assert_string_equal(redlock_lease_token(lease, NULL), "mine");
-    fixture_release(lease);
+    INVALID(redlock_lock_request(f->rl, request, &lease, NULL));
+    assert_null(lease);
     redlock_request_free(request);
     assert_null(redlock_request_copy(NULL));
     assert_null(redlock_options_copy(NULL));
@@ -352,7 +350,7 @@ int main(void)
         cmocka_unit_test(a_lock_needs_a_resource_and_a_time),
         cmocka_unit_test(a_lease_that_is_null_is_over),
         cmocka_unit_test(the_functions_by_token_need_both_names),
-        cmocka_unit_test(a_request_keeps_what_it_had_when_a_setter_refuses),
+        cmocka_unit_test(the_setters_of_a_request_refuse_what_is_out_of_range),
         cmocka_unit_test(an_event_that_is_null_is_no_event),
         cmocka_unit_test(a_wait_report_that_is_null_says_nothing),
         cmocka_unit_test(a_handle_that_is_null_answers_nothing),

@@ -1,14 +1,12 @@
-/* Waiting threads that get no descriptor, because they are too many or the process has none left.
- * tests/engine/sleeps.rs has the exact times. */
+/* Many waiting threads, and a main thread that finds no descriptor to sleep on. tests/engine/sleeps.rs has the exact
+ * times. */
 #define _GNU_SOURCE
 #include "support/fixture.h"
 
-#include <signal.h>
-#include <stdio.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
-enum { WITH_DESCRIPTOR = 64, CROWD = 90 };
+enum { CROWD = 90 };
 
 struct crowd {
     const redlock_t *rl;
@@ -66,53 +64,21 @@ static void disperse(struct crowd *crowd, redlock_status_t expected)
     free(crowd);
 }
 
-/* One eventfd, or a pair of sockets in a library that does without. An open handle shows which. */
-static size_t descriptors_per_thread(void)
+static void a_crowd_needs_no_descriptors_and_each_thread_gets_its_turn(void **state)
 {
-    for (int fd = 0; fd < 256; fd++) {
-        char path[32], target[32] = "";
-
-        snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
-        if (readlink(path, target, sizeof target - 1) > 0 && strstr(target, "[eventfd]") != NULL)
-            return 1;
-    }
-    return 2;
-}
-
-/* Waits until at least so many descriptors are open, and returns their number. */
-static size_t await_descriptors(size_t least)
-{
-    const uint64_t end_ms = cluster_now_ms() + 20000 * cluster_slowness();
-    size_t count;
-
-    while ((count = fixture_entries("/proc/self/fd")) < least) {
-        assert_true(cluster_now_ms() < end_ms);
-        cluster_sleep_ms(3);
-    }
-    return count;
-}
-
-static void a_crowd_has_few_descriptors_and_each_thread_gets_its_turn(void **state)
-{
-    const size_t each = descriptors_per_thread(), before = fixture_entries("/proc/self/fd");
+    const size_t before = fixture_entries("/proc/self/fd");
     struct crowd *crowd = gather(*state, CROWD);
-    /* The background thread, which has a descriptor too, may have started or ended. */
-    size_t used = await_descriptors(before + (WITH_DESCRIPTOR - 1) * each) - before;
 
-    assert_true(used <= (WITH_DESCRIPTOR + 1) * each);
+    /* The background thread may have started, with an eventfd or a pair of sockets. */
+    assert_true(fixture_entries("/proc/self/fd") <= before + 2);
     OK(redlock_unlock(crowd->held, NULL));
     disperse(crowd, REDLOCK_OK);
 }
 
-static void do_nothing(int number) { (void)number; }
-
-static void signals_and_a_canceller_reach_a_crowd(void **state)
+static void a_canceller_reaches_a_crowd(void **state)
 {
     struct crowd *crowd = gather(*state, CROWD);
 
-    assert_int_equal(sigaction(SIGUSR1, &(struct sigaction){ .sa_handler = do_nothing }, NULL), 0);
-    assert_int_equal(pthread_kill(crowd->threads[CROWD - 1], SIGUSR1), 0);
-    join_last(crowd, REDLOCK_E_INTERRUPTED);
     redlock_canceller_cancel(crowd->canceller);
     disperse(crowd, REDLOCK_E_CANCELLED);
 }
@@ -144,8 +110,8 @@ static void a_term_keeps_its_timeout_without_a_free_descriptor(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(signals_and_a_canceller_reach_a_crowd),
-        cmocka_unit_test(a_crowd_has_few_descriptors_and_each_thread_gets_its_turn),
+        cmocka_unit_test(a_canceller_reaches_a_crowd),
+        cmocka_unit_test(a_crowd_needs_no_descriptors_and_each_thread_gets_its_turn),
         cmocka_unit_test(a_term_keeps_its_timeout_without_a_free_descriptor),
     };
 

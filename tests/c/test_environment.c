@@ -127,6 +127,7 @@ static void a_wrong_ttl_fails_only_the_locks_that_need_it(void **state)
     const struct fixture *f = *state;
     redlock_request_t *request;
     redlock_lease_t *lease = NULL;
+    redlock_error_t *error = NULL;
     redlock_t *rl = NULL;
 
     setenv("REDLOCK_TTL", "soon", 1);
@@ -135,8 +136,11 @@ static void a_wrong_ttl_fails_only_the_locks_that_need_it(void **state)
 
     rl = fixture_handle(f->cluster, NULL);
     assert_int_equal(redlock_hold(rl, "name", 0, &lease, NULL), REDLOCK_E_CONFIG);
-    fixture_refused(rl, redlock_request_for(rl, "name"), REDLOCK_E_CONFIG, "REDLOCK_TTL");
     request = redlock_request_for(rl, "name");
+    assert_int_equal(redlock_check_request(rl, request, NULL), REDLOCK_E_CONFIG);
+    assert_int_equal(redlock_lock_request(rl, request, &lease, &error), REDLOCK_E_CONFIG);
+    assert_non_null(strstr(redlock_error_message(error), "REDLOCK_TTL"));
+    redlock_error_free(error);
     OK(redlock_request_set_ttl_ms(request, 10000));
     OK(redlock_check_request(rl, request, NULL));
     redlock_request_free(request);

@@ -411,6 +411,52 @@ static void the_event_of_a_forced_unlock_has_the_number_of_holders(void **state)
     redlock_lease_free(lease);
 }
 
+static void a_lease_outlasts_a_busy_loop_but_not_one_that_has_ended(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("busy");
+    const uint64_t ttl_ms = 2000 * cluster_slowness();
+    redlock_t *rl = fixture_handle(f->cluster, NULL);
+    redlock_request_t *request = redlock_request_for(rl, resource);
+
+    OK(redlock_request_set_ttl_ms(request, ttl_ms));
+    OK(redlock_submit_lock(rl, request, NULL));
+    redlock_event_t *event = next_done(rl);
+    redlock_lease_t *lease = redlock_event_take_lease(event);
+
+    cluster_sleep_ms(ttl_ms + 200);
+    OK(redlock_lease_check(lease, NULL));
+    OK(redlock_end_loop(rl));
+    assert_true(cluster_wait_holding(f->cluster, resource, 0, 10 * ttl_ms));
+    redlock_lease_free(lease);
+    redlock_event_free(event);
+    redlock_request_free(request);
+    redlock_free(rl);
+}
+
+static void a_lease_that_needs_no_loop_is_watched_after_the_last_turn(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("background");
+    redlock_t *rl = fixture_handle(f->cluster, NULL);
+    redlock_request_t *request = redlock_request_for(rl, resource);
+
+    OK(redlock_request_set_ttl_ms(request, 3600000));
+    OK(redlock_request_set_extend_in_background(request, 1));
+    OK(redlock_submit_lock(rl, request, NULL));
+    redlock_event_t *event = next_done(rl);
+    redlock_lease_t *lease = redlock_event_take_lease(event);
+
+    cluster_sleep_ms(2000);
+    OK(redlock_force_unlock(f->rl, resource, NULL, NULL));
+    for (const uint64_t end_ms = cluster_now_ms() + 20000 * cluster_slowness(); redlock_lease_state(lease) == REDLOCK_LEASE_HELD; cluster_sleep_ms(5))
+        assert_true(cluster_now_ms() < end_ms);
+    redlock_lease_free(lease);
+    redlock_event_free(event);
+    redlock_request_free(request);
+    redlock_free(rl);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -422,6 +468,8 @@ int main(void)
         cmocka_unit_test(the_background_thread_acquires_and_extends_a_lock_without_the_loop),
         cmocka_unit_test(a_child_has_no_loop_and_closes_no_descriptor),
         cmocka_unit_test(waits_that_end_at_any_moment_leave_nothing),
+        cmocka_unit_test(a_lease_outlasts_a_busy_loop_but_not_one_that_has_ended),
+        cmocka_unit_test(a_lease_that_needs_no_loop_is_watched_after_the_last_turn),
     };
 
     return cmocka_run_group_tests_name("event loop", tests, fixture_set_up, fixture_tear_down);

@@ -126,6 +126,8 @@ static void freeing_in_the_child_frees_the_memory(void **state)
     redlock_lease_t *lease = fixture_take(rl, cluster_resource("memory"), 60000);
     pid_t child;
 
+    /* A child cannot free a handle on which the background thread was working, so let that thread fall asleep. */
+    cluster_sleep_ms(200 * cluster_slowness());
     with = memory_in_use();
     child = fork_with_alarm();
     if (child == 0) {

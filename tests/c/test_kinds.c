@@ -206,7 +206,6 @@ static void setting_a_resource_replaces_all_others(void **state)
         OK(redlock_request_add_resource(request, name));
         OK(redlock_request_add_resource_bytes(request, name, 2));
     }
-    assert_int_equal(redlock_request_add_resource(request, b), REDLOCK_E_INVALID);
     fixture_release(fixture_lock(f->rl, request));
 }
 

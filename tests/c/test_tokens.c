@@ -3,6 +3,7 @@
 
 #include <limits.h>
 #include <time.h>
+#include <unistd.h>
 
 /* The shortest remaining lifetime of the key on any node. */
 static long shortest_life_ms(const struct fixture *f, const char *resource)
@@ -169,7 +170,8 @@ static void an_inspection_shows_the_holder_and_changes_nothing(void **state)
     assert_string_equal(redlock_inspection_holder_token(inspect, 0, &length), redlock_lease_token(lease, NULL));
     assert_int_equal(length, strlen(redlock_lease_token(lease, NULL)));
     assert_null(redlock_inspection_holder_token(inspect, 1, NULL));
-    assert_null(redlock_inspection_holder_label(inspect, 0));
+    /* The default label is host:pid. */
+    assert_int_equal(strtol(strrchr(redlock_inspection_holder_label(inspect, 0), ':') + 1, NULL, 10), getpid());
     assert_in_range(redlock_inspection_holder_remaining_ms(inspect, 0), 20000, 30000);
     assert_true(redlock_inspection_holder_node_count(inspect, 0) >= 3);
     assert_int_equal(redlock_inspection_holder_is_own(inspect, 0), 1);

@@ -9,11 +9,26 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+/* A server grants no lock in its first 750 ms, and tests that count keys want all. It rounds its uptime by up to a second. */
+static void await_age(const cluster_t *cluster, size_t node)
+{
+    for (bool is_young = true; is_young;) {
+        char *info = cluster_cli(cluster, node, "INFO", "server", NULL);
+
+        is_young = strstr(info, "uptime_in_seconds:0\r") != NULL || strstr(info, "uptime_in_seconds:1\r") != NULL;
+        free(info);
+        if (is_young)
+            cluster_sleep_ms(100);
+    }
+}
+
 int fixture_set_up(void **state)
 {
     struct fixture *f = calloc(1, sizeof *f);
 
     f->cluster = cluster_start(FIXTURE_NODES);
+    for (size_t node = 0; node < FIXTURE_NODES; node++)
+        await_age(f->cluster, node);
     f->rl = fixture_handle(f->cluster, NULL);
     *state = f;
     return 0;
