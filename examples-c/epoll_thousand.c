@@ -28,11 +28,10 @@ static int64_t now_ms(void)
 
 static void begin(redlock_t *rl)
 {
-    redlock_request_t *request = redlock_request_new();
+    redlock_request_t *request = redlock_request_for(rl, "examples/thousand"); /* each lock gets its own name below */
 
     redlock_request_set_ttl_ms(request, TTL_MS);
     redlock_request_set_wait_ms(request, 10000);
-    redlock_request_set_auto_extend(request, 1);
     for (uint64_t i = 0; i < LOCKS; i++) {
         char resource[64];
 

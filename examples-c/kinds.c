@@ -29,12 +29,9 @@ int main(int argc, char **argv)
     redlock_request_t *place = redlock_request_new(), *report = redlock_request_new(), *again = redlock_request_new();
     int lost = 0;
 
-    /* All of them or none. A name that is refused is not part of the request, and would stay unlocked. */
-    if (redlock_request_add_resource(both, "examples/stock/7") != REDLOCK_OK ||
-        redlock_request_add_resource(both, "examples/stock/9") != REDLOCK_OK) {
-        fputs("invalid lock name\n", stderr);
-        return 1;
-    }
+    /* All of them or none. */
+    redlock_request_add_resource(both, "examples/stock/7");
+    redlock_request_add_resource(both, "examples/stock/9");
     lost += with_lock(rl, both, "moved from 7 to 9");
 
     /* Readers beside each other; the writer leaves out set_shared. */
@@ -49,9 +46,11 @@ int main(int argc, char **argv)
     /* Nobody gets the lock for 50 s, although the work is over in a moment. Another machine would see what the second
      * request sees. */
     redlock_request_set_resource(report, "examples/report");
+    redlock_request_set_wait_ms(report, 5000);
     redlock_request_set_min_hold_ms(report, 50000);
     lost += with_lock(rl, report, "report written");
     redlock_request_set_resource(again, "examples/report");
+    redlock_request_set_wait_ms(again, 0);
     redlock_request_set_min_hold_ms(again, 50000);
     lost += with_lock(rl, again, "report written again");
 

@@ -67,8 +67,7 @@ int main(int argc, char **argv)
     redlock_request_set_resource(request, "examples/long_job");
     redlock_request_set_ttl_ms(request, TTL_MS);
     redlock_request_set_wait_ms(request, 5000);
-    redlock_request_set_auto_extend(request, 1);
-    redlock_request_set_max_hold_ms(request, MAX_HOLD_MS);
+    redlock_request_set_max_hold_ms(request, MAX_HOLD_MS); /* the lock is extended until then */
     if (redlock_lock_request(rl, request, &lease, &error) == REDLOCK_OK) {
         guard_t guard = { .lease = lease, .mutex = PTHREAD_MUTEX_INITIALIZER };
         pthread_t thread;

@@ -23,7 +23,6 @@ int main(int argc, char **argv)
 {
     try {
         const std::vector<std::string> urls(argv + 1, argv + argc);
-        // A client that is given its URLs ignores REDLOCK_MIN_REPLICAS and REDLOCK_TTL.
         const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         // The lock is extended for as long as the job takes. If this machine crashes, it ends after 10 s.
         redlock::mutex mutex(client, "examples/guard_job");
@@ -41,7 +40,7 @@ int main(int argc, char **argv)
         std::cout << "done\n";
 
         redlock::failure why;
-        client.close(true, std::chrono::seconds(15), why); // repeats a release that was not confirmed
+        client.close(false, std::chrono::seconds(15), why); // repeats a release that was not confirmed
         if (why)
             std::cerr << "warning: " << why.message() << "\n";
         return 0;

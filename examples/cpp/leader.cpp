@@ -46,7 +46,6 @@ int main(int argc, char **argv)
     std::signal(SIGTERM, on_signal);
     try {
         const std::vector<std::string> urls(argv + 1, argv + argc);
-        // A client that is given its URLs ignores REDLOCK_MIN_REPLICAS and REDLOCK_TTL.
         const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         std::thread leader([&] { lead(client); });
         // A server would serve its requests here.

@@ -27,11 +27,10 @@ int main(int argc, char **argv)
 {
     try {
         const std::vector<std::string> urls(argv + 1, argv + argc);
-        // A client that is given its URLs ignores REDLOCK_MIN_REPLICAS and REDLOCK_TTL.
         const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         redlock::request what("examples/long_work", std::chrono::seconds(3));
-        // Work that takes longer than a minute must be hanging, and should not keep the lock for ever.
-        what.wait(redlock::no_limit).auto_extend().fence().max_hold(std::chrono::minutes(1));
+        // The lock is extended for up to a minute. Work that takes longer must be hanging, and should not keep it for ever.
+        what.fence().max_hold(std::chrono::minutes(1));
         const redlock::lease lease = client.lock(what);
         std::cout << "locked, with fence " << lease.fence() << std::endl;
 
@@ -54,7 +53,7 @@ int main(int argc, char **argv)
         std::cout << (is_lost ? "stopped: " + code.message() : "done") << " after " << done << " steps\n";
 
         redlock::failure why;
-        client.close(true, std::chrono::seconds(15), why); // repeats a release that was not confirmed
+        client.close(false, std::chrono::seconds(15), why); // repeats a release that was not confirmed
         if (why)
             std::cerr << "warning: " << why.message() << "\n";
         return is_lost ? 3 : 0;

@@ -12,7 +12,6 @@ int main(int argc, char **argv)
 {
     try {
         const std::vector<std::string> urls(argv + 1, argv + argc);
-        // A client that is given its URLs ignores REDLOCK_MIN_REPLICAS and REDLOCK_TTL.
         const redlock::client client = urls.empty() ? redlock::client::from_environment() : redlock::client(urls);
         redlock::request what("examples/wait_with_deadline", 10s);
         what.wait(2s).report_remaining();
