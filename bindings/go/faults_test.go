@@ -143,7 +143,7 @@ func TestNothingIsMissedWhileAndAfterACallerIsAlone(t *testing.T) {
 func TestAPasswordFileIsReadAgain(t *testing.T) {
 	s, file := newServer(t, "--requirepass", "first"), filepath.Join(t.TempDir(), "password")
 	_, err := connect(t, []string{s.url()}, redlock.WithPasswordFile(file))
-	isRefusal(t, err, "cannot read the password file "+file)
+	isRefusal(t, err, "password_file is not the path of a file")
 	is(t, os.WriteFile(file, []byte("wrong\n"), 0o600), nil)
 	_, err = connect(t, []string{s.url()}, redlock.WithPasswordFile(file))
 	isRefusal(t, err, "WRONGPASS")

@@ -25,7 +25,7 @@ pub(super) fn read_ca_certificates(source: Source<'_>) -> Result<Vec<Certificate
 
 pub(super) fn read_private_key(source: Source<'_>) -> Result<PrivateKeyDer<'static>, String> {
     let text = read_normalised("private key", source)?;
-    PrivateKeyDer::from_pem_slice(&text).map_err(|error| describe_pem_error("private key", source, &error))
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| describe_pem_error("private key", source, &error))
 }
 
 /// Parses the certificates in `source`. `is_wanted` filters them by the trust settings that OpenSSL appends to a
@@ -33,7 +33,7 @@ pub(super) fn read_private_key(source: Source<'_>) -> Result<PrivateKeyDer<'stat
 fn read_certificates(source: Source<'_>, is_wanted: fn(&[u8]) -> bool) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = read_normalised("certificate", source)?;
     let mut found = Vec::new();
-    for certificate in CertificateDer::pem_slice_iter(&text) {
+    for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
         let bytes = certificate.map_err(|error| describe_pem_error("certificate", source, &error))?;
         let settings = split_der_element(&bytes).map_or(&[][..], |(_, _, rest)| rest);
         if is_wanted(settings) {
@@ -75,27 +75,32 @@ fn split_der_element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 }
 
 /// Reads PEM text from `source`, and normalises it to the strict form that the parser requires.
-fn read_normalised(what: &str, source: Source<'_>) -> Result<Zeroizing<Vec<u8>>, String> {
-    let bytes = match source {
+fn read_normalised(what: &str, source: Source<'_>) -> Result<Zeroizing<String>, String> {
+    let mut bytes = match source {
         Source::Text(_, text) => Zeroizing::new(text.as_bytes().to_vec()),
         Source::File(path) => read_all(path, PEM_BYTES_MAX)
             .map_err(|error| format!("cannot read {what} {source}: {}", os_error_text(&error)))?,
     };
 
     // PEM is ASCII. Removing NUL and non-ASCII bytes drops byte order marks, and converts PowerShell's UTF-16 to ASCII.
-    let mut ascii = bytes;
-    ascii.retain(|byte| (1..0x80).contains(byte));
+    bytes.retain(|byte| (1..0x80).contains(byte));
+    let ascii = String::from_utf8_lossy(&bytes);
 
-    let mut text = Zeroizing::new(Vec::with_capacity(ascii.len() + 1));
-    for line in ascii.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii) {
-        text.extend_from_slice(match line {
-            b"-----BEGIN TRUSTED CERTIFICATE-----" => b"-----BEGIN CERTIFICATE-----",
-            b"-----END TRUSTED CERTIFICATE-----" => b"-----END CERTIFICATE-----",
-            line => line,
-        });
-        text.push(b'\n');
+    // The text must not outgrow its buffer, because a reallocation would leave a copy of a key in memory.
+    let mut text = Zeroizing::new(String::with_capacity(2 * ascii.len() + 1));
+    for line in ascii.split(['\r', '\n']).flat_map(|line| split_joined_blocks(line.trim())) {
+        // The parser skips blocks with the label `TRUSTED CERTIFICATE`.
+        text.extend(line.split("TRUSTED "));
+        text.push('\n');
     }
     Ok(text)
+}
+
+/// Splits a line in which one block ends and the next begins, as after `cat` of a file without a final line end.
+fn split_joined_blocks(line: &str) -> impl Iterator<Item = &str> {
+    let joint = line.find("-----BEGIN ").filter(|_| line.starts_with("-----END "));
+    let (end, begin) = line.split_at(joint.unwrap_or(line.len()));
+    [end.trim_end()].into_iter().chain(joint.map(|_| begin))
 }
 
 /// Reads a whole file of at most `max` bytes, which may contain a secret.
@@ -117,4 +122,31 @@ fn describe_pem_error(what: &str, source: Source<'_>, error: &pem::Error) -> Str
         _ => "damaged or encrypted PEM".into(),
     };
     format!("cannot read {what} {source}: {why}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The DER elements `30 01 01` and `30 01 02`.
+    const FIRST: &str = "-----BEGIN CERTIFICATE-----\nMAEB\n-----END CERTIFICATE-----";
+    const SECOND: &str = "-----BEGIN TRUSTED CERTIFICATE-----\nMAEC\n-----END TRUSTED CERTIFICATE-----";
+
+    fn last_bytes(text: &str) -> Vec<u8> {
+        read_chain(Source::Text("text", text)).expect(text).iter().map(|certificate| certificate[2]).collect()
+    }
+
+    #[test]
+    fn joined_files_keep_all_their_certificates() {
+        for joint in ["", " ", "\n", "\r\n", "\u{feff}", "\n\u{feff}", "\n# A comment\n  "] {
+            let text = format!("\u{feff}{FIRST}{joint}{SECOND}{joint}{FIRST}");
+            assert_eq!(last_bytes(&text), [1, 2, 1], "{joint:?}");
+            assert_eq!(last_bytes(&text.replace('\n', "\r\n")), [1, 2, 1], "{joint:?}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_that_is_commented_out_is_skipped() {
+        assert_eq!(last_bytes(&format!("#{FIRST}\n{SECOND}")), [2]);
+    }
 }
