@@ -2,6 +2,8 @@
 //!
 //! The signature is not checked: the result only decides when to ask for the next token.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use zeroize::Zeroizing;
 
 /// Returns the `exp` claim in seconds since 1970, or `None` if `token` is not a JWT with that claim.
@@ -13,30 +15,14 @@ pub fn expiry_s(token: &str) -> Option<u64> {
         return None;
     }
 
-    let claims = decode_base64url(payload)?;
-    let claims = str::from_utf8(&claims).ok()?;
+    let mut buffer = Zeroizing::new(vec![0; payload.len()]);
+    let length = URL_SAFE_NO_PAD.decode_slice(payload.trim_end_matches('='), &mut buffer).ok()?;
+    let claims = str::from_utf8(&buffer[..length]).ok()?;
 
     claims.split("\"exp\"").skip(1).find_map(|rest| {
         let number = rest.trim_start().strip_prefix(':')?.trim_start();
         number[..number.find(|c: char| !c.is_ascii_digit())?].parse().ok()
     })
-}
-
-fn decode_base64url(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut bytes = Zeroizing::new(Vec::with_capacity(text.len()));
-    let mut bits = 0_usize;
-    let mut count = 0;
-
-    for letter in text.trim_end_matches('=').bytes() {
-        bits = (bits & 0xff) << 6 | ALPHABET.iter().position(|known| *known == letter)?;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

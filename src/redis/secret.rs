@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use zeroize::{Zeroize, Zeroizing};
+use percent_encoding::percent_decode_str;
+use zeroize::Zeroizing;
 
 /// A string that is not shown by `Debug`, has no `Display`, and is wiped when it is dropped.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,29 +44,12 @@ impl fmt::Debug for Secret {
 /// Decodes percent-encoding such as `%40`. As in the URL standard, a `%` without two hexadecimal digits stays
 /// unchanged. `plus`: the byte that replaces `+`. `None`: the result is not UTF-8.
 ///
-/// The result never grows: reallocation would leave copies of its beginning in memory.
+/// The buffer never grows, because a reallocation would leave a copy of its beginning in memory.
 pub(super) fn percent_decoded(text: &str, plus: u8) -> Option<Secret> {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, behind @ ..] = rest {
-        let hex = |digit: u8| (digit as char).to_digit(16);
-        let (byte, behind) = match behind {
-            [high, low, behind @ ..] if *first == b'%' => match (hex(*high), hex(*low)) {
-                (Some(high), Some(low)) => ((high * 16 + low) as u8, behind),
-                _ => (*first, &rest[1..]),
-            },
-            _ if *first == b'+' => (plus, behind),
-            _ => (*first, behind),
-        };
-        decoded.push(byte);
-        rest = behind;
+    let mut decoded = Zeroizing::new(Vec::with_capacity(text.len() + 1));
+    for part in text.split('+') {
+        decoded.extend(percent_decode_str(part).chain([plus]));
     }
-
-    match String::from_utf8(decoded) {
-        Ok(text) => Some(Secret::new(text)),
-        Err(error) => {
-            error.into_bytes().zeroize();
-            None
-        }
-    }
+    decoded.pop();
+    str::from_utf8(&decoded).ok().map(Secret::from)
 }

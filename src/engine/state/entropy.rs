@@ -1,5 +1,7 @@
 //! The source of randomness of a handle.
 
+use base64::display::Base64Display;
+use base64::engine::general_purpose::STANDARD;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -89,7 +91,7 @@ impl Entropy for SystemEntropy {
         match &self.format {
             TokenFormat::Hex => encode_hex(random, &mut text).into(),
             TokenFormat::Labelled(label) => [encode_hex(random, &mut text), b"@", label.as_bytes()].concat().into(),
-            TokenFormat::Base64 => encode_base64(random)[..].into(),
+            TokenFormat::Base64 => Base64Display::new(&random, &STANDARD).to_string().as_bytes().into(),
         }
     }
 
@@ -110,25 +112,13 @@ fn encode_hex(random: uuid::Bytes, text: &mut [u8]) -> &[u8] {
     uuid::Builder::from_random_bytes(random).into_uuid().simple().encode_lower(text).as_bytes()
 }
 
-/// Encodes the bytes in Base64, with the standard alphabet and padding (RFC 4648, section 4).
-fn encode_base64(random: uuid::Bytes) -> [u8; 24] {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut bits = u128::from_be_bytes(random);
-    let mut text = [b'='; 24];
-    for digit in &mut text[..22] {
-        *digit = ALPHABET[(bits >> (u128::BITS - 6)) as usize];
-        bits <<= 6;
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn base64_has_the_standard_alphabet_and_padding() {
-        assert_eq!(&encode_base64(*b"0123456789abcdef"), b"MDEyMzQ1Njc4OWFiY2RlZg==");
-        assert_eq!(&encode_base64([0xfb; 16]), b"+/v7+/v7+/v7+/v7+/v7+w==");
+    fn a_token_in_base64_has_sixteen_bytes_and_padding() {
+        let token = SystemEntropy::new(TokenFormat::Base64).token();
+        assert!(token.len() == 24 && token.ends_with(b"=="), "{token:?}");
     }
 }
