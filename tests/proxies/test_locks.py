@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
 import pytest
-from libredlock import Client, LockLostError
+from libredlock import Client, ConfigError, LockLostError
 
 from conftest import Deployment, is_busy
 from programs import PATIENCE_S, wait_for
@@ -96,6 +96,24 @@ def test_a_multi_lock_holds_all_of_its_names(client: Client, rival: Client, name
     with client.lock(names, fence=True, wait=5) as lock:
         lock.extend(30)
         assert all(is_busy(rival, one) for one in names)
+    assert not any(is_busy(rival, one) for one in names)
+
+
+@pytest.mark.parametrize("fence", [False, True])
+@pytest.mark.parametrize("tags", [("", ""), ("{a}", ""), ("{a}", "{b}")])
+def test_a_proxy_gets_no_multi_lock_without_a_common_hash_tag(
+    deployment: Deployment, client: Client, rival: Client, name: str, tags: tuple[str, str], fence: bool
+) -> None:
+    names = [f"{tags[0]}{name}/from", f"{tags[1]}{name}/to"]
+    if deployment.kind in ("haproxy", "kvrocks") or "{" in deployment.prefix:
+        with client.lock(names, fence=fence, wait=5):
+            assert all(is_busy(rival, one) for one in names)
+        return
+
+    # The first call may begin before the client is connected, and the second begins afterwards.
+    for _ in range(2):
+        with pytest.raises(ConfigError, match="behind a proxy.*same hash tag"):
+            client.lock(names, fence=fence).acquire(timeout=PATIENCE_S)
     assert not any(is_busy(rival, one) for one in names)
 
 

@@ -6,12 +6,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from libredlock import Client, NoQuorumError
+from libredlock import Client, ConfigError, NoQuorumError
 
 from conftest import deploy, is_busy
 from programs import PATIENCE_S, Programs, wait_for
 
-DATABASE_WARNING = "Envoy does not keep a client in a database other than 0"
+DATABASE_REFUSAL = "Envoy does not keep a client in a database other than 0"
 
 
 def next_token(client: Client, name: str) -> int:
@@ -45,7 +45,7 @@ def test_the_upgrade_steps_repair_inflated_fencing_tokens(
     def delete_counters() -> None:
         assert server.ask("DEL", *server.ask("KEYS", "*:redlock-fence").split()) == "2"
 
-    # A client of 0.17.0 has left a counter of twice the time, which new clients continue and spread to other names.
+    # Clients continue a counter of twice the time, and spread it to other names.
     stored = {"account": 0, "ledger": 0}
     with Client(url, key_prefix=prefix) as client:
         assert write(client)
@@ -68,24 +68,18 @@ def test_the_upgrade_steps_repair_inflated_fencing_tokens(
     assert caplog.text.count("fencing-tokens-behind-envoy") == 1
 
 
-def test_a_client_warns_once_of_another_database_behind_envoy(programs: Programs, caplog: pytest.LogCaptureFixture) -> None:
-    envoy = programs.envoy([programs.redis()])
-    with Client(f"{envoy.url}&db=2") as client:
-        assert not is_busy(client, "report")
-        wait_for(lambda: DATABASE_WARNING in caplog.text)
-
-        envoy.kill()
-        envoy.start_again()
-        with client.lock("report", wait=PATIENCE_S):
-            pass
-    assert caplog.text.count(DATABASE_WARNING) == 1
+def test_another_database_behind_envoy_ends_the_wait(programs: Programs) -> None:
+    server = programs.redis()
+    with Client(f"{programs.envoy([server]).url}&db=2") as client, pytest.raises(ConfigError, match=DATABASE_REFUSAL):
+        client.lock("report").take(PATIENCE_S)
+    assert "keys=" not in server.ask("INFO", "keyspace")
 
 
-@pytest.mark.parametrize(("kind", "database", "warnings"), [("envoy", 2, 1), ("envoy", 0, 0), ("haproxy", 2, 0)])
-def test_only_another_database_behind_envoy_gets_the_warning(programs: Programs, kind: str, database: int, warnings: int) -> None:
+@pytest.mark.parametrize(("kind", "database", "is_refused"), [("envoy", 2, True), ("envoy", 0, False), ("haproxy", 2, False)])
+def test_only_another_database_behind_envoy_is_refused(programs: Programs, kind: str, database: int, is_refused: bool) -> None:
     deployment = deploy(kind, programs)
     done = deployment.redlock("run", f"--server={deployment.entry.url}&db={database}", "report", "true")
-    assert (done.returncode, done.stderr.count(DATABASE_WARNING)) == (0, warnings)
+    assert (done.returncode != 0, DATABASE_REFUSAL in done.stderr) == (is_refused, is_refused), done.stderr
 
 
 def test_a_client_does_not_bypass_envoy(programs: Programs) -> None:
