@@ -35,7 +35,7 @@ fn a_lock_that_was_granted_but_never_seen_has_no_minimum_hold_time() {
     let locks = connect(&cluster);
     block_on(locks.ready(PATIENCE)).expect("a connection");
     cluster[0].stop();
-    let mut lock = locks.lock("a").ttl(LONG).min_hold(LONG).into_future();
+    let mut lock = locks.lock("a").ttl(LONG).min_hold(LONG).wait(LONG).into_future();
     // The first poll may only queue the request.
     (0..2).for_each(|_| assert!(lock.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending()));
     cluster[0].cont();

@@ -37,8 +37,7 @@ async fn the_examples_run() -> Outcome {
 }
 
 async fn run() -> Outcome {
-    // Clients with different prefixes do not exclude each other. The label names the holder.
-    let locks = Client::builder().servers_from_env().key_prefix("").label("web-3").build()?;
+    let locks = Client::from_env()?;
     locks.ready(Duration::from_secs(5)).await?;
     locks.lock("orders/42").run_with(|_lease| ship_order(42)).await?;
     Ok(())

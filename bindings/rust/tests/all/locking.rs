@@ -104,7 +104,7 @@ async fn an_inspection_tells_a_minimum_hold_time_from_a_holder() {
     let cluster = Cluster::start(1);
     let locks = connect(&cluster);
     let is_min_hold = async || locks.inspect("a").await.expect("answers").holders()[0].is_min_hold();
-    assert!(!locks.lock("a").min_hold(LONG).run(is_min_hold()).await.expect("a lock"));
+    assert!(!locks.lock("a").min_hold(LONG).wait(LONG).run(is_min_hold()).await.expect("a lock"));
     assert!(is_min_hold().await);
 }
 
@@ -115,7 +115,7 @@ async fn extreme_durations_mean_what_they_say() {
     let guard = soon(locks.lock(b"\xff\0").wait(Duration::MAX).max_hold(Duration::MAX)).await.expect("a lock");
     assert_eq!(guard.name(), b"\xff\0");
     assert_eq!(guard.extend(Duration::MAX).await.expect_err("too long").kind(), ErrorKind::Invalid);
-    for lock in [locks.lock("a").ttl(Duration::MAX), locks.lock("a").min_hold(Duration::MAX)] {
+    for lock in [locks.lock("a").ttl(Duration::MAX), locks.lock("a").min_hold(Duration::MAX).wait(LONG)] {
         assert_eq!(soon(lock).await.expect_err("too long").kind(), ErrorKind::Invalid);
     }
     let lock = locks.lock("a");

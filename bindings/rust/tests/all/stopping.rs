@@ -24,6 +24,29 @@ async fn run_drops_its_work_when_the_lock_is_lost_or_the_client_is_closed() {
         pending::<()>().await;
     };
     assert_eq!(soon(locks.lock("a").ttl(LONG).run(closing)).await.expect_err("closed").kind(), ErrorKind::Closed);
+    until("the connection is closed", || cluster[0].client_list().is_empty()).await;
+    assert_eq!(cluster.holding("a"), 1, "a thread that the work has awaited may still run");
+}
+
+#[tokio::test]
+async fn a_close_that_drops_the_work_of_a_leader_leaves_its_lock_to_expire() {
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let closing = |_| async {
+        locks.close().await.expect("it does not wait for the work");
+        pending::<()>().await;
+    };
+    assert_eq!(soon(locks.lock("a").ttl(LONG).lead(closing)).await.expect_err("closed").kind(), ErrorKind::Closed);
+    until("the connection is closed", || cluster[0].client_list().is_empty()).await;
+    assert_eq!(cluster.holding("a"), 1);
+}
+
+#[tokio::test]
+async fn work_that_completes_after_a_close_frees_its_lock() {
+    let cluster = Cluster::start(1);
+    let locks = connect(&cluster);
+    let closed = soon(locks.lock("a").ttl(LONG).run(locks.close())).await;
+    assert_eq!(closed.expect_err("closed").kind(), ErrorKind::Closed);
     assert_eq!(cluster.holding("a"), 0);
 }
 
@@ -53,7 +76,7 @@ async fn lead_drops_the_work_of_a_lost_term_before_the_next_begins() {
 }
 
 #[tokio::test]
-async fn a_closed_client_stops_extending_and_keeps_each_lock_until_its_guard_is_dropped() {
+async fn a_closed_client_extends_each_lock_until_its_guard_is_dropped() {
     let cluster = Cluster::start(1);
     let locks = connect(&cluster);
     let short = locks.lock("short").ttl(Duration::from_secs(2)).await.expect("a lock");
@@ -62,8 +85,8 @@ async fn a_closed_client_stops_extending_and_keeps_each_lock_until_its_guard_is_
     locks.close().await.expect("a close");
     assert_eq!(long.lost().await.kind(), ErrorKind::Closed);
     assert_eq!(locks.inspect("long").await.expect_err("closed").kind(), ErrorKind::Closed);
-    until("the short lock expires", || cluster.holding("short") == 0).await;
-    assert_eq!(cluster.holding("long"), 1);
+    tokio::time::sleep(Duration::from_millis(2_200)).await;
+    assert_eq!((cluster.holding("short"), cluster.holding("long")), (1, 1));
     drop((short, long));
     drop(detached.detach());
     until("the connection is closed", || cluster[0].client_list().is_empty()).await;
