@@ -119,15 +119,26 @@ fn commands_that_a_regular_attempt_was_refused_return_with_the_next_connection()
 
 #[test]
 fn a_holder_that_was_left_without_info_restores_its_key_after_the_next_restart() {
-    for rule in ["+@all", "-@all"] {
-        explore(5, move || {
-            let node = &Cluster::start(1)[0];
-            let (_handle, lease) = hold(node);
-            restart_with_late_permissions(node, servers::start, "-info", BACK_OFF);
-            restart_with_late_permissions(node, servers::start_empty, rule, MOMENT);
-            assert_held_and_watched(node, &lease);
-        });
-    }
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (_handle, lease) = hold(node);
+        restart_with_late_permissions(node, servers::start, "-info", BACK_OFF);
+        restart_with_late_permissions(node, servers::start_empty, "+@all", MOMENT);
+        assert_held_and_watched(node, &lease);
+    });
+}
+
+/// The server refuses the port check, and has settled by the next regular attempt.
+#[test]
+fn a_holder_that_late_permissions_have_kept_out_is_told_of_its_loss() {
+    explore(5, || {
+        let node = &Cluster::start(1)[0];
+        let (_handle, lease) = hold(node);
+        restart_with_late_permissions(node, servers::start, "-info", BACK_OFF);
+        restart_with_late_permissions(node, servers::start_empty, "-@all", MOMENT);
+        assert!(lease.wait_lost(100, None).expect("a wait"));
+        assert_eq!(node.get("job"), None);
+    });
 }
 
 #[test]

@@ -44,13 +44,12 @@ fn a_waiter_sees_a_release_just_after_the_loading() {
         let cluster = Cluster::start(1);
         let waiter = wait_across_a_restart(&client_of(&cluster), &cluster);
         set_loading(&cluster[0], false);
+        let loaded = Instant::now();
         sleep(Duration::from_millis(SOON_MS));
-        let released = Instant::now();
         cluster[0].cli(&["DEL", "taken"]);
-        let took = waiter.join().expect("no panic") - released;
-        // The waiter may be in the pause that follows a failed attempt.
-        let Options { retry_delay_ms, retry_jitter_ms, .. } = Options::default();
-        assert!(took < Duration::from_millis(retry_delay_ms + retry_jitter_ms + SOON_MS), "{took:?}");
+        let took = waiter.join().expect("no panic") - loaded;
+        // The waiter leaves the first 750 ms after the loading to the holders.
+        assert!(took < Duration::from_millis(750 + SOON_MS), "{took:?}");
     });
 }
 

@@ -100,11 +100,25 @@ fn a_refusal_that_lasts_ends_a_wait_at_the_next_regular_attempt() {
 }
 
 #[test]
-fn other_clients_only_back_off() {
+fn a_holder_also_checks_with_a_fixed_ttl_or_several_servers() {
     for (node_count, auto_extend) in [(1, false), (3, true)] {
         explore(5, move || {
             let _held = in_an_outage(node_count, auto_extend);
-            assert!(connects_in_a_second() <= node_count as u64);
+            let count = connects_in_a_second() / node_count as u64;
+            assert!((18..=22).contains(&count), "{count}");
         });
     }
+}
+
+#[test]
+fn a_holder_that_keeps_its_quorum_only_backs_off() {
+    explore(5, || {
+        let cluster = Cluster::start(3);
+        let handle = Redlock::new(&cluster.urls(), &Options::default()).expect("valid URLs");
+        let _lease = handle.lock(&LockRequest { auto_extend: true, ..request("job") }).expect("a lock");
+        sleep(Duration::from_millis(100));
+        cluster[0].kill();
+        sleep(Duration::from_secs(3));
+        assert!(connects_in_a_second() <= 1);
+    });
 }

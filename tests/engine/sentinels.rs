@@ -78,8 +78,8 @@ fn slow_sentinels_get_fewer_handshakes() {
 #[test]
 fn load_balancers_get_to_replace_a_sentinel_that_keeps_naming_the_old_master() {
     // With one host in the URL, the next attempt asks another Sentinel, however slow the first one is. The delay is then the
-    // back-off of a second, the handshakes, and up to 300 ms until the waiter's next attempt.
-    for (hosts, handshake_ms, delay_ms) in [(1, 1, 1_350), (1, 400, 1_750), (2, 1, 6_600), (2, 400, 8_000)] {
+    // back-off of a second, the handshakes, and 750 ms in which the new master settles.
+    for (hosts, handshake_ms, delay_ms) in [(1, 1, 1_800), (1, 400, 2_200), (2, 1, 6_600), (2, 400, 8_000)] {
         for outage_ms in (500..8_000).step_by(700) {
             explore(1, move || {
                 let (cluster, sentinels) = without_master(2);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::locking::*;
 use redlock::core::report::Status;
-use redlock::engine::{Options, Redlock};
+use redlock::engine::{LockRequest, Options, Redlock};
 use redlock::redis::dialect::Protocol;
 use support::{Cluster, Node, Peer, Proxy, SOON, resource, tls, wait_for};
 
@@ -163,7 +163,8 @@ fn a_hundred_reconnects_with_the_least_rights_leave_a_handful_of_entries_in_the_
     let handle = Redlock::new(&[url], &Options { avoid_lua: false, ..options() }).expect("valid options");
     for round in 0..100 {
         let lease = handle.lock(&request("locks:quiet", 5_000)).unwrap_or_else(|error| panic!("{round}: {error}"));
-        let error = handle.lock(&request("locks:quiet", 0)).expect_err("it is held");
+        let without_reads = LockRequest { report_remaining: false, ..request("locks:quiet", 0) };
+        let error = handle.lock(&without_reads).expect_err("it is held");
         assert_eq!(error.status, Status::NotAcquired, "{error}");
         lease.unlock().expect("still ours");
         node.cli(&["CLIENT", "KILL", "USER", "locker"]);

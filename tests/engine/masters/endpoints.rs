@@ -163,7 +163,7 @@ fn an_error_names_both_hosts_of_a_master_until_one_has_worked() {
             assert_names(error, master);
             servers::start(master);
             sleep_ms(PATIENCE_MS);
-            use_lock(&handle, &name_on(master));
+            use_lock_within(crate::SETTLING_MS + SOON_MS, &handle, &name_on(master));
         }
     });
 }

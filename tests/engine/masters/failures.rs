@@ -74,7 +74,7 @@ fn a_failed_master_affects_only_its_own_names() {
         assert_names(handle.extend_token(name.as_bytes(), b"token", 1_000).expect_err("no master"), victim);
         fate.end(victim);
         sleep_ms(PATIENCE_MS);
-        use_lock(handle, &name);
+        use_lock_within(crate::SETTLING_MS + SOON_MS, handle, &name);
     });
 }
 

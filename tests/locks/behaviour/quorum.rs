@@ -20,7 +20,7 @@ fn half_of_the_nodes_are_no_quorum() {
         }
         let error = at_the_speed_of_the_others(|| handle.lock(&request(&key, 0))).expect_err("half is not enough");
         assert_eq!(error.status, Status::NotAcquired, "{error}");
-        assert!(error.message.contains("held on node"), "{error}");
+        assert!(error.message.contains("is held by a key that never expires on node"), "{error}");
         let is_clean = || cluster.iter().skip(count / 2).all(|node| node.get(&key).is_none());
         assert!(wait_for(Duration::from_secs(2), is_clean), "the granted half is released");
         for node in cluster.iter().take(count / 2) {
@@ -58,7 +58,7 @@ fn a_grant_that_comes_too_late_is_refused_and_given_back() {
     proxies.iter().for_each(|proxy| proxy.delay_to_client(600));
     let wanted = LockRequest { ttl_ms: 500, ..request(&key, 0) };
     let error = handle.lock(&wanted).expect_err("granted after 600 ms");
-    assert_eq!(error.status, Status::NotAcquired, "{error}");
+    assert_eq!(error.status, Status::NoQuorum, "{error}");
     assert!(error.message.contains("too late for a ttl of 500 ms"), "{error}");
     assert_gone(&cluster, &key);
     let released = |node: &support::Node| calls(node, "eval") + calls(node, "delex") + calls(node, "delifeq") > 0;
