@@ -127,3 +127,15 @@ fn an_attempt_is_not_repeated_while_the_holder_is_asked_for() {
     answer_as_held(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
     assert_eq!(script.failure(op).status, Status::NotAcquired);
 }
+
+#[test]
+fn a_lock_whose_permits_cannot_be_read_at_the_moment_is_not_called_free() {
+    for (kind, is_answered) in [(FaultKind::Refused, false), (FaultKind::Permanent, true)] {
+        let mut script = Scripted::connected(Config::new(1));
+        let op = script.submit(Operation::Inspect { key: b"r"[..].into() });
+        script.reply(0, Reply::Holder(Bytes::default()));
+        script.reply(0, Reply::Remaining(Remaining::Absent));
+        script.reply(0, refused_reply(Cause::Other, kind));
+        assert_eq!(script.result(op).expect("it has ended").is_ok(), is_answered);
+    }
+}
