@@ -106,9 +106,14 @@ impl World {
         let has_retries = terms.retries.or(of.knobs.config.retry_count) != Some(0);
         let may_repeat =
             terms.wait_ms == Some(0) && has_retries && lower_bound(0, terms.ttl_ms, of.knobs.config.drift_ppm) > 0;
+        // A grant that takes longer than the node timeout is an outage, and not repeated.
+        let timeout_ns = of.knobs.config.node_timeout_ms * NS_PER_MS;
+        let timely = failure.nodes.iter().filter(|it| it.outcome == Outcome::Done && it.elapsed_ns < timeout_ns);
+        let is_prompt =
+            failure.status == Status::NoQuorum && (timely.count() >= self.quorum() || of.patient_reply_ms() == 0);
         let is_right = match self.knobs.workload {
             Workload::Late => is_granted && attempts == 1 + u64::from(may_repeat),
-            _ => attempts > 1 || !(is_granted && may_repeat && failure.status == Status::NotAcquired),
+            _ => attempts > 1 || !(is_granted && may_repeat && is_prompt),
         };
         if !is_right {
             self.fail(LATENESS, format!("after {attempts} attempts, c{client} is told: {failure}"));

@@ -10,6 +10,7 @@ use redlock::core::time::NS_PER_MS;
 
 use crate::client::{Asked, Claim, Pending};
 use crate::knobs::{Guarding, Knobs};
+use crate::last_word::is_silence;
 use crate::node::key_of;
 use crate::rng::Rng;
 use crate::trace::named;
@@ -103,7 +104,7 @@ impl World {
         let is_excused = match (pending.asked, failure.status) {
             (Asked::Ready, _) | (_, Status::Lost) => true,
             // An attempt's key is missing if another client has released it by its token.
-            (_, Status::NotAcquired) => {
+            (_, Status::NotAcquired) if !(is_silence(failure) && failure.detail.is_some()) => {
                 failure.nodes.is_empty() || has(|outcome| matches!(outcome, Outcome::Held(_) | Outcome::NotMine))
             }
             // The last attempt of a call that has waited for a busy lock is cut short. Its clock may run fast.

@@ -270,7 +270,7 @@ impl World {
     pub fn note_search(&mut self, conn: ConnId, kind: RequestKind, reply: &Reply) {
         let (client, node) = (self.conns[conn].client, self.conns[conn].node);
         let cause = match reply {
-            Reply::Count(0) if kind == RequestKind::Confirm => Cause::NoReplicas,
+            Reply::Count(0) if kind == RequestKind::Confirm && self.knobs.confirms => Cause::NoReplicas,
             Reply::Refused(fault) => fault.cause,
             _ => Cause::Other,
         };
@@ -279,7 +279,7 @@ impl World {
         let is_first = is_lonely && !std::mem::replace(&mut link.was_lonely, true);
         let is_demoted = kind.sets_ttl() && cause == Cause::ReadOnly;
         // Behind an unconfirmed grant, the machine sees a reply only later.
-        if kind == RequestKind::Confirm || !self.knobs.confirms {
+        if kind == RequestKind::Confirm || !self.knobs.holds_replies_back() {
             self.conns[conn].is_being_left |= is_first || is_demoted;
             link.read_only_ns = if is_demoted { self.now } else { link.read_only_ns };
         }
