@@ -100,7 +100,7 @@ def test_a_task_that_is_cancelled_when_it_gets_the_lock_does_not_use_up_the_inte
             results = []
             # The task is cancelled before the loop has read the replies, before the task can run again, or after that.
             for turns in itertools.count():
-                task = asyncio.create_task(client.lock(f"{name}-{turns}", ttl=60, min_hold=60).acquire())
+                task = asyncio.create_task(client.lock(f"{name}-{turns}", ttl=60, min_hold=60).acquire(timeout=30))
                 for _ in range(turns):
                     await asyncio.sleep(0)
                     time.sleep(0.02)
@@ -131,7 +131,8 @@ def test_event_loops_have_all_kinds(urls, name):
                 assert not await client.lock(pair[1], ttl=30).acquire(timeout=0.1)
             async with client.lock(name, ttl=30, shared=True), client.lock(name, ttl=30, shared=True):
                 assert not await client.lock(name, ttl=30).acquire(timeout=0)
-            async with client.lock(name, ttl=30, limit=2, min_hold=60), client.lock(name, ttl=30, limit=2, min_hold=60):
+            permit = {"ttl": 30, "limit": 2, "min_hold": 60, "wait": 30}
+            async with client.lock(name, **permit), client.lock(name, **permit):
                 pass
             assert not await client.lock(name, ttl=30, limit=2).acquire(timeout=0)
 

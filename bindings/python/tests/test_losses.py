@@ -20,7 +20,7 @@ def delete(url, name):
 
 def test_the_exception_and_the_log_say_why_a_lock_was_lost(name, caplog):
     with servers(1) as ([url], [pid]), Client(url) as client:
-        with pytest.raises(LockLostError, match="is missing or taken by another owner on node 1"):
+        with pytest.raises(LockLostError, match="missing or taken by another owner on node 1"):
             with client.lock(name, ttl=30):
                 delete(url, name)
         with pytest.raises(LockLostError, match="reached its maximum hold time"):
