@@ -28,10 +28,10 @@ def test_fencing_tokens_behind_envoy_follow_the_clock(programs: Programs) -> Non
 
 
 @pytest.mark.parametrize("prefix", ["", "{locks}:"])
-def test_the_upgrade_steps_repair_inflated_fencing_tokens(
+def test_the_manuals_steps_repair_inflated_fencing_tokens(
     programs: Programs, prefix: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Follows docs/upgrading.md#fencing-tokens-behind-envoy."""
+    """Follows docs/lost-locks.md#fencing-tokens."""
     server = programs.redis()
     url = programs.envoy([server]).url
 
@@ -51,21 +51,21 @@ def test_the_upgrade_steps_repair_inflated_fencing_tokens(
         assert write(client)
         server.ask("SET", server.ask("KEYS", "*account*:redlock-fence"), 2 * stored["account"], "KEEPTTL")
         assert write(client)
-        wait_for(lambda: "upgrading.md#fencing-tokens-behind-envoy" in caplog.text)
+        wait_for(lambda: "lost-locks.md#fencing-tokens" in caplog.text)
     assert all(token > 3 * 10**15 for token in stored.values())
 
     delete_counters()
     with Client(url, key_prefix=prefix) as client:
         assert not write(client), "without the third step, the storage refuses every holder"
 
-    stored.update({name: 0 for name, token in stored.items() if token > 3 * 10**15})
+    stored.update({name: 1 for name, token in stored.items() if token > 3 * 10**15})
     with Client(url, key_prefix=prefix) as client:
         assert write(client)
 
     delete_counters()  # As if they had expired.
     with Client(url, key_prefix=prefix) as client:
         assert write(client)
-    assert caplog.text.count("fencing-tokens-behind-envoy") == 1
+    assert caplog.text.count("lost-locks.md#fencing-tokens") == 1
 
 
 def test_another_database_behind_envoy_ends_the_wait(programs: Programs) -> None:

@@ -166,8 +166,7 @@ fn a_fencing_counter_that_is_more_than_a_day_ahead_is_reported_once() {
     assert!(handle.expects_reports());
     let report = fetch(&handle, 1).remove(0);
     assert_eq!((report.subject, report.level), (Subject::Setup, Some(Level::Warning)));
-    let pages = "docs/lost-locks.md#fencing-tokens (only behind Envoy: docs/upgrading.md#fencing-tokens-behind-envoy)";
-    assert!(report.message.ends_with(pages), "{}", report.message);
+    assert!(report.message.ends_with("docs/lost-locks.md#fencing-tokens"), "{}", report.message);
 
     advance_counter(50);
     assert!(!handle.expects_reports());
