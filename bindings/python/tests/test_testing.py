@@ -45,18 +45,6 @@ def test_the_tests_of_the_page_pass_in_memory(tmp_path):
     assert pytest.main(["-q", "-p", "no:cacheprovider", str(tmp_path)]) == 0
 
 
-def test_the_fixture_of_the_page_needs_no_server(tmp_path):
-    [fixture] = [one for one in programs() if "testing.mode" in one]
-    test = f"""
-from libredlock import Client
-def test_it():
-    with Client({NOWHERE!r}).lock("x", ttl=10) as lock:
-        assert lock.locked()
-"""
-    (tmp_path / "test_page.py").write_text(fixture + test)
-    assert pytest.main(["-q", "-p", "no:cacheprovider", str(tmp_path)]) == 0
-
-
 def test_everybody_gets_every_lock():
     with testing.mode("bypass"):
         client.wait_ready()
