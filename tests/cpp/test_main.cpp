@@ -426,7 +426,7 @@ TEST_CASE("a recursive mutex that was lost cannot be locked again by its holder"
 {
     const redlock::client c = patient(), other = patient();
     const std::string name = fresh("recursive-lost");
-    redlock::recursive_mutex mine(c, name, milliseconds(300));
+    redlock::recursive_mutex mine(c, redlock::request(name, milliseconds(300)).auto_extend(false));
     redlock::mutex theirs(other, name, seconds(30));
     const std::lock_guard<redlock::recursive_mutex> outer(mine);
     const std::lock_guard<redlock::mutex> next(theirs);
