@@ -18,12 +18,13 @@ fn as_follower(test: impl FnOnce(&Cluster, &Redlock)) {
     // The background thread gets its descriptor with the first lock that is extended.
     let extended = handle.lock(&LockRequest { auto_extend: true, ..request("first", 0) });
     extended.expect("a free lock").unlock().expect("ours");
-    sys::refuse_eventfds();
+    sys::refuse_eventfds(true);
     thread::scope(|scope| {
         scope.spawn(|| handle.lock(&request("taken", 60_000)).expect_err("it stays taken"));
         await_waiters(&handle, 1);
         test(&cluster, &handle);
     });
+    sys::refuse_eventfds(false);
 }
 
 /// Runs `event` when `wait` has lasted for `after_ms`, and returns how many milliseconds later the wait ends.

@@ -144,7 +144,7 @@ pub(super) fn begin() {
     ARE_REFUSED.set(false);
 }
 
-/// For the rest of this schedule, the process has no descriptor left for a new eventfd.
-pub fn refuse_eventfds() {
-    ARE_REFUSED.set(true);
+/// Sets whether the process has run out of descriptors for new eventfds.
+pub fn refuse_eventfds(are_refused: bool) {
+    ARE_REFUSED.set(are_refused);
 }
