@@ -15,8 +15,6 @@ mod library_resolve;
 #[path = "../../../src/net/read.rs"]
 pub mod read;
 mod resolve;
-#[path = "../../../src/net/secret_paths.rs"]
-pub mod secret_paths;
 #[path = "../../../src/net/stream.rs"]
 pub mod stream;
 pub mod sys;
