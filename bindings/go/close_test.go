@@ -243,6 +243,7 @@ func TestALeakedLeaseIsExtendedAlthoughItsClientIsLeakedToo(t *testing.T) {
 	is(t, err, redlock.ErrNotAcquired)
 
 	commandTo(t, s.url(), "DEL", "single instance")
+	eventually(t, "the loss is logged", func() bool { return strings.Contains(log.String(), "lock lost") })
 	eventually(t, "the client ends with its last lock", func() bool { runtime.GC(); return strings.Contains(log.String(), "without Close") })
 }
 

@@ -27,13 +27,3 @@ func TestAClientUsesTheDefaultLoggerOfTheMoment(t *testing.T) {
 		}
 	}
 }
-
-func TestAnIgnoredSettingIsLoggedWithTheFirstLock(t *testing.T) {
-	var written lockedBuffer
-	logger := slog.New(slog.NewTextHandler(&written, nil))
-	c := client(t, redlock.WithTLSInsecure(), redlock.WithLogger(logger))
-	is(t, lock(t, c, t.Name()).Unlock(), nil)
-	if strings.Count(written.String(), "the TLS options are ignored") != 1 {
-		t.Errorf("the log has %q", written.String())
-	}
-}

@@ -249,3 +249,11 @@ func TestAKeyInPlaceOfTheNameOfItsFileIsNotQuoted(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestUnusedTLSOptionsAreRefusedOnlyWithAPassword(t *testing.T) {
+	unused := redlock.WithTLSCAFile(issue(t, nil).file)
+	_, err := connect(t, nodes(), unused)
+	is(t, err, nil)
+	_, err = connect(t, nodes(), unused, redlock.WithLogin("", "secret"))
+	isRefusal(t, err, "rediss://")
+}

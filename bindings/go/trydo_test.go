@@ -64,7 +64,7 @@ func TestTryDoReportsEveryOtherFailureToLock(t *testing.T) {
 	s := newServer(t)
 	c := clientOf(t, []string{s.url()}, redlock.WithLogger(nil))
 	skips(t.Context(), t, c, redlock.ErrInvalid, redlock.WithTTL(0))
-	skips(t.Context(), t, c, redlock.ErrNotAcquired, redlock.WithTTL(time.Millisecond)) // It is free, but granted too late.
+	skips(t.Context(), t, c, redlock.ErrNoQuorum, redlock.WithTTL(time.Millisecond)) // It is free, but granted too late.
 	s.kill()
 	skips(t.Context(), t, c, redlock.ErrNoQuorum)
 	c.Close()

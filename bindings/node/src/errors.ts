@@ -3,9 +3,9 @@ import type { Failure } from "./native";
 
 /** Why a call failed. */
 export type ErrorCode =
-  /** Another client holds the lock, or it was granted too late to be of use. */
+  /** Another client holds the lock. */
   | "NOT_ACQUIRED"
-  /** Too many nodes failed to form a quorum. */
+  /** Too many nodes failed to form a quorum, or they granted the lock too late to be of use. */
   | "NO_QUORUM"
   /** The lock is not held any more, or never belonged to this token. Stop the work that it protected. */
   | "LOST"
