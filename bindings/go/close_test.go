@@ -232,17 +232,17 @@ func TestALeakedLeaseIsExtendedAlthoughItsClientIsLeakedToo(t *testing.T) {
 	func() {
 		c, err := redlock.New([]string{s.url()}, redlock.WithDefaultTTL(shortTTL), logTo(&log))
 		is(t, err, nil)
-		_, err = c.Lock(context.Background(), "single instance")
+		_, err = c.Lock(context.Background(), "singleton")
 		is(t, err, nil)
 	}()
 	eventually(t, "the message about the leak", func() bool { runtime.GC(); return strings.Contains(log.String(), "it is extended") })
 	runtime.GC()
 
 	other := clientOf(t, []string{s.url()})
-	_, err := other.Lock(t.Context(), "single instance", redlock.WithWait(2*shortTTL))
+	_, err := other.Lock(t.Context(), "singleton", redlock.WithWait(2*shortTTL))
 	is(t, err, redlock.ErrNotAcquired)
 
-	commandTo(t, s.url(), "DEL", "single instance")
+	commandTo(t, s.url(), "DEL", "singleton")
 	eventually(t, "the loss is logged", func() bool { return strings.Contains(log.String(), "lock lost") })
 	eventually(t, "the client ends with its last lock", func() bool { runtime.GC(); return strings.Contains(log.String(), "without Close") })
 }
