@@ -16,19 +16,20 @@ from ._lease import Lease
 from ._request import Request
 
 
-def refuse_endless_wait(handle: Handle, wanted: Request) -> None:
-    """Raises an exception if a wait without a time limit would block its thread for good, and with it the lock's holder."""
+def is_endless_wait(handle: Handle, wanted: Request, limit_ms: int) -> bool:
+    """Returns whether a wait would block its thread for good, and with it the lock's holder.
+
+    Only a failed attempt confirms that, because the holder may not know yet that its key was deleted.
+    """
+    if limit_ms >= 0 or not this_thread.blocks:
+        return False
     retries = wanted.terms.retries
     if handle.limits_retries if retries is None else retries != native.NO_LIMIT:
-        return
+        return False
 
     leases = [block.lease for block in this_thread.blocks.copy()]
     held = [lease for lease in leases if lease is not None and lease.handle.place == handle.place and _is_endless(lease)]
-    if any(_excludes([lease for lease in held if key in lease.request.keys], wanted) for key in wanted.keys):
-        raise RuntimeError(
-            f"the wait for the lock {wanted.name!r} would never end, because a block in the same thread holds it. "
-            "Use AsyncClient in coroutines, and an RLock for nested blocks"
-        )
+    return any(_excludes([lease for lease in held if key in lease.request.keys], wanted) for key in wanted.keys)
 
 
 def warn_of_deadlocks(handle: Handle) -> Set[bytes]:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from conftest import in_thread
 
-from libredlock import AsyncClient, Client, InvalidError, RedlockError
+from libredlock import AsyncClient, Client, InvalidError, LockLostError, RedlockError
 
 
 def test_every_kind_of_block_is_extended_whatever_its_ttl(client: Client, name: str) -> None:
@@ -102,3 +102,16 @@ def test_a_wait_for_an_own_lock_goes_on_if_something_else_can_end_it(client: Cli
 
     wait()
     assert in_thread(wait) is None
+
+
+def test_a_block_whose_key_was_just_deleted_does_not_refuse_a_wait(urls: list[str], client: Client, name: str) -> None:
+    def take_over() -> None:
+        with Client(urls) as rival, pytest.raises(LockLostError), client.lock(name):
+            rival.force_unlock(name)
+            with rival.lock(name):
+                taken.append(True)
+
+    taken: list[bool] = []
+    take_over()
+    assert in_thread(take_over) is None
+    assert taken == [True, True]
