@@ -78,6 +78,16 @@ RSpec.describe Redlock::Client do
       expect(described_class.new(URLS, retry_delay: 0.seconds).lock(name, 3600.seconds)[:validity]).to be > 3_000_000
     end
 
+    it "does not ask who holds a busy lock" do
+      url = servers(1).urls.first
+      once = described_class.new([url], retry_count: 0, redis_timeout: 2)
+      expect(once.lock(name, 30_000)).to be_truthy
+      Helpers.ask(url, "CONFIG", "RESETSTAT")
+      expect(once.lock(name, 30_000)).to be false
+      commands = IO.popen(["redis-cli", "-u", url, "info", "commandstats"], &:read)
+      expect(commands.scan(/cmdstat_(set|pttl|getrange):/).flatten).to eq ["set"]
+    end
+
     it "takes a number as the name" do
       info = manager.lock(Process.pid, 30_000)
       expect([info[:resource], manager.valid_lock?(info), other.locked?(Process.pid.to_s)]).to eq [Process.pid, true, true]
