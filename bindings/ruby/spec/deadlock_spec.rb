@@ -54,6 +54,14 @@ RSpec.describe "A wait for the caller's own lock" do
       end
     end
 
+    it "gets a lock whose key was just deleted" do
+      rival = connect(URLS.first)
+      entered = false
+      expect { client.synchronize(name) { rival.force_unlock(name) && rival.synchronize(name) { entered = true } } }
+        .to raise_error(Redlock::FFI::LostError)
+      expect(entered).to be true
+    end
+
     it "gets a lock that the block does not exclude" do
       [{ shared: true }, { limit: 2 }].each do |kind|
         expect(client.synchronize(name, **kind) { client.synchronize(name, **kind) { :inner } }).to eq :inner

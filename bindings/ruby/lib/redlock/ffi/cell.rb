@@ -12,9 +12,12 @@ module Redlock
           lease = read_pointer
           return if lease.null?
 
-          C.unlock_nowait(lease) if C.lease_state(lease) == C::LEASE_HELD
+          C.unlock_nowait(lease) if !@leaves_lock && C.lease_state(lease) == C::LEASE_HELD
           free_lease(lease)
         end
+
+        # Keeps the finalizer from releasing the lock.
+        def leave_lock = @leaves_lock = true
 
         def free_lease(lease = read_pointer)
           clear

@@ -29,12 +29,16 @@ module Redlock
         # Ruby prints this object if a signal interrupts it, and URLs can contain passwords.
         @urls_hash = urls.hash
         @timeout_ms = timeout_ms || DEFAULT_TIMEOUT_MS
+        @release = 1
       end
+
+      # Keeps the close from releasing the held leases.
+      def leave_locks = @release = 0
 
       def call(pointer)
         # Ruby ends the main thread after the last at_exit hook. Minitest and Sinatra run a whole program in such a hook.
         wait_ms = Thread.main.alive? ? Finalizer.gc_wait_ms : exit_wait_ms(pointer)
-        status = C.close_from_finalizer(pointer, 1, wait_ms, nil)
+        status = C.close_from_finalizer(pointer, @release, wait_ms, nil)
         Finalizer.failed_servers << @urls_hash if status == C::E_UNKNOWN && !Thread.main.alive?
         Watcher.log_reports(pointer) if wait_ms.positive?
       ensure
