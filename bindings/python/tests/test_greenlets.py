@@ -237,6 +237,30 @@ join([working])
     assert run(program) == "True True\nFalse\n"
 
 
+def test_a_close_tells_the_watcher_of_a_lease_while_a_block_runs(run):
+    program = """
+lock = client.lock(name, ttl=600, auto_extend=True)
+lock.acquire()
+
+def watch():
+    try:
+        print(lock.lost.wait(20))
+    except ClosedError:
+        print("told")
+
+try:
+    with client.lock(name + "/block"):
+        watching = spawn(watch)
+        until(lambda: lock._mine().ends)
+        client.close()
+        join([watching])
+        watch()
+except ClosedError:
+    print("closed")
+"""
+    assert run(program) == "told\ntold\nclosed\n"
+
+
 def test_the_loop_of_gevent_ends_although_a_client_exists(run, kind):
     if kind == "gevent":
         assert run("client.lock(name, ttl=30).acquire(); print(gevent.wait())") == "True\n"
