@@ -5,7 +5,7 @@ import os
 import shutil
 import subprocess
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
@@ -32,7 +32,7 @@ class Break:
     check: str
     says: str
     step: str
-    edit: dict[str, str] | None = None
+    edits: list[dict[str, str]] = field(default_factory=list)
 
     def covers(self, result: Result) -> bool:
         return result.name == self.check and result.failure is not None and self.says in result.failure
