@@ -98,7 +98,7 @@ fn with_documented_user() -> (Node, Node, Sentinel, Redlock) {
     let user = page.lines().find(|line| line.starts_with("user locker ")).expect("the user for the Sentinels");
     let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
     let replica = Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()]);
-    assert!(wait_for(SOON, || replica.cli(&["INFO", "replication"]).contains("link_status:up")));
+    master.await_replica();
     let sentinel = Sentinel::start(&master, &format!("{user}\nsentinel down-after-milliseconds main 30000"));
 
     let login = "sentinel_username=locker&sentinel_password=s3cret";
@@ -121,6 +121,18 @@ fn the_documented_user_hears_of_a_planned_failover() {
     };
     assert!(wait_for(SOON, has_moved));
     assert!(master.cli(&["INFO", "replication"]).contains("role:master"));
+    assert_eq!(sentinel.cli(None, &["ACL", "LOG"]).trim(), "");
+}
+
+/// The Sentinel announces the new master a second after its promotion.
+#[test]
+fn a_lock_call_just_after_the_promotion_goes_to_the_new_master() {
+    let (master, replica, sentinel, handle) = with_documented_user();
+    assert!(wait_for(SOON, || sentinel.cli(None, &["SENTINEL", "FAILOVER", "main"]) == "OK"));
+    assert!(wait_for(SOON, || master.cli(&["INFO", "replication"]).contains("connected_slaves:0")));
+
+    let lease = lock(&handle, "job");
+    assert_eq!(replica.get("job").as_deref(), Some(lease.token()));
     assert_eq!(sentinel.cli(None, &["ACL", "LOG"]).trim(), "");
 }
 

@@ -5,7 +5,7 @@
 //!
 //! - `requests.rs`: sends a request now, parks it until its node is ready, or refuses it.
 //! - `replies.rs`: matches a reply to its request, and passes it on to its operation or lease.
-//! - `replicas.rs`: takes the replies of a node with `min_replicas` through `core/replication/`, which has the rules.
+//! - `replicas.rs`: takes the replies of a node with replicas through `core/replication/`, which has the rules.
 //! - `timeouts.rs`: fails overdue requests, abandons a silent connection, and runs each node's timers.
 //! - `patience.rs`: decides how long to wait for a slow node, which is longer if a quorum depends on it.
 //! - `repeat.rs`: sends a request again after a rejected command, a redirection or a lost connection.
@@ -21,7 +21,7 @@
 //! - `idle.rs`: replaces a connection that a gateway may have dropped while it was idle.
 //! - `failover.rs`: leaves a master whose errors, such as READONLY, show that it may have been replaced.
 //! - `announced_move.rs`: leaves a master when a Sentinel announces a failover.
-//! - `doubt.rs`: holds requests back while the client may have missed a Sentinel's announcement.
+//! - `doubt.rs`: holds requests back while the client asks the Sentinels about a failover.
 //! - `ready.rs`: the operation that waits until a quorum of nodes is connected.
 //! - `notes.rs`: describes a node's problem for operators.
 
