@@ -95,6 +95,54 @@ static void close_releases_what_is_held_if_it_is_asked_to(void **state)
     redlock_lease_free(two);
 }
 
+/* The block keeps the connections open, so the second close could still reach the nodes. */
+static void a_second_close_releases_nothing_that_the_first_has_kept(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("kept");
+    redlock_t *rl = fixture_handle(f->cluster, NULL);
+    redlock_lease_t *kept = fixture_take(rl, resource, 60000), *block = take_extending(rl, cluster_resource("block"));
+
+    OK(redlock_lease_begin_block(block));
+    OK(redlock_close(rl, 0, 5000, NULL));
+    assert_int_equal(redlock_unlock(block, NULL), REDLOCK_E_CLOSED);
+    OK(redlock_close(rl, 1, 5000, NULL));
+    assert_int_equal(cluster_holding(f->cluster, resource), FIXTURE_NODES);
+    redlock_free(rl);
+    redlock_lease_free(kept);
+    redlock_lease_free(block);
+}
+
+static void releases_are_pursued_until_a_quorum_has_confirmed_them(void **state)
+{
+    struct fixture *f = *state;
+    const char *resource = cluster_resource("pursued");
+    redlock_t *rl = fixture_handle(f->cluster, NULL);
+    redlock_lease_t *released = fixture_take(rl, resource, 600000);
+    redlock_lease_t *held = fixture_take(rl, cluster_resource("held"), 600000);
+    int32_t is_pending;
+
+    assert_true(cluster_wait_holding(f->cluster, resource, FIXTURE_NODES, 5000));
+    assert_int_equal(redlock_pursue_releases(rl), 0);
+    for (size_t node = 0; node <= FIXTURE_NODES / 2; node++)
+        cluster_stop(f->cluster, node);
+    OK(redlock_unlock_nowait(released));
+    cluster_sleep_ms(100);
+    is_pending = redlock_pursue_releases(rl);
+    for (size_t node = 0; node <= FIXTURE_NODES / 2; node++)
+        cluster_cont(f->cluster, node);
+    assert_int_equal(is_pending, 1);
+
+    for (int tries = 0; redlock_pursue_releases(rl); tries++, cluster_sleep_ms(10))
+        assert_true(tries < 1000);
+    assert_true(cluster_holding(f->cluster, resource) <= FIXTURE_NODES / 2);
+    fixture_release(held);
+    OK(redlock_close(rl, 0, 5000, NULL));
+    assert_int_equal(redlock_pursue_releases(rl), 0);
+    redlock_free(rl);
+    redlock_lease_free(released);
+}
+
 /* More releases than a server reads at once: it discards the rest if it cannot deliver a reply. */
 static void close_without_waiting_releases_any_number(void **state)
 {
@@ -340,6 +388,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(close_ends_calls_in_progress_and_refuses_later_ones),
         cmocka_unit_test(close_releases_what_is_held_if_it_is_asked_to),
+        cmocka_unit_test(a_second_close_releases_nothing_that_the_first_has_kept),
+        cmocka_unit_test(releases_are_pursued_until_a_quorum_has_confirmed_them),
         cmocka_unit_test(close_without_waiting_releases_any_number),
         cmocka_unit_test(close_repeats_what_the_nodes_refuse_until_the_locks_are_free),
         cmocka_unit_test(a_release_that_does_not_wait_is_on_its_way),
