@@ -123,6 +123,21 @@ TEST_CASE("a minimum hold time needs a wait wherever the default has no limit")
     CHECK(has(error_of([&] { mutex.lock(); }), "once per interval"));
 }
 
+TEST_CASE("a limit on retries is enough for a minimum hold time")
+{
+    const redlock::client c = patient(), limited = patient(redlock::options().retry_count(0));
+    const redlock::request job = redlock::request(fresh("job")).min_hold(seconds(600));
+    redlock::mutex mutex(c, redlock::request(job).retries(5));
+    mutex.lock();
+    mutex.unlock();
+
+    std::error_code code;
+    CHECK_FALSE(c.lock(redlock::request(job).retries(0), code));
+    CHECK(code == redlock::errc::not_acquired);
+    redlock::mutex(limited, job).lock(code);
+    CHECK(code == redlock::errc::not_acquired);
+}
+
 TEST_CASE("a guard waits no longer than its request says")
 {
     const redlock::client c = patient();

@@ -46,6 +46,11 @@ TEST_CASE("a client finds its servers in the environment")
     setenv("REDLOCK_PASSWORD", "wrong", 1);
     CHECK(redlock::client::from_environment(patiently().username(user.c_str()).password("token-0")).try_lock(fresh("lock")));
     unsetenv("REDLOCK_PASSWORD");
+
+    setenv("REDLOCK_TTL", "soon", 1);
+    CHECK_FALSE(redlock::client::from_environment(patiently(), why));
+    CHECK(redlock::client::from_environment(patiently().default_ttl(seconds(5)), why));
+    unsetenv("REDLOCK_TTL");
 }
 
 TEST_CASE("a lock outlives three rotations of its password")
