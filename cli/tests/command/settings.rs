@@ -186,7 +186,8 @@ fn a_password_is_taken_from_where_nobody_sees_it_and_is_shown_nowhere() {
         assert!([64, 78].contains(&code(&output)) && !stderr(&output).is_empty(), "{output:?}");
         output
     };
-    let password = misplaced(&["-S", &url, "--password-file", "s3cret", "status", "x"]);
+    let password = misplaced(&["-S", &url, "--password-file", "/s3cret", "status", "x"]);
+    assert!(stderr(&password).contains("password-file is not the path of a file"), "{password:?}");
     let file = misplaced(&["--config", &in_arguments, "status", "x"]);
     let command = misplaced(&[&in_arguments, "status", "x"]);
     let time = misplaced(&["--ttl", &in_arguments, "status", "x"]);
