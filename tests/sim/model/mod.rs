@@ -80,7 +80,7 @@ fn is_broken(outcome: &Outcome) -> bool {
     outcome.violation.as_ref().is_some_and(|(violation, _)| violation.check == EXCLUSION)
 }
 
-/// A single server that forgets its keys is enough for two holders, unless a guard ignores its votes.
+/// A single server that forgets its keys is enough for two holders, unless clients keep away from it.
 #[test]
 #[ignore = "slow: `make model` runs it"]
 fn without_a_guard_a_restart_makes_two_holders_and_the_search_sees_it() {
@@ -90,7 +90,7 @@ fn without_a_guard_a_restart_makes_two_holders_and_the_search_sees_it() {
     assert!(is_broken(&off), "the checks are blind");
     let newcomer = explore(&restart.newcomer(RestartGuard::Seen), Ways::Fewest);
     println!("{newcomer}");
-    assert!(is_broken(&newcomer), "who was not there has not seen the restart");
+    assert!(newcomer.violation.is_none(), "a newcomer has not seen the restart, but waits for the server to settle");
 }
 
 /// Checks that the reduced search reaches the same final states as the complete one.
