@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::locking::*;
-use redlock::engine::{LockRequest, Redlock};
+use redlock::engine::{LockRequest, Options, Redlock};
 use support::{Node, wait_for};
 
 /// Commands, including those that scripts run, and bytes sent to each replica.
@@ -18,8 +18,8 @@ struct Cost {
 const EXTENSION: Cost = Cost { commands: 16.0, bytes: 500.0 };
 /// For one second of one waiter.
 const WAITING: Cost = Cost { commands: 25.0, bytes: 700.0 };
-/// For one second of the second waiter in a queue, which renews its place more often than the others.
-const WAITING_SECOND: Cost = Cost { commands: 55.0, bytes: 1_500.0 };
+/// For one second of the one waiter that asks more often than the others: the first for a semaphore, or else the second.
+const WAITING_ALERT: Cost = Cost { commands: 55.0, bytes: 1_500.0 };
 
 const MEASURED: Duration = Duration::from_secs(3);
 
@@ -65,7 +65,8 @@ fn check_holding(node: &Node, kind: &str, held: &LockRequest) {
 fn check_waiting(node: &Node, kind: &str, held: &LockRequest, wanted: &LockRequest) {
     let holder = client(node);
     let _leases: Vec<_> = (0..held.limit).map(|_| holder.lock(held).expect("there is room")).collect();
-    let clients: Vec<Redlock> = (0..100).map(|_| Redlock::new(&[node.url()], &options()).expect("valid")).collect();
+    let options = Options { retry_delay_ms: Options::default().retry_delay_ms, ..options() };
+    let clients: Vec<Redlock> = (0..100).map(|_| Redlock::new(&[node.url()], &options).expect("valid")).collect();
     let wanted = LockRequest { wait_ms: -1, ..wanted.clone() };
     let queued = || node.get("held:redlock-queue").map_or(0, |tickets| tickets.len() / 16);
     let names = 1 + wanted.more_resources.len();
@@ -86,8 +87,9 @@ fn check_waiting(node: &Node, kind: &str, held: &LockRequest, wanted: &LockReque
         commands: (more.commands - fewer.commands) / added,
         bytes: (more.bytes - fewer.bytes) / added,
     };
-    assert_within(&format!("{kind}, per second of the first waiter"), one, WAITING);
-    assert_within(&format!("{kind}, per second of the second waiter"), each_added(one, two, 1.0), WAITING_SECOND);
+    let (first, second) = if wanted.limit > 1 { (WAITING_ALERT, WAITING) } else { (WAITING, WAITING_ALERT) };
+    assert_within(&format!("{kind}, per second of the first waiter"), one, first);
+    assert_within(&format!("{kind}, per second of the second waiter"), each_added(one, two, 1.0), second);
     assert_within(&format!("{kind}, per second of each later waiter"), each_added(two, hundred, 98.0), WAITING);
 }
 
