@@ -59,7 +59,7 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     let mut front = read_front(data, keys[0], &mut queue, &own, free.len());
     let first = front.iter().position(|place| !place.is_foreign);
     free.retain(|_| first.is_some());
-    let is_left_over = deal_in_rounds(&mut front, &free, own.limit);
+    let left_over = deal_in_rounds(&mut front, &free, own.limit);
 
     let mut again_ms = 0;
     if let Some(at) = first {
@@ -90,7 +90,8 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     if was_in || queue.concat() != before {
         data.set(keys[0], &queue.concat(), if queue.is_empty() { 0 } else { life_ms });
     }
-    let clients = if is_left_over { 0 } else { queue.len() as i64 };
+    let has_room = left_over > 0 && left_over + own.permits.len() == free.len();
+    let clients = if has_room { 0 } else { queue.len() as i64 };
     List([clients, free.len() as i64, again_ms].into_iter().chain(own.permits).map(Number).collect())
 }
 
@@ -112,8 +113,8 @@ fn read_front<'a>(data: &Keys, key: &[u8], queue: &mut Vec<&'a [u8]>, own: &Plac
     front
 }
 
-/// Deals the free permits that no place lists. Returns whether any are left over.
-fn deal_in_rounds(front: &mut [Place], free: &[i64], rounds: i64) -> bool {
+/// Deals the free permits that no place lists. Returns how many are left over.
+fn deal_in_rounds(front: &mut [Place], free: &[i64], rounds: i64) -> usize {
     let is_spare = |permit: &i64| front.iter().all(|place| !place.permits.contains(permit));
     let mut spare = Vec::from_iter(free.iter().copied().filter(is_spare)).into_iter().peekable();
     for round in 1..=rounds {
@@ -124,7 +125,7 @@ fn deal_in_rounds(front: &mut [Place], free: &[i64], rounds: i64) -> bool {
             }
         }
     }
-    spare.next().is_some()
+    spare.count()
 }
 
 fn place_key(queue_key: &[u8], ticket: &[u8]) -> Vec<u8> {
