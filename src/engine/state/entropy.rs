@@ -4,6 +4,7 @@ use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use uuid::fmt::Simple;
 
 use crate::core::entropy::Entropy;
 use crate::core::machine::Context;
@@ -23,10 +24,19 @@ const KEPT_NS: u64 = NS_PER_MS;
 pub enum TokenFormat {
     /// The 32 hexadecimal digits of a UUID.
     Hex,
-    /// The digits of a UUID, followed by `@` and the client's label (its readable name).
-    Labelled(Box<str>),
+    /// The digits of a UUID, followed by `@` and the client's label (its readable name). Each token is written over the
+    /// digits of this one, which saves an allocation.
+    Labelled(Box<[u8]>),
     /// 24 characters of Base64.
     Base64,
+}
+
+impl TokenFormat {
+    /// The format of tokens that end with `label`.
+    #[must_use]
+    pub fn labelled(label: &str) -> TokenFormat {
+        TokenFormat::Labelled([&[0; Simple::LENGTH][..], b"@", label.as_bytes()].concat().into())
+    }
 }
 
 /// The source of randomness. The random bytes of owner tokens come from the kernel, and jitter comes from a generator
@@ -87,10 +97,12 @@ impl SystemEntropy {
 impl Entropy for SystemEntropy {
     fn token(&mut self) -> Bytes {
         let random = self.take_random_bytes();
-        let mut text = uuid::Uuid::encode_buffer();
-        match &self.format {
-            TokenFormat::Hex => encode_hex(random, &mut text).into(),
-            TokenFormat::Labelled(label) => [encode_hex(random, &mut text), b"@", label.as_bytes()].concat().into(),
+        match &mut self.format {
+            TokenFormat::Hex => encode_hex(random, &mut uuid::Uuid::encode_buffer()).into(),
+            TokenFormat::Labelled(token) => {
+                encode_hex(random, token);
+                token[..].into()
+            }
             TokenFormat::Base64 => Base64Display::new(&random, &STANDARD).to_string().as_bytes().into(),
         }
     }
