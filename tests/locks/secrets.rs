@@ -158,7 +158,9 @@ fn a_password_that_has_become_part_of_a_path_is_not_shown() {
     let refuse = |url: &str, options: &Options| {
         let error = Redlock::new(&[url], options).expect_err("no such file");
         assert_error_is_discreet(&error);
-        assert!(error.message.contains("separated by '&'"), "{error}");
+        let has_stray_sign = url.contains(&format!("={PASSWORD}"));
+        let hint = if has_stray_sign { "separated by '&'" } else { "_file is not the path of a file" };
+        assert!(error.message.contains(hint), "{error}");
     };
 
     for mistake in ["?password=", "?pass=", ";password=", "?sentinelPassword=", "%3Fpassword%3D"] {
