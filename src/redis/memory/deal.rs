@@ -98,7 +98,7 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
 /// Reads places until more clients lack a permit than are free, and drops the dead ones from the queue.
 fn read_front<'a>(data: &Keys, key: &[u8], queue: &mut Vec<&'a [u8]>, own: &Place<'a>, free: usize) -> Vec<Place<'a>> {
     let is_enough = |front: &[Place]| {
-        let needy = front.iter().filter(|place| place.want > 0 && place.permits.is_empty());
+        let needy = front.iter().filter(|place| place.want > 0 && place.limit >= own.limit && place.permits.is_empty());
         front.iter().any(|place| !place.is_foreign) && needy.count() > free
     };
 
