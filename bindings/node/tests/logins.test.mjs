@@ -75,7 +75,7 @@ test(
     await renew("stranger", "other-ca.crt");
     assert.equal(await client.using(newName(), { wait: 20_000 }, () => "locked"), "locked");
     await client.close();
-    await assert.rejects(lockOnce(url, { ...login, passwordFile: file("none") }), { code: "CONFIG", message: /no such file/i });
+    await assert.rejects(lockOnce(url, { ...login, passwordFile: file("none") }), { code: "CONFIG", message: /password_file is not the path of a file/ });
   }),
 );
 

@@ -72,7 +72,8 @@ test("every_option_of_the_library_is_an_option_of_a_client", () => {
     ...{ retryCount: 5, retryDelay: 100, retryJitter: 50, wake: false, queue: false, driftPpm: 1000, protocol: /** @type {const} */ (3), avoidLua: false },
   };
   assert.deepEqual(new Set(nativeOptions({ ...texts, ...files, ...others }).filter((_, index) => index % 2 === 0)), options);
-  return new Client(String(urls[0]), { ...texts, ...others }).close();
+  // Without TLS, a password beside this option would be refused.
+  return new Client(String(urls[0]), { ...texts, ...others, tlsInsecure: false }).close();
 });
 
 test("no_source_files_import_each_other_in_a_cycle", () => {

@@ -106,7 +106,7 @@ def test_a_child_that_cannot_read_the_key_file_gets_an_error_at_each_use(tmp_pat
 
     def check():
         for _ in range(3):
-            with pytest.raises(ConfigError, match="private key"):
+            with pytest.raises(ConfigError, match="tls_key_file"):
                 client.lock("x", ttl=1).acquire(timeout=0)
         return 0
 
