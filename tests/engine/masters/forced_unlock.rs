@@ -3,12 +3,12 @@
 use std::thread;
 
 use modelled::core::report::Status;
-use modelled::engine::{Lease, LockRequest};
+use modelled::engine::{Lease, LockRequest, Options, RestartGuard};
 use modelled::explore::explore_long;
 use modelled::net::sys::below;
 use modelled::servers::cluster;
 
-use super::{client, name_on, sleep_ms, slot_of, stagger, try_lock};
+use super::{client, client_with, name_on, sleep_ms, slot_of, stagger, try_lock, url};
 use crate::request;
 
 #[test]
@@ -16,7 +16,9 @@ fn a_slot_that_moves_at_any_step_costs_no_successor_its_lock() {
     explore_long(40, || {
         let masters = cluster::form(2);
         let name = name_on(masters[0]);
-        let [holder, waiter, operator] = [(); 3].map(|()| client(masters[0]));
+        let [waiter, operator] = [(); 2].map(|()| client(masters[0]));
+        // Without the restart guard, nothing runs in the holder, as if its process had died.
+        let holder = client_with(&url(masters[0]), &Options { restart_guard: RestartGuard::Off, ..Options::default() });
         let limit = 1 + below(3);
         let wanted = LockRequest { limit, ttl_ms: 60_000, min_hold_ms: below(2) * 50_000, ..request(&name) };
         let _stuck: Vec<Lease> = (0..limit).map(|_| holder.lock(&wanted).expect("room")).collect();
