@@ -8,7 +8,7 @@ import sys
 
 from conftest import ROOT, Server, Site
 
-PAGE = "".join((ROOT / "docs" / page).read_text() for page in ("production.md", "hosted-redis.md", "sentinel.md"))
+PAGE = "".join((ROOT / "docs" / page).read_text() for page in ("production.md", "sentinel.md"))
 SETTINGS = "appendonly yes\nappendfsync always\nmaxmemory-policy noeviction\n"
 NAMES = ("job", "leader")
 #: Takes the lock with this name, and works until the file `finish` exists.
@@ -60,11 +60,10 @@ def start_servers(site: Site, ports: list[int]) -> tuple[Server, list[Server]]:
     return master, replicas
 
 
-def test_other_pages_repeat_the_variables_of_the_checklist() -> None:
-    [recipe], [hosted] = scripts("If the server has replicas"), scripts("Hosted Redis")
+def test_the_page_on_failovers_explains_the_variables_of_the_checklist() -> None:
+    [recipe] = scripts("If the server has replicas")
     variables = re.findall(r"REDLOCK_\w+=\w+", recipe)
-    assert variables and re.findall(r"REDLOCK_\w+=\w+", hosted) == variables
-    assert all(f"`{variable}`" in (ROOT / "docs" / "failover.md").read_text() for variable in variables)
+    assert variables and all(f"`{variable}`" in (ROOT / "docs" / "failover.md").read_text() for variable in variables)
 
 
 def test_a_job_and_a_leader_keep_their_locks_while_all_servers_restart(ports: list[int], site: Site) -> None:
@@ -115,7 +114,7 @@ def test_scripts_that_end_during_the_pause_leave_no_lock(ports: list[int], site:
 
 
 def test_a_job_keeps_its_lock_while_a_single_server_without_persistence_restarts(ports: list[int], site: Site) -> None:
-    [shut_down] = re.findall(r"Stop\s+the\s+server\s+with\s+`redis-cli (.*?)`", (ROOT / "docs" / "operating.md").read_text())
+    [shut_down] = re.findall(r"stop\s+the\s+server\s+with\s+`redis-cli (.*?)`", (ROOT / "docs" / "operating.md").read_text())
     server = Server(site, ports[0], 'save ""')
     site.variables.update(REDLOCK_SERVERS="", REDIS_URL=server.url, REDLOCK_TTL="90s")
     site.write("app.py", APPLICATION)
