@@ -16,10 +16,11 @@ const pemBytesMax = 4 << 20
 // pemTextPrefix begins a source that is PEM text and not a path.
 const pemTextPrefix = "\x01"
 
-var pemBoundary = regexp.MustCompile("-----(BEGIN|END) ")
+// pemJoint matches a line in which one block ends and the next begins, as after `cat` of a file without a final line end.
+var pemJoint = regexp.MustCompile(`(?m)^(-----END .*?)(-----BEGIN )`)
 
-// readPEM returns the text of a source, and a name for messages that does not reveal it. The text may have had a byte order mark or
-// indentation, or have been joined from files without a final line end.
+// readPEM returns the text of a source in the strict form that pem.Decode requires, and a name for messages that does not reveal
+// it. It follows the rules of src/net/tls/pem.rs, so that a file means the same with and without cgo.
 func readPEM(source, option string) (text []byte, name string, err error) {
 	var contents []byte
 	if given, isText := strings.CutPrefix(source, pemTextPrefix); isText {
@@ -33,10 +34,15 @@ func readPEM(source, option string) (text []byte, name string, err error) {
 		return nil, name, fmt.Errorf("it is larger than %d MiB", pemBytesMax>>20)
 	}
 
-	// Without NUL bytes, UTF-16 is ASCII. pem.Decode finds a boundary only at the start of a line, and skips all text between blocks.
-	text = bytes.ReplaceAll(contents, []byte{0}, nil)
-	defer clear(text)
-	return pemBoundary.ReplaceAll(text, []byte("\n$0")), name, err
+	// PEM is ASCII. Without the other bytes, byte order marks are gone, and UTF-16 has become ASCII too.
+	ascii := slices.DeleteFunc(contents, func(b byte) bool { return b == 0 || b >= 0x80 })
+	lines := bytes.FieldsFunc(ascii, func(r rune) bool { return r == '\r' || r == '\n' })
+	for i, line := range lines {
+		lines[i] = bytes.TrimSpace(line)
+	}
+	trimmed := bytes.Join(lines, []byte("\n"))
+	defer clear(trimmed)
+	return pemJoint.ReplaceAll(trimmed, []byte("$1\n$2")), name, err
 }
 
 func isEncrypted(key []byte) bool {

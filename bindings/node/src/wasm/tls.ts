@@ -3,7 +3,7 @@ import { createHash, X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
 
-import { textOf } from "../pem";
+import { asciiOf } from "../pem";
 import { Fault, wordsOf } from "./fault";
 import { readInto } from "./files";
 
@@ -69,9 +69,7 @@ function read(part: Part, source: string | undefined): string | undefined {
   }
   const what = part === "key" ? "private key" : "certificate";
   try {
-    const given = source.startsWith(INLINE) ? source.slice(1) : textOf(readFile(source));
-    // OpenSSL finds a boundary only at the start of a line, so not after indentation, or a file that lacks its last line end.
-    const text = given.replaceAll("-----BEGIN ", "\n$&").replaceAll(/^[ \t]+/gm, "");
+    const text = strictPem(source.startsWith(INLINE) ? source.slice(1) : readFile(source));
     // Node.js would take an empty list of CA certificates as the wish for its own.
     if (!text.includes(`${what.toUpperCase()}-----`) || (part === "key" && /ENCRYPTED( PRIVATE|\s)/.test(text))) {
       throw new Error(`no ${what} in it (PEM without encryption is expected)`);
@@ -80,6 +78,12 @@ function read(part: Part, source: string | undefined): string | undefined {
   } catch (error) {
     throw permanent(`cannot read ${what} ${nameOf(part, source)}: ${wordsOf(error)}`);
   }
+}
+
+/** OpenSSL skips a block that is indented, or that follows a file without a final line end. The rules are those of src/net/tls/pem.rs. */
+function strictPem(pem: string | Buffer): string {
+  const lines = asciiOf(pem).split(/[\r\n]+/);
+  return lines.map((line) => line.trim().replace(/^(-----END .*?)(-----BEGIN )/, "$1\n$2")).join("\n");
 }
 
 function readFile(path: string): Buffer {
