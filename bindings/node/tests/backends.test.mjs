@@ -128,6 +128,18 @@ test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", { s
   assert.equal(out, "true false\n", error);
 });
 
+test("a_free_lock_that_ends_while_the_loop_is_busy_is_not_called_busy", withModule, async () => {
+  const name = newName();
+  const program = `
+    const client = new (require("libredlock").Client)("${urls[0]}", { nodeTimeout: 2000 });
+    client.tryLock("${name}", { ttl: 500, fence: true }).catch((error) => error.code).then(console.log);
+    // The fencing counter outlasts the lock, so the loop cannot miss the grant.
+    const untilGranted = "until redis-cli -u ${urls[0]} keys '*${name}*' | grep -q .; do sleep 0.05; done; sleep 1.5";
+    queueMicrotask(() => require("node:child_process").execSync(untilGranted));`;
+  const { out, error } = await run(program, { bare: true, env: { REDLOCK_BACKEND: "wasm" } });
+  assert.equal(out, "NO_QUORUM\n", error);
+});
+
 test("the_release_of_a_short_lock_does_not_block_the_loop_although_the_call_has_a_signal", withModule, async () => {
   // Only the releases count. On a busy machine, the loop also blocks to check a grant that has arrived late.
   // The node timeout must be the default, because with any other, a release does not look at the lease's age.
