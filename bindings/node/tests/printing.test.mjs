@@ -114,6 +114,8 @@ test(
         assert.ok(refusal instanceof ExecutionError);
         const [granted, refused] = [await lock.attempts[0], await refusal.attempts[0]];
         assertConcealedInLogs(redlock, lock);
+        // As console.dir prints them, and an uncaught error to which they are attached.
+        assert.doesNotMatch(inspect([redlock, lock], { depth: null, customInspect: false }), /sesame/);
         assert.equal(Object.getOwnPropertyDescriptor(redlock, "clients")?.value, redlock.clients);
         assertConcealed(refusal, granted, refused, redlock4, lock4, await failureOf(redlock4.lock(name, 30_000)));
         assertConcealed(await lock.release());
