@@ -7,6 +7,10 @@ use super::wire::{Words, parse_number};
 /// The longest time for which the first client goes without a deal.
 const FIRST_AGAIN_MS: i64 = 200;
 
+/// The same while waiters of `queue.lua` stand behind it, and how many places it reads to find one.
+const BEFORE_FOREIGN_AGAIN_MS: i64 = 10;
+const SEARCHED_PLACES: usize = 8;
+
 /// A client's place in the queue.
 #[derive(Clone, Default)]
 struct Place<'a> {
@@ -50,7 +54,7 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     if step != b"leave" && !queue.contains(&ticket) {
         queue.push(ticket);
     } else if before.is_empty() {
-        return List(vec![Number(0), Number(0), Number(0)]);
+        return List(vec![Number(0), Number(0), Number(0), Number(0)]);
     }
 
     let left_ms: Vec<i64> = keys[2..].iter().map(|key| data.left_ms(key)).collect();
@@ -61,13 +65,17 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     free.retain(|_| first.is_some());
     let left_over = deal_in_rounds(&mut front, &free, own.limit);
 
-    let mut again_ms = 0;
+    let (mut again_ms, mut expiry_ms) = (0, 0);
     if let Some(at) = first {
+        let holds_up_foreign = front[0].ticket == ticket && front.iter().any(|place| place.is_foreign);
+        let longest_ms = if holds_up_foreign { BEFORE_FOREIGN_AGAIN_MS } else { FIRST_AGAIN_MS };
         let first = &mut front[at];
         let is_watched = first.permits.is_empty() && (first.ticket == ticket || rests);
-        let expiries = left_ms.iter().filter(|left| is_watched && **left >= 0);
-        let soonest_ms = expiries.fold(FIRST_AGAIN_MS, |soonest, left| soonest.min(left + 1));
-        again_ms = if first.ticket == ticket { soonest_ms } else { 0 };
+        let shortest_ms = left_ms.iter().copied().filter(|left| is_watched && *left >= 0).min();
+        let soonest_ms = shortest_ms.map_or(longest_ms, |left| longest_ms.min(left + 1));
+        if first.ticket == ticket {
+            (again_ms, expiry_ms) = (soonest_ms, shortest_ms.unwrap_or(0));
+        }
 
         let has_moved = before.chunks(ticket.len()).nth(at) != Some(first.ticket);
         let has_rival = !was_in && step != b"leave" && first.want > 1;
@@ -92,14 +100,16 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     }
     let has_room = left_over > 0 && left_over + own.permits.len() == free.len();
     let clients = if has_room { 0 } else { queue.len() as i64 };
-    List([clients, free.len() as i64, again_ms].into_iter().chain(own.permits).map(Number).collect())
+    List([clients, free.len() as i64, again_ms, expiry_ms].into_iter().chain(own.permits).map(Number).collect())
 }
 
 /// Reads places until more clients lack a permit than are free, and drops the dead ones from the queue.
 fn read_front<'a>(data: &Keys, key: &[u8], queue: &mut Vec<&'a [u8]>, own: &Place<'a>, free: usize) -> Vec<Place<'a>> {
     let is_enough = |front: &[Place]| {
         let needy = front.iter().filter(|place| place.want > 0 && place.limit >= own.limit && place.permits.is_empty());
-        front.iter().any(|place| !place.is_foreign) && needy.count() > free
+        let waits_at_front = free == 0 && front.first().is_some_and(|place| place.ticket == own.ticket);
+        let looks_further = waits_at_front && front.len() < SEARCHED_PLACES;
+        front.iter().any(|place| !place.is_foreign) && needy.count() > free && !looks_further
     };
 
     let mut front = Vec::new();
@@ -130,4 +140,41 @@ fn deal_in_rounds(front: &mut [Place], free: &[i64], rounds: i64) -> usize {
 
 fn place_key(queue_key: &[u8], ticket: &[u8]) -> Vec<u8> {
     [queue_key, b":", ticket].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Asks for one permit of a semaphore with this limit.
+    fn deal(data: &mut Keys, ticket: &[u8], limit: usize) -> Response {
+        let place = place_key(b"queue", ticket);
+        let keys: [&[u8]; 5] = [b"queue", &place, b"0", b"1", b"2"];
+        run_deal(data, &keys[..2 + limit], &[ticket, b"2000", b"1", b"stay", b"0"])
+    }
+
+    #[test]
+    fn clients_with_a_smaller_limit_do_not_hide_one_that_can_use_the_free_permit() {
+        let mut data = Keys::default();
+        data.set(b"0", b"held", 1_000);
+        data.set(b"1", b"held", 1_000);
+        deal(&mut data, b"a", 2);
+        deal(&mut data, b"b", 2);
+
+        let List(numbers) = deal(&mut data, b"c", 3) else { panic!("a deal returns a list") };
+        assert!(matches!(numbers[4..], [Number(2)]));
+    }
+
+    #[test]
+    fn a_client_asks_again_soon_while_it_holds_up_a_waiter_that_releases_without_a_deal() {
+        let mut data = Keys::default();
+        data.set(b"0", b"held", 1_000);
+        data.set(b"queue", b"abc", 2_000);
+        data.set(b"queue:b", b"0 1 1", 2_000);
+        for (last_place, expected_ms) in [(&b"0 1 1"[..], FIRST_AGAIN_MS), (b"0", BEFORE_FOREIGN_AGAIN_MS)] {
+            data.set(b"queue:c", last_place, 2_000);
+            let List(numbers) = deal(&mut data, b"a", 1) else { panic!("a deal returns a list") };
+            assert!(matches!(numbers[2..], [Number(again_ms), Number(1_000)] if again_ms == expected_ms));
+        }
+    }
 }
