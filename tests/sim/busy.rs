@@ -128,7 +128,10 @@ impl World {
         let is_clear = self.knobs.fault_count == 0 && self.nodes.len() % 2 == 1 && !self.knobs.mutes.contains(&true);
         let is_settled = |claim: &Claim| !claim.is_let_go && claim.since_ns + NEWS_NS < pending.submitted_ns;
         let is_held = self.clients.iter().flat_map(|of| &of.claims).any(is_settled);
-        let retries = if is_clear && is_held && is_busy { 0 } else { pending.terms.retries.unwrap_or(3) };
+        // The last retry of another client can reach into this call, and its keys then do split the votes.
+        let has_rival = (self.contention.wanted_ns[0].iter().enumerate())
+            .any(|(other, at_ns)| other != client && *at_ns >= Some(pending.submitted_ns.saturating_sub(NEWS_NS)));
+        let retries = if is_clear && is_held && is_busy && !has_rival { 0 } else { pending.terms.retries.unwrap_or(3) };
         if attempts > 1 + retries {
             self.fail(REPETITIONS, format!("c{client} made {attempts} attempts in round {round}"));
         }
