@@ -1,6 +1,7 @@
 //! A call is told that its lock is busy if, and only if, a holder is the last thing that the server has reported.
 //! Silence changes nothing for a while. These checks apply to plain locks on one node, where every answer decides.
 
+use redlock::core::config::Limits;
 use redlock::core::report::{Failure, Outcome, Status};
 use redlock::core::request::{FaultKind, GrantMode, Remaining, Reply, Request, RequestKind};
 use redlock::core::time::NS_PER_MS;
@@ -96,7 +97,9 @@ impl World {
             Word::Holder(at_ns) if failure.status == Status::NoQuorum && is_silence(failure) => {
                 let is_during_wait = at_ns > pending.submitted_ns && pending.terms.wait_ms != Some(0);
                 let is_alone = of.workers.len() == 1;
-                if is_during_wait && is_alone && self.now < at_ns + BELIEVED_NS {
+                // An attempt for which the connection has no room ends with an error, which no reply shows.
+                let has_room = of.knobs.config.limits == Limits::default();
+                if is_during_wait && is_alone && has_room && self.now < at_ns + BELIEVED_NS {
                     self.fail(SILENCE, format!("c{client} is told: {failure}"));
                 }
             }

@@ -115,8 +115,10 @@ impl World {
         let is_in_circle = its.long_circle_ns.is_some_and(|since_ns| since_ns + GRACE_NS < call.since_ns)
             && self.now < its.circles_until_ns
             && !self.has_met_fault(call.slot);
-        // A lease that ends while its slot is being tried on a master reports that master's redirection.
-        let is_last_redirection = failure.status == Status::Lost && text.contains("MOVED");
+        // A lease that ends while its slot is being tried on a master reports that master's redirection, or that its
+        // connection is still being made.
+        let is_last_redirection =
+            failure.status == Status::Lost && (text.contains("MOVED") || text.contains("not connected yet"));
         if is_in_circle && !text.contains("in a circle") && !is_last_redirection {
             self.fail("a call in a circle says so", format!("c{client}'s {call:?} ends with {failure:?}"));
         } else if !text.contains(":6379") && self.clients[client].router.routes_by_slot() {
