@@ -31,6 +31,9 @@ struct Sighting {
     /// The time on the wait clock until which this handle avoids the lock, because its holder from before a server
     /// restart may still be using it. `None` unless the server has restarted since the holder was last seen.
     away_until_mono_ns: Option<u64>,
+    /// Whether a deal has shown that the lock is a full semaphore. Its key is then only one of the permits, and says
+    /// nothing about the holders of the others.
+    has_permits: bool,
 }
 
 impl Sighting {
@@ -104,6 +107,21 @@ impl Sightings {
         }
     }
 
+    /// Records that all permits of a semaphore are taken. `left_ms` is the remaining time of one, if that was read.
+    pub fn record_full_semaphore(&mut self, now: Now, key: &Bytes, ttl_ms: u64, left_ms: Option<u64>) {
+        self.record_holder(now, key, left_ms);
+        self.record_refusal(now, key, ttl_ms);
+        if let Some(seen) = self.seen.get_mut(key) {
+            seen.has_permits = true;
+        }
+    }
+
+    /// Whether the lock's key is only one of the permits of a semaphore.
+    #[must_use]
+    pub fn has_permits(&self, key: &Bytes) -> bool {
+        self.seen.get(key).is_some_and(|seen| seen.has_permits)
+    }
+
     /// Records that another client holds the lock. `left_ms` is the remaining time of its key, if that was read.
     pub fn record_holder(&mut self, now: Now, key: &Bytes, left_ms: Option<u64>) {
         if self.seen.len() >= SIGHTINGS_MAX && !self.seen.contains_key(key) {
@@ -114,7 +132,8 @@ impl Sightings {
         }
 
         let end_mono_ns = now.mono_after_ms(left_ms.unwrap_or(UNREAD_MS));
-        let new = Sighting { longest_ms: None, end_mono_ns, assumed: None, away_until_mono_ns: None };
+        let new =
+            Sighting { longest_ms: None, end_mono_ns, assumed: None, away_until_mono_ns: None, has_permits: false };
         let seen = self.seen.entry(key.clone()).or_insert(new);
         seen.longest_ms = seen.longest_ms.max(left_ms);
         if left_ms.is_some() {
@@ -162,7 +181,8 @@ impl Sightings {
     /// Returns the keys of up to `most` locks whose holders from before a server restart may still be using them. The
     /// caller reads these keys on the server. The list is also stored, so that the replies can be matched to the keys.
     pub fn select_keys_to_read(&mut self, now: Now, most: usize) -> Vec<Bytes> {
-        let away = self.seen.keys().filter(|key| self.avoid_until_mono_ns(now, key).is_some());
+        let away =
+            self.seen.keys().filter(|key| self.avoid_until_mono_ns(now, key).is_some() && !self.has_permits(key));
         self.asked = away.take(most).cloned().collect();
         self.asked.clone()
     }
