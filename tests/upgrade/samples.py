@@ -152,6 +152,8 @@ def go(release: Release) -> Iterator[Result]:
     variables = {
         "PATH": f"{toolchain}:{os.environ['PATH']}",
         "PKG_CONFIG_PATH": str(TARGET / "pkgconfig"),
+        # Go's cache does not notice when pkg-config answers differently, but it does notice this.
+        "CGO_LDFLAGS": f"-O2 -g -L{TARGET}/release -Wl,-rpath,{TARGET}/release",
         "GOTOOLCHAIN": "local",
         "GOFLAGS": flags,
     }
