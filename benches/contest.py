@@ -68,10 +68,9 @@ class Entry(NamedTuple):
 
 
 class Servers(NamedTuple):
-    """The servers that contestants use, and the further URL parameters of libredlock."""
+    """The servers that contestants use."""
 
     urls: list[str]
-    parameters: str = ""
 
 
 class Round(NamedTuple):
@@ -131,7 +130,7 @@ class Contestant:
             **{name: value for name, value in os.environ.items() if not name.startswith("REDLOCK_")},
             "REDLOCK_NODES": ",".join(servers.urls),
             # A short stall of the machine must not end the run.
-            "REDLOCK_SERVERS": ",".join(f"{url}?timeout=2s{servers.parameters}" for url in servers.urls),
+            "REDLOCK_SERVERS": ",".join(f"{url}?timeout=2s" for url in servers.urls),
             "REDLOCK_LIBRARY": str(TARGET / "release/libredlock.so"),
             "BENCH_RETRY_MS": str(entry.retry_ms or ""),
         }
@@ -311,4 +310,4 @@ def with_distant_replica(master: str, replica: str) -> Iterator[Servers]:
             query_master("SET bench/replicated 1")
             if query_master(f"WAIT 1 {PATIENCE * 500}") != "1":
                 sys.exit(f"benches/languages: {replica} does not follow {master}")
-        yield Servers(for_clients.urls, "&min_replicas=1")
+        yield for_clients

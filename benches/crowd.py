@@ -19,7 +19,8 @@ WAIT = 5
 AGAIN = 6
 # What the proxy adds to a round trip. With 0, there is no proxy.
 DISTANCES_MS = (0, 2, 10)
-CLIENTS = (1, 4)
+# The last is a client for each caller, as in a fleet of single-threaded processes.
+CLIENTS = (1, 4, CALLERS)
 
 
 class CrowdRound(NamedTuple):
