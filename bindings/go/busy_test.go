@@ -42,6 +42,10 @@ func doNothing(context.Context) error { return nil }
 // Other calls make the poller yield, and each yield waits for all busy goroutines.
 func TestALockIsKeptBesideBusyGoroutinesAndOtherCalls(t *testing.T) {
 	const ttl, length = 5 * time.Second, 8 * time.Second
+	// On a crowded machine, the interpreter of WebAssembly is too slow for these calls, whether the poller yields or not.
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	is(t, redlock.Precompile(), nil)
+
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	c := clientOf(t, nodes()[:1])
 	is(t, c.Do(t.Context(), t.Name(), func(context.Context) error {
