@@ -1,5 +1,8 @@
 //! Remembers which locks a handle with a single server has seen other clients hold. If the server restarts and loses
 //! its keys, the handle avoids these locks while their holders may still be using them.
+//!
+//! Each permit of a semaphore is avoided on its own, so that a holder which never comes back does not stop the others.
+//! Sets of permits are bit masks. A lock's key is that of permit 0, and other lock types have only that one.
 
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -17,7 +20,10 @@ const SIGHTINGS_MAX: usize = 1_024;
 /// holder time to reconnect and restore its key, although its back-off takes up to a second.
 const UNREAD_MS: u64 = 2_000;
 
-#[derive(Debug, Clone, Hash)]
+/// The permit whose key is the lock's own.
+pub(super) const FIRST_PERMIT: u64 = 1;
+
+#[derive(Debug, Clone, Default, Hash)]
 struct Sighting {
     /// The longest remaining TTL that the server has reported for the other client's key; `None` if it was never read.
     longest_ms: Option<u64>,
@@ -31,15 +37,27 @@ struct Sighting {
     /// The time on the wait clock until which this handle avoids the lock, because its holder from before a server
     /// restart may still be using it. `None` unless the server has restarted since the holder was last seen.
     away_until_mono_ns: Option<u64>,
-    /// Whether a deal has shown that the lock is a full semaphore. Its key is then only one of the permits, and says
-    /// nothing about the holders of the others.
-    has_permits: bool,
+    /// The permits that other clients were seen holding.
+    held: u64,
+    /// Those of `held` that have not been seen since the restart. Only these are avoided.
+    missing: u64,
 }
 
 impl Sighting {
     /// The time on the wait clock until which the holder's key may last.
     fn lasts_until_mono_ns(&self) -> u64 {
         self.end_mono_ns.max(self.assumed.map_or(0, |(refused, ttl_ms)| refused.mono_after_ms(ttl_ms)))
+    }
+
+    /// Stops avoiding these permits.
+    fn stop_missing(&mut self, permits: u64) {
+        self.missing &= !permits;
+        self.away_until_mono_ns.take_if(|_| self.missing == 0);
+    }
+
+    /// The time on the wait clock until which the missing permits are avoided, unless it has passed.
+    fn avoid_until_mono_ns(&self, now: Now) -> Option<u64> {
+        self.away_until_mono_ns.filter(|&until| until > now.mono_ns)
     }
 }
 
@@ -75,7 +93,7 @@ impl Sightings {
     /// Adds the remembered holders of locks whose hash slots have moved here, up to `SIGHTINGS_MAX` in total. Returns
     /// whether any of these locks must be avoided now, because a restart may have lost its holder's key.
     pub fn append(&mut self, now: Now, arrived: Sightings) -> bool {
-        let is_any_avoided = arrived.seen.keys().any(|key| arrived.avoid_until_mono_ns(now, key).is_some());
+        let is_any_avoided = arrived.seen.values().any(|seen| seen.avoid_until_mono_ns(now).is_some());
         if self.seen.len() + arrived.seen.len() > SIGHTINGS_MAX {
             self.forget_expired(now);
         }
@@ -99,31 +117,16 @@ impl Sightings {
         self.seen.retain(|_, seen| seen.lasts_until_mono_ns().max(seen.away_until_mono_ns.unwrap_or(0)) > now.mono_ns);
     }
 
-    /// Records that the server has refused a request for the lock with this TTL.
-    pub fn record_refusal(&mut self, now: Now, key: &Bytes, ttl_ms: u64) {
-        self.record_holder(now, key, None);
+    /// Records that the server has refused a request with this TTL, because these permits are `taken`.
+    pub fn record_refusal(&mut self, now: Now, key: &Bytes, taken: u64, ttl_ms: u64) {
+        self.record_holder(now, key, taken, None);
         if let Some(seen) = self.seen.get_mut(key) {
             seen.assumed = Some((now, ttl_ms));
         }
     }
 
-    /// Records that all permits of a semaphore are taken. `left_ms` is the remaining time of one, if that was read.
-    pub fn record_full_semaphore(&mut self, now: Now, key: &Bytes, ttl_ms: u64, left_ms: Option<u64>) {
-        self.record_holder(now, key, left_ms);
-        self.record_refusal(now, key, ttl_ms);
-        if let Some(seen) = self.seen.get_mut(key) {
-            seen.has_permits = true;
-        }
-    }
-
-    /// Whether the lock's key is only one of the permits of a semaphore.
-    #[must_use]
-    pub fn has_permits(&self, key: &Bytes) -> bool {
-        self.seen.get(key).is_some_and(|seen| seen.has_permits)
-    }
-
-    /// Records that another client holds the lock. `left_ms` is the remaining time of its key, if that was read.
-    pub fn record_holder(&mut self, now: Now, key: &Bytes, left_ms: Option<u64>) {
+    /// Records that other clients hold these permits. `left_ms` is the remaining time of a key, if that was read.
+    pub fn record_holder(&mut self, now: Now, key: &Bytes, taken: u64, left_ms: Option<u64>) {
         if self.seen.len() >= SIGHTINGS_MAX && !self.seen.contains_key(key) {
             self.forget_expired(now);
             if self.seen.len() >= SIGHTINGS_MAX {
@@ -131,34 +134,37 @@ impl Sightings {
             }
         }
 
-        let end_mono_ns = now.mono_after_ms(left_ms.unwrap_or(UNREAD_MS));
-        let new =
-            Sighting { longest_ms: None, end_mono_ns, assumed: None, away_until_mono_ns: None, has_permits: false };
-        let seen = self.seen.entry(key.clone()).or_insert(new);
+        let seen = self.seen.entry(key.clone()).or_default();
         seen.longest_ms = seen.longest_ms.max(left_ms);
         if left_ms.is_some() {
             seen.assumed = None;
         }
-        seen.end_mono_ns = seen.end_mono_ns.max(end_mono_ns);
+        seen.end_mono_ns = seen.end_mono_ns.max(now.mono_after_ms(left_ms.unwrap_or(UNREAD_MS)));
+        seen.held |= taken;
 
-        // The current server has the holder's key and so protects the lock itself. This handle need not avoid the lock
-        // because of an earlier restart any more.
-        seen.away_until_mono_ns = None;
+        // The current server has these keys and so protects them itself. This handle need not avoid them because of an
+        // earlier restart any more.
+        seen.stop_missing(taken);
     }
 
-    /// Forgets the lock's holder, because a read has found no key, or a release has deleted it. But if the server has
-    /// restarted since the holder was seen, the holder is kept: the restart may have lost the key of a lock that is
-    /// still in use, or replaced it with an older one from a snapshot.
-    pub fn record_key_missing(&mut self, key: &Bytes) {
-        if self.seen.get(key).is_some_and(|seen| seen.away_until_mono_ns.is_none()) {
-            self.seen.remove(key);
+    /// Forgets the holders of these permits, as when a read has found no key, or a release has deleted it. But a permit
+    /// that is missing since a restart is kept: the restart may have lost the key of a lock that is still in use, or
+    /// replaced it with an older one from a snapshot.
+    pub fn forget_unless_missing(&mut self, key: &Bytes, permits: u64) {
+        if let Some(seen) = self.seen.get(key) {
+            self.forget_holders(key, permits & !seen.missing);
         }
     }
 
-    /// Forgets that another client was seen holding this lock, so that a server restart does not make the handle avoid
-    /// it. Called when the key has changed on the current server, or when this handle has acquired the lock.
-    pub fn forget_holder(&mut self, key: &Bytes) {
-        self.seen.remove(key);
+    /// Forgets that other clients were seen holding these permits, so that no server restart makes the handle avoid
+    /// them. Called when their keys have changed on the current server, or when they are this handle's own.
+    pub fn forget_holders(&mut self, key: &Bytes, permits: u64) {
+        let Some(seen) = self.seen.get_mut(key) else { return };
+        seen.held &= !permits;
+        seen.stop_missing(permits);
+        if seen.held == 0 {
+            self.seen.remove(key);
+        }
     }
 
     /// Records that the server restarted at `started_mono_ns`, perhaps losing its keys. Each lock that another client
@@ -175,14 +181,14 @@ impl Sightings {
             let assumed_ms = seen.assumed.map_or(0, |(_, assumed_ms)| assumed_ms);
             let longest_ns = seen.longest_ms.unwrap_or(UNREAD_MS.min(ttl_ms)).max(assumed_ms).saturating_mul(NS_PER_MS);
             seen.away_until_mono_ns = Some(started_mono_ns.saturating_add(longest_ns));
+            seen.missing = seen.held;
         }
     }
 
     /// Returns the keys of up to `most` locks whose holders from before a server restart may still be using them. The
     /// caller reads these keys on the server. The list is also stored, so that the replies can be matched to the keys.
     pub fn select_keys_to_read(&mut self, now: Now, most: usize) -> Vec<Bytes> {
-        let away =
-            self.seen.keys().filter(|key| self.avoid_until_mono_ns(now, key).is_some() && !self.has_permits(key));
+        let away = self.seen.keys().filter(|key| self.avoid_until_mono_ns(now, key, FIRST_PERMIT).is_some());
         self.asked = away.take(most).cloned().collect();
         self.asked.clone()
     }
@@ -194,11 +200,17 @@ impl Sightings {
         self.asked.get(number).cloned()
     }
 
-    /// The time on the wait clock until which this lock must be avoided, because its holder from before a server
-    /// restart may still be using it. `None` if there is no such holder, or if the time has passed.
+    /// The time on the wait clock until which all of these permits must be avoided, because their holders from before a
+    /// server restart may still be using them. `None` if one of them has no such holder, or if the time has passed.
     #[must_use]
-    pub fn avoid_until_mono_ns(&self, now: Now, key: &Bytes) -> Option<u64> {
-        self.seen.get(key)?.away_until_mono_ns.filter(|&until| until > now.mono_ns)
+    pub fn avoid_until_mono_ns(&self, now: Now, key: &Bytes, permits: u64) -> Option<u64> {
+        self.seen.get(key).filter(|seen| seen.missing & permits == permits)?.avoid_until_mono_ns(now)
+    }
+
+    /// The permits that must be avoided now.
+    #[must_use]
+    pub fn avoided_permits(&self, now: Now, key: &Bytes) -> u64 {
+        self.seen.get(key).filter(|seen| seen.avoid_until_mono_ns(now).is_some()).map_or(0, |seen| seen.missing)
     }
 }
 
@@ -224,32 +236,35 @@ mod tests {
         let [held, unread, over, wanted, free] = [0_u8, 1, 2, 3, 4].map(|name| Bytes::from(&[name][..]));
         let mut seen = Sightings::default();
         for (key, left_ms) in [(&held, Some(900)), (&unread, None), (&over, Some(50)), (&wanted, Some(50))] {
-            seen.record_holder(at_ms(0), key, left_ms);
+            seen.record_holder(at_ms(0), key, FIRST_PERMIT, left_ms);
         }
-        seen.record_holder(at_ms(500), &held, Some(400));
-        seen.record_holder(at_ms(500), &free, Some(400));
-        seen.record_key_missing(&free);
+        seen.record_holder(at_ms(500), &held, FIRST_PERMIT, Some(400));
+        seen.record_holder(at_ms(500), &free, FIRST_PERMIT, Some(400));
+        seen.forget_unless_missing(&free, FIRST_PERMIT);
         seen.on_server_restart(700 * NS_PER_MS, 60_000, |key| *key == wanted);
 
-        let until_ms = |key| seen.avoid_until_mono_ns(at_ms(710), key).map(|until| until / NS_PER_MS);
+        let until_ms = |key| seen.avoid_until_mono_ns(at_ms(710), key, FIRST_PERMIT).map(|until| until / NS_PER_MS);
         assert_eq!(
             [&held, &unread, &over, &wanted, &free].map(until_ms),
             [Some(1_600), Some(2_700), None, Some(750), None]
         );
 
-        seen.record_key_missing(&held);
-        assert!(seen.avoid_until_mono_ns(at_ms(1_599), &held).is_some(), "the new server may have forgotten it");
-        assert!(seen.avoid_until_mono_ns(at_ms(1_600), &held).is_none());
+        seen.forget_unless_missing(&held, FIRST_PERMIT);
+        assert!(
+            seen.avoid_until_mono_ns(at_ms(1_599), &held, FIRST_PERMIT).is_some(),
+            "the new server may have forgotten it"
+        );
+        assert!(seen.avoid_until_mono_ns(at_ms(1_600), &held, FIRST_PERMIT).is_none());
 
-        seen.record_holder(at_ms(800), &held, Some(10));
-        assert!(seen.avoid_until_mono_ns(at_ms(800), &held).is_none(), "it is back");
+        seen.record_holder(at_ms(800), &held, FIRST_PERMIT, Some(10));
+        assert!(seen.avoid_until_mono_ns(at_ms(800), &held, FIRST_PERMIT).is_none(), "it is back");
     }
 
     #[test]
     fn only_so_many_are_remembered() {
         let mut seen = Sightings::default();
         for number in 0..3 * SIGHTINGS_MAX as u64 {
-            seen.record_holder(at_ms(number), &Bytes::from(&number.to_be_bytes()[..]), Some(100));
+            seen.record_holder(at_ms(number), &Bytes::from(&number.to_be_bytes()[..]), FIRST_PERMIT, Some(100));
         }
         assert!(seen.seen.len() <= SIGHTINGS_MAX);
         let is_known = |number: u64| seen.seen.contains_key(&number.to_be_bytes()[..]);

@@ -54,7 +54,7 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     if step != b"leave" && !queue.contains(&ticket) {
         queue.push(ticket);
     } else if before.is_empty() {
-        return List(vec![Number(0), Number(0), Number(0), Number(0)]);
+        return List(vec![Number(0), Number(0), Number(0), Number(0), List(Vec::new())]);
     }
 
     let left_ms: Vec<i64> = keys[2..].iter().map(|key| data.left_ms(key)).collect();
@@ -63,6 +63,9 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     let mut front = read_front(data, keys[0], &mut queue, &own, free.len());
     let first = front.iter().position(|place| !place.is_foreign);
     free.retain(|_| first.is_some());
+    let is_reserved = |permit: &i64| front.iter().any(|place| place.permits.contains(permit));
+    let reserved = (0..own.limit).filter(|permit| !free.is_empty() && is_reserved(permit));
+    let maybe_free = reserved.chain(free.iter().copied().filter(|permit| !is_reserved(permit))).map(Number).collect();
     let left_over = deal_in_rounds(&mut front, &free, own.limit);
 
     let (mut again_ms, mut expiry_ms) = (0, 0);
@@ -100,7 +103,8 @@ pub(super) fn run_deal(data: &mut Keys, keys: Words, args: Words) -> Response {
     }
     let has_room = left_over > 0 && left_over + own.permits.len() == free.len();
     let clients = if has_room { 0 } else { queue.len() as i64 };
-    List([clients, free.len() as i64, again_ms, expiry_ms].into_iter().chain(own.permits).map(Number).collect())
+    let numbers = [clients, free.len() as i64, again_ms, expiry_ms].into_iter().map(Number);
+    List(numbers.chain([List(maybe_free)]).chain(own.permits.into_iter().map(Number)).collect())
 }
 
 /// Reads places until more clients lack a permit than are free, and drops the dead ones from the queue.
@@ -162,7 +166,7 @@ mod tests {
         deal(&mut data, b"b", 2);
 
         let List(numbers) = deal(&mut data, b"c", 3) else { panic!("a deal returns a list") };
-        assert!(matches!(numbers[4..], [Number(2)]));
+        assert!(matches!(numbers[5..], [Number(2)]));
     }
 
     #[test]
@@ -174,7 +178,7 @@ mod tests {
         for (last_place, expected_ms) in [(&b"0 1 1"[..], FIRST_AGAIN_MS), (b"0", BEFORE_FOREIGN_AGAIN_MS)] {
             data.set(b"queue:c", last_place, 2_000);
             let List(numbers) = deal(&mut data, b"a", 1) else { panic!("a deal returns a list") };
-            assert!(matches!(numbers[2..], [Number(again_ms), Number(1_000)] if again_ms == expected_ms));
+            assert!(matches!(numbers[2..4], [Number(again_ms), Number(1_000)] if again_ms == expected_ms));
         }
     }
 }
