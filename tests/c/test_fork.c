@@ -146,11 +146,16 @@ static void a_new_handle_in_the_child_works_beside_the_parents(void **state)
 {
     struct fixture *f = *state;
     const char *resource = cluster_resource("fresh");
-    redlock_lease_t *lease = fixture_take(f->rl, resource, 60000), *refused = NULL;
+    redlock_lease_t *lease = NULL, *refused = NULL;
     char token[64];
     int pipe_fds[2];
     pid_t child;
 
+#ifdef __SANITIZE_THREAD__
+    /* ThreadSanitizer takes the child's background thread for that of the parent, and aborts. */
+    skip();
+#endif
+    lease = fixture_take(f->rl, resource, 60000);
     assert_int_equal(pipe(pipe_fds), 0);
     child = fork_with_alarm();
     if (child == 0) {
