@@ -122,8 +122,12 @@ fn a_client_asks_no_more_sentinels_than_it_needs() {
             let handle = connected(url);
             assert_eq!((servers::connects(), servers::open_connections()), (questions + 1, 2));
 
-            cut(&cluster, OLD);
-            assert_eq!(connects_during(|| assert_locks_on(&handle, OLD)), 2, "one Sentinel and the master");
+            // The background thread may begin to reconnect before the next call does.
+            let connects = connects_during(|| {
+                cut(&cluster, OLD);
+                assert_locks_on(&handle, OLD);
+            });
+            assert_eq!(connects, 2, "one Sentinel and the master");
         });
     }
 }
