@@ -32,13 +32,13 @@ module Redlock
         end
 
         def advice_to_build
-          "Install Rust 1.88 or newer and build the library with `bundle pristine redlock-ffi` or `gem pristine redlock-ffi`."
+          "Install Rust 1.96 or newer and build the library with `bundle pristine redlock-ffi` or `gem pristine redlock-ffi`."
         end
 
         def advice_to_replace
           platform = "#{RbConfig::CONFIG['host_cpu']}-#{LIBC == 'darwin' ? LIBC : "linux-#{LIBC}"}"
           "This copy of the gem has no library that works on #{platform}, and no sources to build one. Install or vendor " \
-            "the gem that `make dist` builds for this platform, or install Rust 1.88 or newer and take the gem from git."
+            "the gem that `make dist` builds for this platform, or install Rust 1.96 or newer and take the gem from git."
         end
 
         def library_in(folders)
