@@ -3,7 +3,7 @@
 # The targets are those of find_package(redlock):
 #   redlock::redlock   the shared library
 #   redlock::static    the static library, except on Windows
-cmake_minimum_required(VERSION 3.14...4.0)
+cmake_minimum_required(VERSION 4.4)
 
 get_filename_component(source "${CMAKE_CURRENT_SOURCE_DIR}" REALPATH)
 foreach(folder IN ITEMS "${CMAKE_BINARY_DIR}" "${CMAKE_CURRENT_BINARY_DIR}")

@@ -90,9 +90,7 @@ if(REDLOCK_RUST_TARGET AND CMAKE_C_COMPILER AND CMAKE_SYSTEM_NAME STREQUAL "Linu
     if(CMAKE_SYSROOT)
         string(APPEND compiler " '--sysroot=${CMAKE_SYSROOT}'")
     endif()
-    configure_file("${CMAKE_CURRENT_LIST_DIR}/cc.in" cc @ONLY)
-    # The template may have lost its execute bit, and file(CHMOD) needs CMake 3.19.
-    execute_process(COMMAND chmod +x "${CMAKE_CURRENT_BINARY_DIR}/cc")
+    configure_file("${CMAKE_CURRENT_LIST_DIR}/cc.in" cc @ONLY FILE_PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE)
     list(APPEND rustc_flags "-Clinker=${CMAKE_CURRENT_BINARY_DIR}/cc")
     list(APPEND toolchain_variables "CC_${triple}=${CMAKE_CURRENT_BINARY_DIR}/cc" "AR_${triple}=${CMAKE_AR}"
         "AR=${CMAKE_AR}" "LINK=${CMAKE_LINKER}" "NM=${CMAKE_NM}" "OBJCOPY=${CMAKE_OBJCOPY}")
