@@ -16,13 +16,14 @@ jobs:
       - run: tools/deny advisories
       # The CLI's tests start containers with `unshare`, which Ubuntu refuses to ordinary users by default.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - uses: ./.github/actions/toolchains
       - run: make test
       - run: make test-ci
       - run: make lint
   build:
     runs-on: ubuntu-24.04
     # Debian 12. The tarball and the Debian packages need the glibc that they were built with, and the runner's is too new.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 180
     permissions:
       contents: read
@@ -34,9 +35,7 @@ jobs:
       - uses: actions/checkout@v7
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-node@v7
-        with:
-          node-version: 24
+      - uses: ./.github/actions/toolchains
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -82,7 +81,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: 24 # trusted publishing needs npm 11.5.1 or later
+          node-version: 26 # trusted publishing needs npm 11.5.1 or later
       - uses: actions/download-artifact@v8
         with:
           name: dist

@@ -23,7 +23,7 @@ jobs:
           path: target/dist
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.12"
+          python-version: "3.15"
       # Redis does not run on Windows. WSL 1 shares the loopback interface with it.
       - uses: Vampire/setup-wsl@v7
         with:
