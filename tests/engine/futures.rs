@@ -153,6 +153,7 @@ fn a_future_hears_on_time_that_a_lease_has_ended() {
 /// A task that only its waker keeps alive, as after its executor has ended.
 struct Orphan(Mutex<Option<Call<Lease>>>);
 
+#[expect(clippy::manual_noop_waker, reason = "it owns the handle")]
 impl Wake for Orphan {
     fn wake(self: Arc<Orphan>) {}
 }

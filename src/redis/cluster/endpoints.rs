@@ -108,7 +108,8 @@ mod tests {
 
     /// An answer to `CLUSTER SLOTS` that lists the second master at this host.
     fn preferring(host: &str) -> Topology {
-        let master = Member { id: "b".into(), address: Some(at(host)), slots: vec![100..=100], ..Member::default() };
+        let master =
+            Member { id: "b".into(), address: Some(at(host)), slots: Vec::from([100..=100]), ..Member::default() };
         Topology::new(vec![master])
     }
 

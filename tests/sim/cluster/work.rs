@@ -125,7 +125,7 @@ impl World {
         let params = LockParams {
             claim: spec.claim().expect("a lock that can exist"),
             ttl_ms: if self.rng.one_in(3) { SHORT_TTL_MS } else { self.knobs.slots[slot].ttl_ms },
-            wait_ms: Some(self.rng.pick(&[0, 0, 30, 1_000])).filter(|_| self.knobs.scenario != Scenario::Queue),
+            wait_ms: (self.knobs.scenario != Scenario::Queue).then_some(self.rng.pick(&[0, 0, 30, 1_000])),
             retries: None,
             token: token.map(|token| token.bytes()),
             explain: self.rng.one_in(4),
