@@ -1,6 +1,6 @@
 module github.com/libredlock/libredlock/tests/recipes/go
 
-go 1.24.0
+go 1.27
 
 replace github.com/libredlock/libredlock/bindings/go => ../../../bindings/go
 
@@ -13,6 +13,6 @@ require (
 require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
-	github.com/tetratelabs/wazero v1.10.1 // indirect
-	golang.org/x/sys v0.35.0 // indirect
+	github.com/tetratelabs/wazero v1.12.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )
