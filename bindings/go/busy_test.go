@@ -15,12 +15,10 @@ import (
 func compute(all *sync.WaitGroup, goroutines int, length time.Duration) {
 	end := time.Now().Add(length)
 	for range goroutines {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			for time.Now().Before(end) {
 			}
-		}()
+		})
 	}
 }
 
@@ -29,11 +27,9 @@ func serve(all *sync.WaitGroup, interval, length time.Duration, request func(num
 	begun := time.Now()
 	for number := range int(length / interval) {
 		time.Sleep(time.Until(begun.Add(time.Duration(number) * interval)))
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			request(number)
-		}()
+		})
 	}
 }
 

@@ -24,9 +24,7 @@ func TestCloseMayMeetEveryStepOfOtherCalls(t *testing.T) {
 		c := client(t)
 		var all sync.WaitGroup
 		for i := range []int{1, 2, 8}[round%3] {
-			all.Add(1)
-			go func() {
-				defer all.Done()
+			all.Go(func() {
 				for {
 					lease, err := c.Lock(context.Background(), fmt.Sprint(t.Name(), i))
 					if err == nil {
@@ -39,7 +37,7 @@ func TestCloseMayMeetEveryStepOfOtherCalls(t *testing.T) {
 						return
 					}
 				}
-			}()
+			})
 		}
 		time.Sleep(time.Duration(round*100) * time.Microsecond)
 		c.Close()
@@ -57,9 +55,7 @@ func TestCloseSendsTheReleasesOfACrowd(t *testing.T) {
 		name := func(i int) string { return fmt.Sprint(t.Name(), round, "-", i) }
 		var all sync.WaitGroup
 		for i := range crowd {
-			all.Add(1)
-			go func() {
-				defer all.Done()
+			all.Go(func() {
 				for range 3 {
 					lease, err := c.Lock(context.Background(), name(i), redlock.WithTTL(time.Minute))
 					if err != nil {
@@ -70,7 +66,7 @@ func TestCloseSendsTheReleasesOfACrowd(t *testing.T) {
 						t.Error(err)
 					}
 				}
-			}()
+			})
 		}
 		all.Wait()
 		c.Close()

@@ -212,8 +212,7 @@ func ExampleError() {
 	defer client.Close()
 
 	_, err = client.TryLock(context.Background(), "example/nowhere")
-	var details *redlock.Error
-	if errors.As(err, &details) {
+	if details, ok := errors.AsType[*redlock.Error](err); ok {
 		fmt.Println(errors.Is(err, redlock.ErrNoQuorum), details.Op, details.Resource)
 		for _, node := range details.Nodes {
 			fmt.Println(node.URL, node.Outcome == redlock.OutcomeUnreachable)

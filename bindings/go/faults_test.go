@@ -124,8 +124,7 @@ func TestNothingIsMissedWhileAndAfterACallerIsAlone(t *testing.T) {
 		work("alone")
 		var crowd sync.WaitGroup
 		for i := range 3 {
-			crowd.Add(1)
-			go func() { defer crowd.Done(); work(fmt.Sprint(name, i)) }()
+			crowd.Go(func() { work(fmt.Sprint(name, i)) })
 		}
 		crowd.Wait()
 
@@ -202,9 +201,7 @@ func lockUntilInputEnds(t *testing.T, urls []string, timeout time.Duration) {
 		clients[i] = clientOf(t, [][]string{urls, urls[:1], urls[1:]}[i%3], redlock.WithNodeTimeout(timeout), redlock.WithTLSInsecure())
 	}
 	for i, c := range clients {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			var err error
 			for isLast := false; err == nil && !isLast; isLast = isOver.Load() {
 				err = c.Do(context.Background(), fmt.Sprint(t.Name(), i), func(context.Context) error { return nil }, redlock.WithWait(0))
@@ -213,7 +210,7 @@ func lockUntilInputEnds(t *testing.T, urls []string, timeout time.Duration) {
 			if err != nil || stats.Acquired == 0 || slices.ContainsFunc(stats.Nodes, func(node redlock.NodeStats) bool { return node.Timeouts > 0 }) {
 				t.Error(err, stats)
 			}
-		}()
+		})
 	}
 	fmt.Println("locking")
 	io.ReadAll(os.Stdin)

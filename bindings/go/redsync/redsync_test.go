@@ -115,9 +115,7 @@ func TestMutexesExcludeEachOther(t *testing.T) {
 	var inside, turns atomic.Int32
 	var group sync.WaitGroup
 	for range 8 {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			mutex := rs.NewMutex(key, WithExpiry(20*time.Second), WithTries(1000))
 			for range 10 {
 				if err := mutex.Lock(); err != nil {
@@ -133,7 +131,7 @@ func TestMutexesExcludeEachOther(t *testing.T) {
 					t.Errorf("%v, %v", ok, err)
 				}
 			}
-		}()
+		})
 	}
 	group.Wait()
 	if turns.Load() != 80 {

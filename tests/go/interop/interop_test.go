@@ -71,7 +71,6 @@ func TestTheyTakeTurns(t *testing.T) {
 	var group sync.WaitGroup
 	inside := make(chan struct{}, 1)
 	turn := func(lock func() error, unlock func() (bool, error)) {
-		defer group.Done()
 		for range 10 {
 			if err := lock(); err != nil {
 				t.Error(err)
@@ -92,9 +91,8 @@ func TestTheyTakeTurns(t *testing.T) {
 	for range 3 {
 		a := mine.NewMutex(t.Name(), ours.WithTries(1_000), ours.WithRetryDelay(10*time.Millisecond))
 		b := others.NewMutex(t.Name(), theirPatience, theirs.WithTries(1_000), theirs.WithRetryDelay(10*time.Millisecond))
-		group.Add(2)
-		go turn(a.Lock, a.Unlock)
-		go turn(b.Lock, b.Unlock)
+		group.Go(func() { turn(a.Lock, a.Unlock) })
+		group.Go(func() { turn(b.Lock, b.Unlock) })
 	}
 	group.Wait()
 }

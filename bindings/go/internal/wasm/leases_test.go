@@ -82,9 +82,7 @@ func TestLeasesAndWaitersGoOnWhenTheCodeIsReplaced(t *testing.T) {
 	// The memory grows for it.
 	name := strings.Repeat("n", 50_000) + lease.Resource()
 	for range 4 {
-		workers.Add(1)
-		go func() {
-			defer workers.Done()
+		workers.Go(func() {
 			for range 10 {
 				err := c.Do(context.Background(), name, func(context.Context) error {
 					if inside.Add(1) != 1 {
@@ -99,7 +97,7 @@ func TestLeasesAndWaitersGoOnWhenTheCodeIsReplaced(t *testing.T) {
 					t.Error(err)
 				}
 			}
-		}()
+		})
 	}
 	workers.Wait()
 	if err := lease.Unlock(); err != nil || done.Load() != 40 {
