@@ -52,7 +52,11 @@ func (a *application) call(line string) (bool, error) {
 		return a.mutex.Extend()
 	case "release":
 		return a.mutex.Unlock()
-	case "defaults": // The client already has them.
+	case "defaults":
+		// By default, go-redis dials for only 0.4 seconds, which a restart on a busy machine would exceed.
+		options, _ := redis.ParseURL(os.Args[3])
+		options.DialerRetries = 30
+		a.client = redis.NewClient(options)
 		return true, nil
 	case "wrap":
 		a.client = &wrapper{a.client}
