@@ -62,7 +62,7 @@ class Watcher:
             return
         try:
             self._pid = os.getpid()
-            # Since Python 3.14, a thread can inherit the context of the request that starts it.
+            # A thread can inherit the context of the request that starts it.
             threading.Thread(target=Context().run, args=[self._run], name="redlock-watch", daemon=True).start()
         except BaseException as failure:
             self._pid = 0

@@ -16,7 +16,7 @@ import contextlib
 import itertools
 import threading
 import uuid
-from typing import TYPE_CHECKING, Collection, Generator, List, Optional
+from typing import Collection, Generator, List, Literal, Optional
 from weakref import WeakValueDictionary
 
 from . import _native as native
@@ -26,9 +26,6 @@ from ._handle import Handle
 from ._lease import Lease
 from ._reports import Inspection, LockHolder
 from ._request import Request
-
-if TYPE_CHECKING:
-    from typing_extensions import Literal
 
 _mode: Optional[str] = None
 _fences = itertools.count(1)

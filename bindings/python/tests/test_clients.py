@@ -99,11 +99,7 @@ def test_a_setting_is_honoured_or_refused_by_name(values: Any, name: str, caplog
     if package is redis.asyncio and "tls_key_password" in case["settings"] and redis.VERSION < (7,):
         pytest.skip("this redis.asyncio has no ssl_password")
 
-    async def build_in_loop() -> Any:
-        return build(package, filled(case["settings"], values))
-
-    # With Python 3.9, the constructors of redis.asyncio need an event loop.
-    theirs = asyncio.run(build_in_loop())
+    theirs = build(package, filled(case["settings"], values))
     if expect["result"] == "refused":
         with pytest.raises((TypeError, ConfigError), match=expect.get("mentions") or NAMES[expect["setting"]]):
             Client(theirs)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
-import sys
 from collections.abc import Iterator
 from contextvars import ContextVar
 
@@ -34,7 +33,6 @@ def test_an_observer_does_not_keep_the_lock_of_an_abandoned_generator(client: Cl
             assert successor.locked()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="asyncio does not expose a task's context")
 def test_an_event_loop_reports_a_loss_in_the_context_of_its_holder(client: Client, urls: list[str], name: str) -> None:
     seen: list[str | None] = []
 

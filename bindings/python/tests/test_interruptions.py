@@ -123,9 +123,7 @@ def test_no_moment_of_a_task_leaves_a_lock_behind(urls: list[str], name: str, by
 
         def hook(self, frame: FrameType, event: str, _: object) -> Any:
             is_ours = frame.f_code.co_filename.startswith(str(PACKAGE / "libredlock")) or frame.f_code is statement.__code__
-            # Before Python 3.11, an exception of this hook skips the handlers of a resumed coroutine. A signal's does not.
-            is_real = sys.version_info >= (3, 11) or event != "call" or frame.f_lasti < 0
-            if event in (("line",) if by == "line" else ("call", "c_return")) and is_ours and is_real:
+            if event in (("line",) if by == "line" else ("call", "c_return")) and is_ours:
                 self.rest -= 1
                 if self.rest == 0:
                     raise Stop

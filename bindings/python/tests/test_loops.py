@@ -457,10 +457,6 @@ def test_a_task_that_lost_the_lock_neither_has_nor_releases_that_of_another(run,
 
 
 def test_a_cancellation_from_outside_at_the_time_of_a_loss_is_not_swallowed(urls, name):
-    if not hasattr(asyncio.Task, "uncancel"):
-        # Before Python 3.11 the two cannot be distinguished.
-        return
-
     async def main():
         async with AsyncClient(urls) as client:
 

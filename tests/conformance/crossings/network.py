@@ -68,10 +68,8 @@ class Proxy:
 
     async def _serve(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         self._clients.add(client)
-        # Before Python 3.12, asyncio logs a handler that is cancelled at the end of the program.
-        with contextlib.suppress(asyncio.CancelledError):
-            replies, server = await asyncio.open_connection("127.0.0.1", self.server.port)
-            await asyncio.gather(self._copy(requests, client, server), self._copy(replies, server, client))
+        replies, server = await asyncio.open_connection("127.0.0.1", self.server.port)
+        await asyncio.gather(self._copy(requests, client, server), self._copy(replies, server, client))
         self._clients.discard(client)
 
     async def _copy(self, data: asyncio.StreamReader, source: asyncio.StreamWriter, target: asyncio.StreamWriter) -> None:
