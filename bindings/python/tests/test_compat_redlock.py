@@ -105,7 +105,7 @@ def test_an_outage_does_not_look_like_a_busy_lock(name):
 
 
 def test_one_try_is_one_attempt_even_after_a_split_vote(details, urls, name, caplog):
-    for url, holder in zip(urls, ["a", "a", "b", "b"]):
+    for url, holder in zip(urls[:4], ["a", "a", "b", "b"], strict=True):
         ask(url, "set", name, holder, "px", 60_000)
     lock = RedLock(name, details, retry_times=1)
     with pytest.raises(RedLockError, match="failed to acquire lock"), lock:
