@@ -39,7 +39,7 @@ def redlock(config):
     ],
 )
 def test_the_programs_of_its_page_run_as_printed(urls, original, number, output):
-    page = original("redlock-ng", "from importlib.metadata import metadata; print(metadata('redlock-ng').get_payload())")
+    page = original("redlock-ng", "from importlib.metadata import metadata; print(metadata('redlock-ng')['Description'])")
     program = re.findall(r"```python\n(.*?)```", page, re.S)[number]
     places = iter(urls)
     program = re.sub(r"redis://localhost:\d+/0", lambda _: next(places) + "/0", program)
