@@ -1,4 +1,4 @@
-//! Locks through Toxiproxy: every toxic on one node, a minority and a majority of five, in each phase of a lock.
+//! Locks through Toxiproxy: toxics on one node, a minority and a majority of five, in each phase of a lock.
 //!
 //! The tests check that toxics on a minority delay a call by no more than the node timeout and some slack; that a
 //! majority which cannot work causes an error in time that names the nodes; that every reported success is true on a
