@@ -78,13 +78,13 @@ const withNodeRedis = (library, version, create = "createClient") => (/** @type 
 
 /** @type {Record<string, (settings: Settings) => any>} */
 const libraries = {
-  "ioredis 5": withIoredis(ioredis),
-  "ioredis 6": withIoredis(load(String("ioredis-6"))),
+  "ioredis 5": withIoredis(load(String("ioredis-5"))),
+  "ioredis 6": withIoredis(ioredis),
   "node-redis 4": withNodeRedis(load(String("node-redis-4")), 4),
-  "node-redis 5": withNodeRedis(redis, 5),
-  "node-redis 5 pool": withNodeRedis(redis, 5, "createClientPool"),
-  "node-redis 6": withNodeRedis(load(String("node-redis-6")), 6),
-  "node-redis 6 pool": withNodeRedis(load(String("node-redis-6")), 6, "createClientPool"),
+  "node-redis 5": withNodeRedis(load(String("node-redis-5")), 5),
+  "node-redis 5 pool": withNodeRedis(load(String("node-redis-5")), 5, "createClientPool"),
+  "node-redis 6": withNodeRedis(redis, 6),
+  "node-redis 6 pool": withNodeRedis(redis, 6, "createClientPool"),
   ...(loadFurther && {
     "ioredis 4.28": withIoredis({ Redis: loadFurther("ioredis-4"), Cluster: loadFurther("ioredis-4").Cluster }),
     "node-redis 4.1": withNodeRedis(loadFurther("node-redis-4.1"), 4),
@@ -211,7 +211,7 @@ test("min_replicas_in_the_url_of_a_client_is_honoured", async () => {
     redis.createClient({ url }),
     redis.createClientPool({ url }),
     redis.createCluster({ rootNodes: [{ socket: secured }, { url }] }),
-    load(String("node-redis-6")).createClient({ url: `unix://${encodeURI(values["open.path"])}${query}` }),
+    redis.createClient({ url: `unix://${encodeURI(values["open.path"])}${query}` }),
   ]) {
     assert.match(describeAll(theirs).urls.join(), /[?&]min_replicas=1$/);
   }
@@ -307,7 +307,7 @@ test("a_client_is_recognised_inside_the_sandbox_of_jest", async () => {
 });
 
 test("a_test_double_works_in_the_test_mode_that_is_turned_on_later", async (t) => {
-  const client = new Client(libraries["ioredis 5"]?.({ kind: "double" }));
+  const client = new Client(libraries["ioredis 6"]?.({ kind: "double" }));
   await assert.rejects(client.lock("orders"), { code: "CONFIG", message: /test double.*memory:\/\/per-process/ });
   t.after(() => (testing.mode = undefined));
   testing.mode = "bypass";
@@ -321,7 +321,7 @@ test("a_client_whose_settings_are_hidden_is_refused", () => {
 
 test("a_client_for_several_databases_is_refused", () => {
   const databases = [1, 2].map((database) => ({ options: { socket: secured, password, database } }));
-  const { client } = load(String("node-redis-6")).createMultiDbClient({ databases });
+  const { client } = redis.createMultiDbClient({ databases });
   for (const theirs of [client, client.withTypeMapping({})]) {
     assert.throws(() => new Client(theirs), /createMultiDbClient.*same URL/);
   }
@@ -334,7 +334,7 @@ test("a_pool_cluster_or_sentinel_client_for_several_databases_is_refused", () =>
     createMultiDbSentinel: { name: "main", sentinelRootNodes: [secured] },
   };
   for (const [create, options] of Object.entries(kinds)) {
-    const { client } = load(String("node-redis-6"))[create]({ databases: [{ options }] });
+    const { client } = redis[create]({ databases: [{ options }] });
     assert.throws(() => new Client(client), /cannot be read: pass a URL instead/);
   }
 });

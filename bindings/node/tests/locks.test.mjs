@@ -199,6 +199,13 @@ test(
 );
 
 test(
+  "a_signal_may_be_null",
+  withClient(async (client, name) => {
+    assert.equal(await client.using(name, /** @type {any} */ ({ signal: null }), () => "locked"), "locked");
+  }),
+);
+
+test(
   "a_release_can_be_repeated",
   withClient(async (client, name) => {
     const lease = await client.lock(name);

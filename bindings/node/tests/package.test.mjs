@@ -40,7 +40,7 @@ test("the_programs_of_the_page_and_the_examples_run_as_printed", async () => {
 });
 
 test("bundlers_find_the_types", () => {
-  const options = "--noEmit --skipLibCheck --strict --target es2022 --module esnext --moduleResolution bundler --types node tests/typed.ts";
+  const options = "--ignoreConfig --noEmit --skipLibCheck --strict --target es2022 --module esnext --moduleResolution bundler --types node tests/typed.ts";
   execFileSync("node_modules/.bin/tsc", options.split(" "), { cwd: PACKAGE, stdio: "inherit" });
 });
 

@@ -82,7 +82,7 @@ function keyOf(tls: Tls): string {
   const { pem = first, passphrase = tls["passphrase"] } = Object(first) as { pem?: Pem; passphrase?: string };
   const key = pemOf("key", pem);
   try {
-    return passphrase ? String(createPrivateKey({ key, passphrase: passphrase as string }).export({ type: "pkcs8", format: "pem" })) : key;
+    return passphrase ? createPrivateKey({ key, passphrase: passphrase as string }).export({ type: "pkcs8", format: "pem" }) : key;
   } catch (cause) {
     throw new TypeError("the Redis client's TLS key cannot be decrypted with its passphrase", { cause });
   }

@@ -134,7 +134,7 @@ export class Descriptor {
       this.#state = this.#state === "securing" ? "secured" : "open";
       this.onChange();
     });
-    socket.on("data", (data) => this.#onData(data));
+    socket.on("data", (data: Buffer) => this.#onData(data));
     socket.on("end", () => this.#onEnd("ended"));
     socket.on("close", () => this.#onEnd("ended"));
     socket.on("error", (error) => this.#onEnd(describe(error)));

@@ -20,7 +20,7 @@ export function resolveHost(name: string): Promise<string[]> {
       // A slow name server is no reason to bypass the system, whose answer may differ, as in a VPN.
       randomFill(Buffer.alloc(1), () => clearTimeout(timer));
     }, PATIENCE);
-    void lookup(name, { all: true, verbatim: true })
+    void lookup(name, { all: true, order: "verbatim" })
       .then((found) => resolve(found.map(({ address }) => address)), reject)
       .finally(() => clearTimeout(timer));
   });
