@@ -80,13 +80,10 @@ test("the_first_lock_does_not_wait_for_a_worker_thread_in_a_native_call", withMo
   }
 });
 
-const permission = ["--permission", "--experimental-permission"].find((flag) => process.allowedNodeEnvironmentFlags.has(flag));
-
-test("the_addon_is_found_by_a_process_that_may_read_only_its_package", { skip: once.skip || !permission }, async () => {
-  const allowed = ["--allow-addons", "--allow-net"].filter((flag) => process.allowedNodeEnvironmentFlags.has(flag));
+test("the_addon_is_found_by_a_process_that_may_read_only_its_package", once, async () => {
   const program = `const client = new (require("libredlock").Client)();
     client.using("${newName()}", () => console.log(client.backend));`;
-  const { out, error } = await run(program, { bare: true, args: [String(permission), `--allow-fs-read=${PACKAGE}*`, ...allowed] });
+  const { out, error } = await run(program, { bare: true, args: ["--permission", `--allow-fs-read=${PACKAGE}*`, "--allow-addons", "--allow-net"] });
   assert.equal(out, "addon\n", error);
 });
 
