@@ -40,12 +40,47 @@ test("the_module_is_used_where_no_addon_fits", withModule, async () => {
   assert.equal(await load(OLD_GLIBC), "wasm");
 });
 
-test("a_limit_of_the_host_is_named_with_its_cure", withModule, () => {
-  const program = `new (require("libredlock").Client)().using("${newName()}", () => "locked").catch((error) => error.message).then(console.log)`;
+/** Runs a program with the module, and returns its output. @param {number} gibibytes of addresses @param {string} program */
+function withAddresses(gibibytes, program) {
   const env = { ...process.env, REDLOCK_BACKEND: "wasm", REDIS_URL: urls[0] };
-  const said = execFileSync("sh", ["-c", 'ulimit -v 4194304; exec "$0" -e "$1"', process.execPath, program], { cwd: PACKAGE, env });
-  // Later versions of Node.js reserve fewer addresses.
-  assert.match(String(said), /^locked|cannot run: .*--disable-wasm-trap-handler/);
+  const command = `ulimit -v ${gibibytes * 2 ** 20}; exec "$0" --input-type=module -e "$1"`;
+  return String(execFileSync("sh", ["-c", command, process.execPath, `import { Client } from "libredlock"; ${program}`], { cwd: PACKAGE, env }));
+}
+const onLinux = { skip: withModule.skip || process.platform !== "linux" };
+
+test("a_limit_of_the_host_is_named_with_its_cure", onLinux, () => {
+  const program = `await new Client().using("${newName()}", () => "locked").catch((error) => error.message).then(console.log)`;
+  assert.match(withAddresses(4, program), /cannot run: raise `ulimit -v`/);
+});
+
+test("the_nodes_in_memory_count_against_the_limit_of_addresses", onLinux, () => {
+  const program = `
+    process.on("warning", ({ message }) => console.log(message));
+    await new Client("memory://per-process").using("a", () => undefined).catch(() => undefined);`;
+  assert.match(withAddresses(8, program), /cannot run: raise `ulimit -v`/);
+});
+
+test("a_client_beyond_the_limit_of_addresses_does_not_harm_the_others", onLinux, () => {
+  const program = `
+    const open = [];
+    const lock = async () => {
+      const client = new Client({ nodeTimeout: 2000 });
+      open.push({ client, lease: await client.lock("${newName()}-" + open.length, { ttl: 60_000 }) });
+    };
+    try {
+      while (open.length < 10) await lock();
+    } catch (error) {
+      console.log(error.message);
+    }
+    // A closed client makes room for another one.
+    await open.pop().client.close({ release: true, timeout: 10_000 });
+    await lock();
+    for (const { lease } of open) await lease.release();
+    console.log("released");`;
+  // With the larger limit, V8 adds guard regions.
+  for (const gibibytes of [8, 32]) {
+    assert.match(withAddresses(gibibytes, program), /cannot run: raise `ulimit -v`.*\nreleased\n$/);
+  }
 });
 
 test("what_is_missing_on_a_system_is_named", once, async () => {
@@ -104,7 +139,7 @@ test("after_a_pause_within_a_turn_timeouts_wait_for_the_sockets_but_not_for_ever
   assert.ok(refusals > 5 && refusals < 20, String(refusals));
 });
 
-test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", { skip: withModule.skip || process.platform !== "linux" }, async () => {
+test("sleep_counts_against_a_lease_although_the_wall_clock_has_not_seen_it", onLinux, async () => {
   // As after a sleep of an hour, in which the wall clock was set back by as much: only the uptime has grown.
   const inWorker = `const [os, { workerData }] = [require("node:os"), require("node:worker_threads")];
     const { uptime } = os;
