@@ -2,6 +2,7 @@
 
 use std::thread::sleep;
 
+use modelled::core::config::RestartGuard;
 use modelled::engine::{Options, Redlock};
 use modelled::explore::explore;
 use modelled::fixture::{Cluster, Proxy};
@@ -28,10 +29,11 @@ fn name_master(cluster: &Cluster, master: usize) {
     }
 }
 
+/// `NEW` is no promoted replica, so the restart guard would add 750 ms to every time that these tests measure.
 fn client_of(sentinels: &[Proxy], query: &str) -> Redlock {
     let hosts: Vec<_> = sentinels.iter().map(|proxy| proxy.url().replace("redis://", "")).collect();
     let url = format!("rediss+sentinel://{}/main{query}", hosts.join(","));
-    Redlock::new(&[url], &Options::default()).expect("a valid URL")
+    Redlock::new(&[url], &Options { restart_guard: RestartGuard::Off, ..Options::default() }).expect("a valid URL")
 }
 
 #[test]
