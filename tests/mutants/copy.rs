@@ -27,8 +27,8 @@ pub struct Built {
 impl Copy {
     pub fn new(name: &str) -> Copy {
         let program = env::current_exe().expect("this program is a file");
-        // It is in `debug/deps` or a similar folder.
-        let target = program.ancestors().nth(3).expect("this program is in the target folder");
+        let profile = program.ancestors().find(|folder| folder.join(".cargo-lock").exists());
+        let target = profile.and_then(Path::parent).expect("this program is in the target folder");
         Copy { folder: target.join(name), build: target.join("mutants-build") }
     }
 
