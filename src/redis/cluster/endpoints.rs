@@ -107,9 +107,9 @@ mod tests {
     }
 
     /// An answer to `CLUSTER SLOTS` that lists the second master at this host.
+    #[expect(clippy::single_range_in_vec_init, reason = "a member has a list of ranges")]
     fn preferring(host: &str) -> Topology {
-        let master =
-            Member { id: "b".into(), address: Some(at(host)), slots: Vec::from([100..=100]), ..Member::default() };
+        let master = Member { id: "b".into(), address: Some(at(host)), slots: vec![100..=100], ..Member::default() };
         Topology::new(vec![master])
     }
 

@@ -118,6 +118,7 @@ impl World {
     }
 }
 
+#[expect(clippy::single_range_in_vec_init, reason = "a member has a list of ranges")]
 fn foreign_topology(server: Member, has_old_id: bool) -> Arc<Topology> {
     let member = |id: String, address: ServerAddress| router::Member {
         id,
@@ -128,5 +129,5 @@ fn foreign_topology(server: Member, has_old_id: bool) -> Arc<Topology> {
     let id = if has_old_id { id_of(server) } else { "foreign replica".into() };
     let myself = router::Member { is_myself: true, ..member(id, address(server)) };
     let master = member(FOREIGN_MASTER_ID.into(), foreign_master_address());
-    Arc::new(Topology::new(vec![myself, router::Member { slots: Vec::from([0..=HASH_SLOTS - 1]), ..master }]))
+    Arc::new(Topology::new(vec![myself, router::Member { slots: vec![0..=HASH_SLOTS - 1], ..master }]))
 }
