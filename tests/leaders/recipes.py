@@ -101,9 +101,11 @@ def build_rust(source: Path) -> list[str]:
     """Links the libraries that the suite `crate` has built. A Cargo project of its own would compile them again."""
     crate = "--locked --manifest-path bindings/rust/Cargo.toml --no-default-features --features ring,redis-rs,tokio,tracing"
     output = run("cargo", "test", "--quiet", *crate.split(), "--test=all", "--no-run", "--message-format=json-render-diagnostics")
-    built = {one["target"]["name"]: one["filenames"][0] for one in map(json.loads, output.splitlines()) if "filenames" in one}
+    artifacts = [one for one in map(json.loads, output.splitlines()) if "filenames" in one]
+    built = {one["target"]["name"]: one["filenames"][0] for one in artifacts}
+    folders = {f"-Ldependency={Path(one['filenames'][0]).parent}" for one in artifacts}
     libraries = [f"--extern={name}={built[name]}" for name in ("libc", "libredlock", "tokio")]
-    options = ["--edition=2024", *run("tools/strictness", "rustc").split(), f"-Ldependency={Path(built['tokio']).parent}"]
+    options = ["--edition=2024", *run("tools/strictness", "rustc").split(), *folders]
     run("rustc", *options, *libraries, source, "-o", source.with_suffix(""))
     return [str(source.with_suffix(""))]
 
