@@ -97,11 +97,20 @@ def test_a_wait_for_an_own_lock_goes_on_if_something_else_can_end_it(client: Cli
         next(begun)
         threading.Timer(0.3, list, [begun]).start()
         list(rows())
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(client.lock(name))
+            threading.Timer(0.3, stack.pop_all().close).start()
         with contextlib.suppress(RedlockError), client.lock(name, ttl=1, max_hold=0.5), client.lock(name):
             pass
 
     wait()
     assert in_thread(wait) is None
+
+
+def test_a_lock_outlives_the_exit_stack_that_is_dropped_without_being_closed(client: Client, name: str) -> None:
+    lock = contextlib.ExitStack().enter_context(client.lock(name))
+    assert not client.lock(name).acquire(timeout=0.2)
+    lock.release()
 
 
 def test_a_block_whose_key_was_just_deleted_does_not_refuse_a_wait(urls: list[str], client: Client, name: str) -> None:
