@@ -113,6 +113,12 @@ def test_a_lock_outlives_the_exit_stack_that_is_dropped_without_being_closed(cli
     lock.release()
 
 
+def test_a_lock_can_be_entered_by_hand_without_a_calling_frame(client: Client, name: str) -> None:
+    lock = client.lock(name)
+    assert pytest.importorskip("greenlet").greenlet(lock.__enter__).switch() is lock
+    assert not client.lock(name).acquire(timeout=0.2)
+
+
 def test_a_block_whose_key_was_just_deleted_does_not_refuse_a_wait(urls: list[str], client: Client, name: str) -> None:
     def take_over() -> None:
         with Client(urls) as rival, pytest.raises(LockLostError), client.lock(name):
