@@ -5,6 +5,7 @@ use super::RestartGuardState;
 use super::inherited::{InheritedGuard, InheritedGuards, Restart};
 use super::old_master::old_master_time_left_ns;
 use super::sightings::Sightings;
+use super::single_node::Waiters;
 use super::ttls::Ttls;
 use super::uptime::is_clock_confirmed_by_quorum;
 use crate::core::claim::Claim;
@@ -13,7 +14,6 @@ use crate::core::request::ServerInfo;
 use crate::core::slot::{self, HashSlot};
 use crate::core::state::node::Node;
 use crate::core::state::process::{Past, Process};
-use crate::core::state::resources::Resources;
 use crate::core::time::{NS_PER_MS, Now};
 
 /// What the restart guard of one master knows about hash slots that move to another master.
@@ -53,7 +53,7 @@ impl RestartGuardState {
         &mut self,
         now: Now,
         nodes: &[Node],
-        resources: &Resources,
+        waiters: Waiters<'_>,
         slots: &[HashSlot],
         has_all_keys: bool,
         is_forwarding: bool,
@@ -79,7 +79,7 @@ impl RestartGuardState {
         let mut sightings = sightings.split_off(|key| slots.binary_search(&slot::for_key(key)).is_ok());
         if !has_all_keys {
             let ttl_ms = config.max_ttl_ms.unwrap_or(*largest_ttl_ms);
-            sightings.on_server_restart(now.mono_ns, ttl_ms, |key| !resources.first_waiters_for_name(key).is_empty());
+            sightings.on_server_restart(now.mono_ns, ttl_ms, |key| waiters.want(key));
         }
         MovedGuard { sightings, inherited: inherited.split_off(slots, passed_on), ttls: ttls.clone() }
     }
