@@ -21,15 +21,19 @@ def is_endless_wait(handle: Handle, wanted: Request, limit_ms: int) -> bool:
 
     Only a failed attempt confirms that, because the holder may not know yet that its key was deleted.
     """
-    if limit_ms >= 0 or not this_thread.blocks:
+    # The caller's own block is among these, but has no lease yet.
+    leases = [lease for block in this_thread.blocks.copy() if (lease := block.lease) is not None]
+    if limit_ms >= 0 or not leases:
         return False
     retries = wanted.terms.retries
     if handle.limits_retries if retries is None else retries != native.NO_LIMIT:
         return False
 
-    leases = [block.lease for block in this_thread.blocks.copy()]
-    held = [lease for lease in leases if lease is not None and lease.handle.place == handle.place and _is_endless(lease)]
-    return any(_excludes([lease for lease in held if key in lease.request.keys], wanted) for key in wanted.keys)
+    for key in wanted.keys:
+        held = [lease for lease in leases if key in lease.request.keys and lease.handle.place == handle.place]
+        if _excludes([lease for lease in held if _is_endless(lease)], wanted):
+            return True
+    return False
 
 
 def warn_of_deadlocks(handle: Handle) -> Set[bytes]:
