@@ -16,6 +16,9 @@ module Redlock
           free_lease(lease)
         end
 
+        # A long has the size of a pointer, and reading it allocates no object.
+        def filled? = read_ulong != 0
+
         # Keeps the finalizer from releasing the lock.
         def leave_lock = @leaves_lock = true
 

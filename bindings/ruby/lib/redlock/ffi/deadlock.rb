@@ -10,17 +10,17 @@ module Redlock
       class << self
         # Returns the locks under which the caller runs blocks, as the keys of a Hash. Without a scheduler, a wait stops all fibers
         # of its thread, so they share one Hash.
-        def own_blocks
-          thread = Thread.current
-          return thread[KEY] ||= {}.compare_by_identity if Fiber.scheduler
+        # @param owner the caller, as {Holding.thread_or_fiber} returns it
+        def own_blocks(owner)
+          return Thread.current[KEY] ||= {}.compare_by_identity if owner.is_a?(Fiber)
 
-          thread.thread_variable_get(KEY) || thread.thread_variable_set(KEY, {}.compare_by_identity)
+          owner.thread_variable_get(KEY) || owner.thread_variable_set(KEY, {}.compare_by_identity)
         end
 
         # Raises an error if an unlimited wait for the lock +wanted+ could never end.
         def refuse(wanted)
           # Some frameworks copy the variables of a thread to another one.
-          held = own_blocks.keys.find { |block| block.owner.equal?(wanted.owner) && block.excludes_for_ever?(wanted) }
+          held = wanted.own_blocks.keys.find { |block| block.owner.equal?(wanted.owner) && block.excludes_for_ever?(wanted) }
           return unless held
 
           raise ThreadError, "deadlock: the wait for the lock #{wanted.quoted_names} would never end, because a block of the same " \

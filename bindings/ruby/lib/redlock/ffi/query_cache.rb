@@ -8,6 +8,8 @@ module Redlock
       class << self
         # Clears the caches of the calling thread or fiber in all pools. It neither loads Active Record nor opens a connection.
         def clear
+          return unless defined?(::ActiveRecord)
+
           base = active_record_base or return
           base.clear_query_caches_for_current_thread if base.respond_to?(:clear_query_caches_for_current_thread)
           handler = base.connection_handler
