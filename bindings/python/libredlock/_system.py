@@ -28,9 +28,10 @@ else:
         """Returns the time in seconds on a clock that also runs while the machine is suspended, like the TTL of a lock."""
         return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC_RAW))
 
-    def block_signals() -> None:
-        """Keeps all signals away from this thread."""
-        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    def block_signals() -> Callable[[], object]:
+        """Keeps all signals away from this thread. Returns what ends this."""
+        before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        return partial(signal.pthread_sigmask, signal.SIG_SETMASK, before)
 
     def add_reader(loop: AbstractEventLoop, fd: int, call: Callable[[], None]) -> Callable[[], object]:
         """Makes a call in the loop whenever ``fd`` is readable. Returns what ends this."""

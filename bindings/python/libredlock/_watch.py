@@ -11,6 +11,7 @@ from typing import Any, Protocol, Set
 
 from ._arguments import now
 from ._green import outside_hub
+from ._signals import usual_signals, without_signals
 
 #: The pause between two rounds, in seconds.
 ROUND = 0.5
@@ -63,7 +64,7 @@ class Watcher:
         try:
             self._pid = os.getpid()
             # A thread can inherit the context of the request that starts it.
-            threading.Thread(target=Context().run, args=[self._run], name="redlock-watch", daemon=True).start()
+            threading.Thread(target=Context().run, args=[without_signals(self._run)], name="redlock-watch", daemon=True).start()
         except BaseException as failure:
             self._pid = 0
             # Python starts no more threads at the end of the process.
@@ -84,7 +85,8 @@ class Watcher:
             # Either a log handler has failed, or there is nothing to watch.
             self._pid = 0
             if self._watched:
-                self._start()
+                with usual_signals():
+                    self._start()
 
     def _round(self) -> None:
         due = self._watched.copy()

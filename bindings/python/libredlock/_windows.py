@@ -24,8 +24,9 @@ now: Callable[[], float] = partial(time.perf_counter)
 lease_time = now
 
 
-def block_signals() -> None:
+def block_signals() -> Callable[[], object]:
     """Has no effect, because no signal interrupts a call."""
+    return lambda: None
 
 
 def add_reader(loop: AbstractEventLoop, fd: int, call: Callable[[], None]) -> Callable[[], object]:

@@ -9,7 +9,7 @@ import time
 import pytest
 from conftest import NOWHERE, queued, until
 
-from libredlock import Client, NoQuorumError
+from libredlock import Client, LockLostError, NoQuorumError, Observer
 
 
 def test_ctrl_c_ends_a_wait_and_leaves_nothing_behind(client, urls, name):
@@ -74,3 +74,52 @@ def test_a_signal_ends_a_wait_while_other_threads_use_the_client(client, urls, n
         end.set()
         for thread in threads:
             thread.join()
+
+
+def test_the_threads_of_the_package_leave_a_signal_to_sigwait(urls: list[str], name: str) -> None:
+    program = f"""
+import os, signal, time
+from libredlock import Client, Credentials, _watch
+client = Client({urls!r}, credential_provider=lambda: Credentials(username="default", password="any"))
+with client.lock({name!r}, ttl=600):
+    pass
+# The watcher forgets a client without locks in its next round.
+while _watch.watcher._watched:
+    time.sleep(0.01)
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+os.kill(os.getpid(), signal.SIGTERM)
+print(signal.sigwait([signal.SIGTERM]).name)
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=300) == "SIGTERM\n"
+
+
+def test_observers_and_log_handlers_run_with_the_usual_signals(
+    urls: list[str], name: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls: dict[str, tuple[str, bool]] = {}
+
+    def record(kind: str) -> None:
+        calls[kind] = threading.current_thread().name, signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, [])
+
+    class Recorder(Observer):
+        def lost(self, name: str, why: str) -> None:
+            record("observer")
+
+    monkeypatch.setattr(caplog.handler, "emit", lambda entry: "lost" in entry.getMessage() and record("log"))
+    with Client(urls, observer=Recorder()) as client, pytest.raises(LockLostError), client.lock(name, ttl=2, auto_extend=False):
+        until(lambda: len(calls) == 2)
+    assert set(calls.values()) == {("redlock-watch", False)}
+
+
+@pytest.mark.parametrize("patch", ["import gevent.monkey; gevent.monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"])
+def test_a_watcher_that_is_a_greenlet_blocks_no_signal(patch: str) -> None:
+    program = f"""
+{patch}
+import signal, time
+from libredlock import _watch
+before = signal.pthread_sigmask(signal.SIG_BLOCK, [])
+_watch.watcher._start()
+time.sleep(0.01)
+print(signal.pthread_sigmask(signal.SIG_BLOCK, []) == before)
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=300) == "True\n"
