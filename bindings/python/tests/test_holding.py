@@ -13,6 +13,7 @@ import pytest
 from conftest import in_thread
 
 from libredlock import AsyncClient, Client, InvalidError, LockLostError, RedlockError
+from libredlock.compat import redis_py
 
 
 def test_every_kind_of_block_is_extended_whatever_its_ttl(client: Client, name: str) -> None:
@@ -113,10 +114,59 @@ def test_a_lock_outlives_the_exit_stack_that_is_dropped_without_being_closed(cli
     lock.release()
 
 
-def test_a_lock_can_be_entered_by_hand_without_a_calling_frame(client: Client, name: str) -> None:
+def test_a_subclass_that_overrides_enter_also_outlives_its_dropped_stack(urls: list[str], client: Client, name: str) -> None:
+    class Logged(redis_py.Lock):
+        def __enter__(self):
+            return super().__enter__()
+
+    lock = contextlib.ExitStack().enter_context(Logged(urls, name, timeout=30))
+    assert not client.lock(name).acquire(timeout=0.2)
+    lock.release()
+
+
+def test_a_stack_whose_lock_was_lost_leaves_the_successor_alone(client: Client, name: str) -> None:
+    lock, first, second = client.lock(name), contextlib.ExitStack(), contextlib.ExitStack()
+    assert in_thread(lambda: first.enter_context(lock)) is lock
+    client.force_unlock(name)
+    second.enter_context(lock)
+    with pytest.raises(LockLostError):
+        first.close()
+    assert client.inspect(name).held
+    second.close()
+
+
+def test_a_stack_frees_its_own_permit_in_any_task(urls: list[str], name: str) -> None:
+    async def main() -> None:
+        async with AsyncClient(urls, node_timeout=5) as client:
+            lock, first, second = client.lock(name, limit=2), contextlib.AsyncExitStack(), contextlib.AsyncExitStack()
+            await asyncio.create_task(first.enter_async_context(lock))
+            await second.enter_async_context(lock)
+            token = lock.token
+            await asyncio.create_task(first.aclose())
+            assert lock.locked() and lock.token == token
+            await second.aclose()
+            assert not (await client.inspect(name)).held
+
+    asyncio.run(main())
+
+
+def test_the_stack_of_an_rlock_may_end_inside_a_later_block(client: Client, name: str) -> None:
+    lock, stack = client.rlock(name), contextlib.ExitStack()
+    stack.enter_context(lock)
+    with lock:
+        stack.close()
+        assert client.inspect(name).held
+    assert not client.inspect(name).held
+
+
+@pytest.mark.parametrize("is_looked_up_first", [False, True])
+def test_a_lock_can_be_entered_by_hand_without_a_calling_frame(client: Client, name: str, is_looked_up_first: bool) -> None:
     lock = client.lock(name)
+    leave = lock.__exit__ if is_looked_up_first else None
     assert pytest.importorskip("greenlet").greenlet(lock.__enter__).switch() is lock
     assert not client.lock(name).acquire(timeout=0.2)
+    (leave or lock.__exit__)(None, None, None)
+    assert not client.inspect(name).held
 
 
 def test_a_block_whose_key_was_just_deleted_does_not_refuse_a_wait(urls: list[str], client: Client, name: str) -> None:

@@ -7,6 +7,7 @@ import gc
 import itertools
 import sys
 import threading
+from contextlib import ContextDecorator
 from types import FrameType
 from typing import Any, Callable, Iterator
 
@@ -78,7 +79,7 @@ def check_every_moment(url: str, name: str, prepare: Callable[[str], Callable[[]
 
 
 @pytest.mark.parametrize("by", ["line", "call"])
-@pytest.mark.parametrize("form", ["new lock", "global lock", "decorator", "rlock", "redis-py"])
+@pytest.mark.parametrize("form", ["new lock", "global lock", "decorator", "rlock", "redis-py", "ContextDecorator"])
 def test_no_moment_leaves_a_lock_behind(urls: list[str], name: str, form: str, by: str, monkeypatch: Any) -> None:
     monkeypatch.setattr("libredlock.compat.redis_py._TTL", TTL)
     client, options = Client(urls[0], node_timeout=5, observer=Observer()), {"ttl": TTL, "auto_extend": True}
@@ -87,6 +88,8 @@ def test_no_moment_leaves_a_lock_behind(urls: list[str], name: str, form: str, b
     def prepare(name: str) -> Callable[[], object]:
         if form == "decorator":
             return client.locked(name, **options)(lambda: None)
+        if form == "ContextDecorator":
+            return type("Decorator", (Lock, ContextDecorator), {})(urls[0], name)(lambda: None)
         lock = Lock(urls[0], name) if form == "redis-py" else (client.rlock if form == "rlock" else client.lock)(name, **options)
         rlocks.extend([lock] if form == "rlock" else [])
 
