@@ -6,6 +6,7 @@ the process at once.
 
 from __future__ import annotations
 
+import os
 import threading
 from _thread import get_native_id
 from collections.abc import Callable, Iterator
@@ -24,11 +25,12 @@ _this_thread = _Thread()
 
 def without_signals(run: Callable[[], None]) -> Callable[[], None]:
     """Returns the function for a thread that the caller is about to start."""
-    starter = get_native_id()
+    pid, starter = os.getpid(), get_native_id()
 
     def run_in_new_thread() -> None:
-        # gevent and eventlet may start a greenlet instead, which shares its mask with the application.
-        if get_native_id() != starter:
+        # gevent and eventlet may start a greenlet instead, which shares its mask with the application. Only a greenlet can
+        # begin in a forked child, where its thread has a new ID.
+        if os.getpid() == pid and get_native_id() != starter:
             _this_thread.unblock = block_signals()
         run()
 

@@ -123,3 +123,21 @@ time.sleep(0.01)
 print(signal.pthread_sigmask(signal.SIG_BLOCK, []) == before)
 """
     assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=300) == "True\n"
+
+
+def test_a_greenlet_that_begins_in_a_forked_child_blocks_no_signal() -> None:
+    program = """
+import eventlet; eventlet.monkey_patch()
+import os, signal, time
+from libredlock import _watch
+before = signal.pthread_sigmask(signal.SIG_BLOCK, [])
+eventlet.spawn(_watch.watcher._start)
+while not _watch.watcher._pid:
+    time.sleep(0)
+if os.fork() == 0:
+    time.sleep(0.01)
+    print(signal.pthread_sigmask(signal.SIG_BLOCK, []) == before, flush=True)
+    os._exit(0)
+os.wait()
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=300) == "True\n"
