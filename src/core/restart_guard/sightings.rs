@@ -49,6 +49,11 @@ impl Sighting {
         self.end_mono_ns.max(self.assumed.map_or(0, |(refused, ttl_ms)| refused.mono_after_ms(ttl_ms)))
     }
 
+    /// Whether the holder's key should have expired, and the lock is not avoided either.
+    fn has_expired(&self, now: Now) -> bool {
+        self.lasts_until_mono_ns().max(self.away_until_mono_ns.unwrap_or(0)) <= now.mono_ns
+    }
+
     /// Stops avoiding these permits.
     fn stop_missing(&mut self, permits: u64) {
         self.missing &= !permits;
@@ -114,7 +119,20 @@ impl Sightings {
     }
 
     fn forget_expired(&mut self, now: Now) {
-        self.seen.retain(|_, seen| seen.lasts_until_mono_ns().max(seen.away_until_mono_ns.unwrap_or(0)) > now.mono_ns);
+        self.seen.retain(|_, seen| !seen.has_expired(now));
+    }
+
+    /// Whether holders of this lock are remembered only because nothing has removed their expired record yet.
+    #[must_use]
+    pub fn has_expired(&self, now: Now, key: &Bytes) -> bool {
+        self.seen.get(key).is_some_and(|seen| seen.has_expired(now))
+    }
+
+    /// Keeps the record of this lock's holders, if there is one, from expiring within `UNREAD_MS`.
+    pub fn prolong(&mut self, now: Now, key: &Bytes) {
+        if let Some(seen) = self.seen.get_mut(key) {
+            seen.end_mono_ns = seen.end_mono_ns.max(now.mono_after_ms(UNREAD_MS));
+        }
     }
 
     /// Records that the server has refused a request with this TTL, because these permits are `taken`.
