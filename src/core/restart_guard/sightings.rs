@@ -23,6 +23,19 @@ const UNREAD_MS: u64 = 2_000;
 /// The permit whose key is the lock's own.
 pub(super) const FIRST_PERMIT: u64 = 1;
 
+/// How the waits for a semaphore have gone since its holders were last seen. A lock needs no such state, because a
+/// notification removes the record of its holder.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Interest {
+    /// The record outlasts the holders' keys for as long as a call waits.
+    #[default]
+    Unbroken,
+    /// A wait has ended while the server did not answer. The caller may ask again, and cannot renew the record.
+    CutOff,
+    /// The record expired while no call waited, so later calls know nothing about the holders.
+    Lapsed,
+}
+
 #[derive(Debug, Clone, Default, Hash)]
 struct Sighting {
     /// The longest remaining TTL that the server has reported for the other client's key; `None` if it was never read.
@@ -41,6 +54,7 @@ struct Sighting {
     held: u64,
     /// Those of `held` that have not been seen since the restart. Only these are avoided.
     missing: u64,
+    interest: Interest,
 }
 
 impl Sighting {
@@ -122,16 +136,18 @@ impl Sightings {
         self.seen.retain(|_, seen| !seen.has_expired(now));
     }
 
-    /// Whether holders of this lock are remembered only because nothing has removed their expired record yet.
-    #[must_use]
-    pub fn has_expired(&self, now: Now, key: &Bytes) -> bool {
-        self.seen.get(key).is_some_and(|seen| seen.has_expired(now))
+    /// Records that a wait for a permit begins while no other call waits.
+    pub fn on_first_wait(&mut self, now: Now, key: &Bytes) {
+        let seen = self.seen.get_mut(key).filter(|seen| seen.interest == Interest::Unbroken);
+        if let Some(seen) = seen.filter(|seen| seen.has_expired(now)) {
+            seen.interest = Interest::Lapsed;
+        }
     }
 
-    /// Keeps the record of this lock's holders, if there is one, from expiring within `UNREAD_MS`.
-    pub fn prolong(&mut self, now: Now, key: &Bytes) {
-        if let Some(seen) = self.seen.get_mut(key) {
-            seen.end_mono_ns = seen.end_mono_ns.max(now.mono_after_ms(UNREAD_MS));
+    /// Records that a wait for a permit has ended while the server did not answer.
+    pub fn on_cut_off(&mut self, key: &Bytes) {
+        if let Some(seen) = self.seen.get_mut(key).filter(|seen| seen.interest == Interest::Unbroken) {
+            seen.interest = Interest::CutOff;
         }
     }
 
@@ -159,6 +175,7 @@ impl Sightings {
         }
         seen.end_mono_ns = seen.end_mono_ns.max(now.mono_after_ms(left_ms.unwrap_or(UNREAD_MS)));
         seen.held |= taken;
+        seen.interest = Interest::Unbroken;
 
         // The current server has these keys and so protects them itself. This handle need not avoid them because of an
         // earlier restart any more.
@@ -191,15 +208,24 @@ impl Sightings {
     /// After a refusal that no read has followed, it is avoided at least for the TTL of the refused request.
     ///
     /// A lock whose key should have expired before the restart is forgotten instead. The exception is a lock for which
-    /// an operation still waits (`is_wanted`), because its holder may have extended the key since it was seen.
+    /// an operation still waits (`is_wanted`), because its holder may have extended the key since it was seen. For a
+    /// semaphore, that also depends on the `Interest` that earlier waits have shown.
     pub fn on_server_restart(&mut self, started_mono_ns: u64, ttl_ms: u64, is_wanted: impl Fn(&Bytes) -> bool) {
-        self.seen.retain(|key, seen| seen.lasts_until_mono_ns() > started_mono_ns || is_wanted(key));
+        self.seen.retain(|key, seen| {
+            let may_be_extended = match seen.interest {
+                Interest::Unbroken => is_wanted(key),
+                Interest::CutOff => true,
+                Interest::Lapsed => false,
+            };
+            may_be_extended || seen.lasts_until_mono_ns() > started_mono_ns
+        });
 
         for seen in self.seen.values_mut() {
             let assumed_ms = seen.assumed.map_or(0, |(_, assumed_ms)| assumed_ms);
             let longest_ns = seen.longest_ms.unwrap_or(UNREAD_MS.min(ttl_ms)).max(assumed_ms).saturating_mul(NS_PER_MS);
             seen.away_until_mono_ns = Some(started_mono_ns.saturating_add(longest_ns));
             seen.missing = seen.held;
+            seen.interest = Interest::Unbroken;
         }
     }
 
