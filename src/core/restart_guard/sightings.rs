@@ -30,7 +30,7 @@ enum Interest {
     /// The record outlasts the holders' keys for as long as a call waits.
     #[default]
     Unbroken,
-    /// A wait has ended while the server did not answer. The caller may ask again, and cannot renew the record.
+    /// A wait has ended without a connection, or could not renew the record. The caller may ask again much later.
     CutOff,
     /// The record expired while no call waited, so later calls know nothing about the holders.
     Lapsed,
@@ -144,11 +144,14 @@ impl Sightings {
         }
     }
 
-    /// Records that a wait for a permit has ended while the server did not answer.
-    pub fn on_cut_off(&mut self, key: &Bytes) {
-        if let Some(seen) = self.seen.get_mut(key).filter(|seen| seen.interest == Interest::Unbroken) {
+    /// Records the end of a wait for a permit. The record then lasts for at least `UNREAD_MS`, so that a caller which
+    /// asks again at once counts as having waited all along.
+    pub fn on_end_of_wait(&mut self, now: Now, key: &Bytes, is_connected: bool) {
+        let Some(seen) = self.seen.get_mut(key).filter(|seen| seen.interest != Interest::Lapsed) else { return };
+        if !is_connected || seen.has_expired(now) {
             seen.interest = Interest::CutOff;
         }
+        seen.end_mono_ns = seen.end_mono_ns.max(now.mono_after_ms(UNREAD_MS));
     }
 
     /// Records that the server has refused a request with this TTL, because these permits are `taken`.
