@@ -187,7 +187,9 @@ fn a_lock_that_another_client_has_taken_after_a_restart_is_lost() {
     let lease = lock(&handle, &name, MAX_TTL_MS, 0).expect("a free lock");
     cluster[0].restart();
     cluster[0].cli(&["SET", &name, "another"]);
-    assert_eq!(lease.extend(MAX_TTL_MS).expect_err("it belongs to another client").status, Status::Lost);
+    wait_for_all(&handle);
+    let error = lease.extend(MAX_TTL_MS).expect_err("it belongs to another client");
+    assert_eq!(error.status, Status::Lost, "{error}");
     assert_eq!(cluster[0].get(&name).as_deref(), Some(&b"another"[..]));
 }
 

@@ -17,7 +17,7 @@ fn whoever_is_refused_a_lock_reads_its_name_and_who_has_it() {
     let cluster = Cluster::start(3);
     let labelled = Options { label: Some("web-3:812".to_owned()), key_prefix: b"jobs:".to_vec(), ..Options::default() };
     let holder = Redlock::new(&cluster.urls(), &labelled).expect("a handle");
-    let other = Redlock::new(&cluster.urls(), &Options { label: None, ..labelled }).expect("a handle");
+    let other = Redlock::new(&cluster.urls(), &Options { label: Some(String::new()), ..labelled }).expect("a handle");
     holder.wait_ready(-1, None).expect("servers");
     let lease = holder.lock(&nightly()).expect("a free lock");
     assert_eq!(label_of(lease.token()), Some("web-3:812"));

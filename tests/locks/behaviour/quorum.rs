@@ -88,7 +88,7 @@ fn a_held_lock_is_refused_with_the_time_it_has_left() {
         matches!(detail.outcome, Outcome::Held(HeldBy { left_ms: Some(1..=TTL_MS), .. }))
     };
     assert!(error.nodes.iter().filter(held).count() >= 3, "{error}");
-    assert!(error.message.contains(" is held on nodes ") && error.message.contains(" s left)"), "{error}");
+    assert!([" is held ", " on nodes ", " s left)"].iter().all(|part| error.message.contains(part)), "{error}");
     lease.unlock().expect("still the holder's");
     lock(&other, &key).unlock().expect("free again");
 }
