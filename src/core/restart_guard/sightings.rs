@@ -172,6 +172,9 @@ impl Sightings {
         }
 
         let seen = self.seen.entry(key.clone()).or_default();
+        if seen.interest == Interest::Lapsed && seen.has_expired(now) {
+            *seen = Sighting::default();
+        }
         seen.longest_ms = seen.longest_ms.max(left_ms);
         if left_ms.is_some() {
             seen.assumed = None;
@@ -213,7 +216,13 @@ impl Sightings {
     /// A lock whose key should have expired before the restart is forgotten instead. The exception is a lock for which
     /// an operation still waits (`is_wanted`), because its holder may have extended the key since it was seen. For a
     /// semaphore, that also depends on the `Interest` that earlier waits have shown.
-    pub fn on_server_restart(&mut self, started_mono_ns: u64, ttl_ms: u64, is_wanted: impl Fn(&Bytes) -> bool) {
+    pub fn on_server_restart(
+        &mut self,
+        now: Now,
+        started_mono_ns: u64,
+        ttl_ms: u64,
+        is_wanted: impl Fn(&Bytes) -> bool,
+    ) {
         self.seen.retain(|key, seen| {
             let may_be_extended = match seen.interest {
                 Interest::Unbroken => is_wanted(key),
@@ -228,7 +237,9 @@ impl Sightings {
             let longest_ns = seen.longest_ms.unwrap_or(UNREAD_MS.min(ttl_ms)).max(assumed_ms).saturating_mul(NS_PER_MS);
             seen.away_until_mono_ns = Some(started_mono_ns.saturating_add(longest_ns));
             seen.missing = seen.held;
-            seen.interest = Interest::Unbroken;
+            if seen.interest != Interest::Unbroken {
+                seen.interest = if seen.has_expired(now) { Interest::Lapsed } else { Interest::Unbroken };
+            }
         }
     }
 
@@ -288,7 +299,7 @@ mod tests {
         seen.record_holder(at_ms(500), &held, FIRST_PERMIT, Some(400));
         seen.record_holder(at_ms(500), &free, FIRST_PERMIT, Some(400));
         seen.forget_unless_missing(&free, FIRST_PERMIT);
-        seen.on_server_restart(700 * NS_PER_MS, 60_000, |key| *key == wanted);
+        seen.on_server_restart(at_ms(700), 700 * NS_PER_MS, 60_000, |key| *key == wanted);
 
         let until_ms = |key| seen.avoid_until_mono_ns(at_ms(710), key, FIRST_PERMIT).map(|until| until / NS_PER_MS);
         assert_eq!(
@@ -305,6 +316,17 @@ mod tests {
 
         seen.record_holder(at_ms(800), &held, FIRST_PERMIT, Some(10));
         assert!(seen.avoid_until_mono_ns(at_ms(800), &held, FIRST_PERMIT).is_none(), "it is back");
+    }
+
+    #[test]
+    fn new_holders_do_not_inherit_the_ttl_of_a_lapsed_record() {
+        let key = Bytes::from(&b"a"[..]);
+        let mut seen = Sightings::default();
+        seen.record_holder(at_ms(0), &key, FIRST_PERMIT, Some(9_000));
+        seen.on_first_wait(at_ms(10_000), &key);
+        seen.record_holder(at_ms(10_000), &key, FIRST_PERMIT, Some(500));
+        seen.on_server_restart(at_ms(10_100), 10_100 * NS_PER_MS, 60_000, |_| true);
+        assert_eq!(seen.avoid_until_mono_ns(at_ms(10_100), &key, FIRST_PERMIT), Some(10_600 * NS_PER_MS));
     }
 
     #[test]
