@@ -77,6 +77,8 @@ impl Cluster {
         if !SLOTS_MOVE.get() {
             return Cluster((0..count).map(|_| Node(servers::add())).collect());
         }
+        // A call waits for one new master to settle, and would fail if its slot then moved to another.
+        servers::add_only_settled();
         let first = cluster::form(MASTERS)[0];
         resharding::begin();
         Cluster(vec![Node(first)])

@@ -170,8 +170,6 @@ fn a_holder_restores_its_key_as_soon_as_its_only_server_is_back() {
 #[test]
 fn a_refusal_by_a_holder_that_the_client_has_released_keeps_nobody_away_after_a_restart() {
     let cluster = Cluster::start(1);
-    // A single attempt waits for one new master to settle, but its slot may then move to another.
-    sleep(Duration::from_secs(2));
     let handle = connect(&cluster, &Options::default());
     let wanted = LockRequest { ttl_ms: 3_600_000, ..request("job", 0) };
     let lease = handle.lock(&wanted).expect("free");

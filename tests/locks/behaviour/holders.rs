@@ -15,8 +15,6 @@ fn nightly() -> LockRequest {
 #[test(with_moves)]
 fn whoever_is_refused_a_lock_reads_its_name_and_who_has_it() {
     let cluster = Cluster::start(3);
-    // A single attempt waits for one new master to settle, but its slot may then move to another.
-    std::thread::sleep(std::time::Duration::from_secs(2));
     let labelled = Options { label: Some("web-3:812".to_owned()), key_prefix: b"jobs:".to_vec(), ..Options::default() };
     let holder = Redlock::new(&cluster.urls(), &labelled).expect("a handle");
     let other = Redlock::new(&cluster.urls(), &Options { label: Some(String::new()), ..labelled }).expect("a handle");
