@@ -20,7 +20,8 @@ fn places(cluster: &Cluster) -> usize {
     keys(cluster).matches(":redlock-queue:").count()
 }
 
-#[test(with_moves)]
+/// A move of the slot can change the order.
+#[test(without_moves)]
 fn first_come_first_served() {
     let cluster = Cluster::start(5);
     let holder = connect(&cluster);
@@ -44,8 +45,8 @@ fn first_come_first_served() {
 }
 
 /// A handle that releases a lock and requests it again at once is faster than any client that learns of the release. It
-/// has to find out by itself that others wait.
-#[test(with_moves)]
+/// has to find out by itself that others wait. A move of the slot can keep a waiter out of the queue for longer.
+#[test(without_moves)]
 fn a_handle_that_wants_its_lock_back_at_once_keeps_nobody_waiting() {
     let cluster = Cluster::start(3);
     let (greedy, modest) = (connect(&cluster), connect(&cluster));
