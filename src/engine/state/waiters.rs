@@ -47,7 +47,7 @@ struct Recipient {
 
 /// The recipients of the results of all operations in progress on one handle.
 #[derive(Debug, Default)]
-pub(super) struct Waiters {
+pub(super) struct Recipients {
     of_ops: SecondaryMap<CallId, Recipient>,
     /// The number of operations that have been registered so far, from which each gets its sequence number.
     begun: u64,
@@ -56,7 +56,7 @@ pub(super) struct Waiters {
     by_tag: Option<BTreeMap<(u64, u64), CallId>>,
 }
 
-impl Waiters {
+impl Recipients {
     pub(super) fn insert(&mut self, op: CallId, waiter: Waiter) {
         self.begun += 1;
         let place = Recipient { waiter, number: self.begun };
@@ -106,7 +106,7 @@ impl Waiters {
 }
 
 impl Recipient {
-    /// Returns the operation's tag and sequence number, which together are its key in the index [`Waiters::by_tag`].
+    /// Returns the operation's tag and sequence number, which together are its key in the index [`Recipients::by_tag`].
     fn tag_index_key(&self) -> (u64, u64) {
         (self.waiter.tag(), self.number)
     }
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn a_tag_finds_its_operations_whichever_of_them_have_ended() {
         let mut ops = SlotMap::<CallId, ()>::with_key();
-        let mut waiters = Waiters::default();
+        let mut waiters = Recipients::default();
         let begun: Vec<(CallId, u64)> = (0..60).map(|number| (ops.insert(()), number % 3)).collect();
         for &(op, tag) in &begun {
             waiters.insert(op, Waiter::Thread(tag));

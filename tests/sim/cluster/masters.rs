@@ -190,7 +190,7 @@ pub fn key_of(request: &Request) -> Option<&Bytes> {
         | Request::Enqueue { key, .. }
         | Request::Leave { key, .. }
         | Request::Turn { key, .. }
-        | Request::Waiters { key } => Some(key),
+        | Request::QueueTtl { key } => Some(key),
         _ => request.claim().map(|claim| claim.key()),
     }
 }
