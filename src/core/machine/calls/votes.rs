@@ -1,7 +1,7 @@
 //! Counts the votes of an attempt, and decides it as soon as the missing replies cannot change the result.
 
 use crate::core::machine::Context;
-use crate::core::machine::calls::Calls;
+use crate::core::machine::calls::{Calls, NodeReply};
 use crate::core::machine::leases::Leases;
 use crate::core::machine::leases::attempts::Terms;
 use crate::core::machine::runtime::Runtime;
@@ -18,10 +18,9 @@ impl Calls {
         runtime: &mut Runtime,
         leases: &mut Leases,
         cx: &mut Context<'_>,
-        from: NodeId,
         op: OpId,
         attempt: LeaseId,
-        reply: &Reply,
+        NodeReply { from, reply, .. }: NodeReply<'_>,
     ) {
         if matches!(reply, Reply::Taken(_) | Reply::Free(_))
             && let Some(Op::Lock(lock)) = runtime.ops.get_mut(op)
