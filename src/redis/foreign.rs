@@ -1,12 +1,19 @@
 //! Recognises ports that use another protocol by their first bytes.
 
+use crate::core::causes::Causes;
+use crate::core::request::{Fault, FaultKind};
+
 /// The number of bytes needed to recognise a protocol.
 pub const BYTES_NEEDED: usize = 5;
 
-/// Returns a message that names the protocol and the solution; `None` if the protocol is unknown. `wants_tls`: the URL
+/// Returns a fault that names the protocol and the solution; `None` if the protocol is unknown. `wants_tls`: the URL
 /// requires TLS, but these bytes were received without it.
 #[must_use]
-pub fn recognise(bytes: &[u8], wants_tls: bool) -> Option<&'static str> {
+pub fn recognise(bytes: &[u8], wants_tls: bool) -> Option<Fault> {
+    describe(bytes, wants_tls).map(|text| Fault::new(FaultKind::Permanent, text).with_causes(Causes::OTHER_PROTOCOL))
+}
+
+fn describe(bytes: &[u8], wants_tls: bool) -> Option<&'static str> {
     match bytes {
         // An alert or a handshake message in a TLS record (RFC 8446 §5.1).
         [20..=23, 3, 0..=4, ..] if !wants_tls => Some("the port speaks TLS: use rediss:// instead of redis://"),
@@ -45,7 +52,7 @@ mod tests {
             (b"", false, None),
             (b"\x15", false, None),
         ] {
-            let said = recognise(bytes, wants_tls);
+            let said = describe(bytes, wants_tls);
             assert_eq!(said.is_some(), word.is_some(), "{bytes:?}");
             assert!(word.is_none_or(|word| said.is_some_and(|said| said.contains(word))), "{bytes:?}: {said:?}");
         }
