@@ -150,24 +150,6 @@ func TestALockThatWasHandedOnOutlivesItsLeaseAndShutdown(t *testing.T) {
 	is(t, worker.UnlockToken(context.Background(), t.Name(), lease.Token()), nil)
 }
 
-func TestShutdownTellsTheHolderBeforeTheNextOne(t *testing.T) {
-	t.Parallel()
-	urls := []string{newServer(t).url(), nodes()[0], nodes()[1]}
-	c, other := clientOf(t, urls, redlock.WithNodeTimeout(10*time.Second)), clientOf(t, urls)
-	lease := lock(t, c, t.Name())
-	commandTo(t, urls[0], "CLIENT", "PAUSE", "1000", "ALL")
-	ended := make(chan error)
-	go func() { ended <- c.Shutdown(context.Background()) }()
-	next := lock(t, other, t.Name())
-	if lease.Context().Err() == nil {
-		t.Error("two clients hold the lock")
-	}
-	_ = next.Unlock()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
-}
-
 func TestShutdownEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	// The context ends before or after the close has begun. In the first case, the connection is closed at once.
@@ -175,9 +157,10 @@ func TestShutdownEndsWithItsContext(t *testing.T) {
 		s := newServer(t)
 		urls := []string{s.url()}
 		c := clientOf(t, urls, redlock.WithNodeTimeout(time.Minute), redlock.WithStallTimeout(time.Minute))
-		lock(t, c, t.Name(), redlock.WithTTL(10*time.Minute))
+		lease := lock(t, c, t.Name(), redlock.WithTTL(10*time.Minute))
 		// Not CLIENT PAUSE, under which the server discards the commands of a connection that is closed.
 		is(t, s.process.Process.Signal(syscall.SIGSTOP), nil)
+		is(t, lease.UnlockContext(within(t, 0)), redlock.ErrCanceled)
 		began := time.Now()
 		ctx, cancel := context.WithCancel(context.Background())
 		if time.AfterFunc(delay, cancel); delay == 0 {

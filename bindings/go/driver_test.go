@@ -160,6 +160,29 @@ func connectedClient(t *testing.T) *Client {
 	return c
 }
 
+func TestACloseReleasesALockThatItsCallHasNotReturnedYet(t *testing.T) {
+	for name, closeClient := range map[string]func(*Client){
+		"Close":    func(c *Client) { c.Close() },
+		"Shutdown": func(c *Client) { _ = c.Shutdown(t.Context()) },
+	} {
+		c, other := connectedClient(t), connectedClient(t)
+		r := c.newRequest(t.Name()+rand.Text(), time.Hour, []LockOption{WithMinHold(time.Hour)})
+		s := newLeaseState(t.Context(), c.engine, r)
+		if err := c.engine.lock(t.Context(), r, s); err != nil {
+			t.Fatal(err)
+		}
+		if closeClient(c); s.handOver() {
+			t.Error(name, ": the call returns a lease that the close has released")
+		}
+
+		lease, err := other.Lock(t.Context(), r.Resource, WithWait(20*time.Second))
+		if err != nil {
+			t.Fatal(name, ": ", err)
+		}
+		_ = lease.Unlock()
+	}
+}
+
 func TestACloseInTheMiddleOfUnlockIsNoLoss(t *testing.T) {
 	for name, closeClient := range map[string]func(*Client){
 		"Close":    func(c *Client) { c.Close() },

@@ -134,8 +134,9 @@ func TestNothingIsMissedWhileAndAfterACallerIsAlone(t *testing.T) {
 		is(t, lock(t, other, name+" other", redlock.WithWait(30*time.Second)).Unlock(), nil)
 	}
 	work("alone")
-	defer runtime.KeepAlive(lock(t, c, t.Name(), redlock.WithTTL(time.Hour)))
+	lease := lock(t, c, t.Name(), redlock.WithTTL(time.Hour))
 	is(t, c.Shutdown(ctx), nil)
+	is(t, lease.Unlock(), redlock.ErrClosed)
 	isFree(t, other)
 }
 

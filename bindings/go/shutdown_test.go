@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -126,25 +127,60 @@ func TestShutdownReportsAnUnconfirmedRelease(t *testing.T) {
 		p := newPausable(t, "")
 		lease := lock(t, p.Client, "job", redlock.WithTTL(time.Hour))
 		p.pause(t, "600000")
+		is(t, lease.UnlockContext(within(t, 0)), redlock.ErrCanceled)
 		ctx := context.Background()
 		if limit > 0 {
 			ctx = within(t, limit)
 		}
 		is(t, p.Shutdown(ctx), redlock.ErrUnknown)
 		is(t, p.Shutdown(context.Background()), redlock.ErrUnknown)
-		if is(t, lease.Err(), redlock.ErrClosed); strings.Count(p.log.String(), "may stay taken") != 1 {
+		if strings.Count(p.log.String(), "may stay taken") != 1 {
 			t.Error(limit, p.log.String())
 		}
 	}
 }
 
-func TestShutdownAfterCloseFailsOnlyIfLocksWereLeft(t *testing.T) {
-	idle, holder := client(t), client(t)
-	lease := lock(t, holder, t.Name())
-	is(t, errors.Join(idle.Close(), holder.Close()), nil)
-	is(t, idle.Shutdown(t.Context()), nil)
-	is(t, holder.Shutdown(t.Context()), redlock.ErrUnknown)
+func TestShutdownLeavesALeaseToItsHolder(t *testing.T) {
+	t.Parallel()
+	c, other := client(t), client(t)
+	lease := lock(t, c, t.Name(), redlock.WithTTL(time.Hour))
+	is(t, c.Shutdown(within(t, time.Hour)), nil)
+	is(t, context.Cause(lease.Context()), redlock.ErrClosed)
+	_, err := other.Lock(t.Context(), t.Name(), redlock.WithWait(300*time.Millisecond))
+	is(t, err, redlock.ErrNotAcquired)
+
+	is(t, lease.Unlock(), redlock.ErrClosed)
+	isFree(t, other)
+}
+
+func TestShutdownEndsTheExtensionOfALeaseAndThenItsConnections(t *testing.T) {
+	t.Parallel()
+	c := client(t, redlock.WithDefaultTTL(shortTTL), redlock.WithClientName("left-to-expire"))
+	defer runtime.KeepAlive(lock(t, c, t.Name()))
+	is(t, c.Shutdown(context.Background()), nil)
+	isFree(t, client(t))
+	eventually(t, "the connection is closed", func() bool { return !strings.Contains(clients(t), "name=left-to-expire") })
+}
+
+func TestCloseAfterShutdownGivesUpALease(t *testing.T) {
+	t.Parallel()
+	c := client(t, redlock.WithClientName("given-up"))
+	lease := lock(t, c, t.Name(), redlock.WithTTL(time.Hour))
+	is(t, errors.Join(c.Shutdown(t.Context()), c.Close(), c.Shutdown(t.Context())), nil)
+	eventually(t, "the connection is closed", func() bool { return !strings.Contains(clients(t), "name=given-up") })
 	is(t, client(t).UnlockToken(t.Context(), t.Name(), lease.Token()), nil)
+}
+
+func TestShutdownReportsAnUnconfirmedReleaseBesideALease(t *testing.T) {
+	t.Parallel()
+	p := newPausable(t, "")
+	defer runtime.KeepAlive(lock(t, p.Client, "throttle", redlock.WithTTL(time.Hour)))
+	lease := lock(t, p.Client, "job", redlock.WithTTL(time.Hour))
+	p.pause(t, "600000")
+	is(t, lease.UnlockContext(within(t, 0)), redlock.ErrCanceled)
+	if is(t, p.Shutdown(within(t, time.Second)), redlock.ErrUnknown); strings.Count(p.log.String(), "may stay taken") != 1 {
+		t.Error(p.log.String())
+	}
 }
 
 func TestCloseExtendsOnlyTheLocksOfFunctions(t *testing.T) {
@@ -184,8 +220,9 @@ func TestShutdownUsesItsTimeForAServerThatDoesNotAnswer(t *testing.T) {
 	p := newPausable(t, "")
 	lease := lock(t, p.Client, "job", redlock.WithTTL(time.Hour))
 	p.pause(t, "4000")
+	is(t, lease.UnlockContext(within(t, 0)), redlock.ErrCanceled)
 	is(t, p.Shutdown(within(t, time.Hour)), nil)
-	if is(t, lease.Err(), redlock.ErrClosed); commandTo(t, p.url, "EXISTS", "job") != ":0" || strings.Contains(p.log.String(), "may stay taken") {
+	if commandTo(t, p.url, "EXISTS", "job") != ":0" || strings.Contains(p.log.String(), "may stay taken") {
 		t.Error("the lock was left behind: ", p.log.String())
 	}
 }
@@ -213,8 +250,8 @@ func TestShutdownOnlyWarnsIfTheReplicasHaveVanished(t *testing.T) {
 			is(t, err, nil)
 			lease := lock(t, c, "job", redlock.WithTTL(time.Hour), redlock.WithWait(time.Minute))
 			replica.kill()
+			is(t, lease.Unlock(), nil)
 			if hasFailedAttempt {
-				is(t, lease.Unlock(), nil)
 				commandTo(t, master.url(), "CLIENT", "PAUSE", "600000", "WRITE")
 				_, err = c.Lock(t.Context(), "other", redlock.WithTTL(time.Hour), redlock.WithWait(0))
 				is(t, err, redlock.ErrNoQuorum)

@@ -80,7 +80,7 @@ func (f *fakeService) lock(_ context.Context, r *request, s *leaseState) error {
 	if r.Fence {
 		s.fence = e.lastTag
 	}
-	e.leases[s.tag] = s
+	s.register()
 	return nil
 }
 
