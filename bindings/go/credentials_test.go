@@ -23,7 +23,7 @@ func TestALockOutlivesThreeRotationsOfItsPassword(t *testing.T) {
 	rotate(0)
 	c, err := connect(t, []string{s.url()}, redlock.WithLogger(nil), redlock.WithCredentials(func(context.Context) (redlock.Credentials, error) {
 		provided.Store(current.Load())
-		return redlock.Credentials{Username: "app", Password: fmt.Sprint("token-", provided.Load())}, nil
+		return redlock.Credentials{Username: "app", Password: redlock.NewSecret(fmt.Sprint("token-", provided.Load()))}, nil
 	}))
 	is(t, err, nil)
 	err = c.Do(context.Background(), t.Name(), func(ctx context.Context) error {
@@ -51,7 +51,7 @@ func TestAProviderIsAskedBeforeTheExpiryAndDoesNotDelayExtensions(t *testing.T) 
 			<-ctx.Done()
 			close(stopped)
 		}
-		return redlock.Credentials{Password: "token", Expires: time.Now().Add(time.Second)}, nil
+		return redlock.Credentials{Password: redlock.NewSecret("token"), Expires: time.Now().Add(time.Second)}, nil
 	}))
 	is(t, err, nil)
 	lease := lock(t, c, t.Name(), redlock.WithTTL(4*time.Second), redlock.WithAutoExtend())
@@ -78,7 +78,7 @@ func TestTheErrorOfAProviderReachesTheCallerAndTheLog(t *testing.T) {
 			if !works.Load() {
 				return redlock.Credentials{}, denied
 			}
-			return redlock.Credentials{Password: "token"}, nil
+			return redlock.Credentials{Password: redlock.NewSecret("token")}, nil
 		}))
 	is(t, err, nil)
 	defer c.Close()

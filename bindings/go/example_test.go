@@ -291,7 +291,7 @@ func ExampleWithCredentials() {
 	}
 	client, err := redlock.New(nil, redlock.WithCredentials(func(ctx context.Context) (redlock.Credentials, error) {
 		token, expires, err := fetchToken(ctx)
-		return redlock.Credentials{Username: "default", Password: token, Expires: expires}, err
+		return redlock.Credentials{Username: "default", Password: redlock.NewSecret(token), Expires: expires}, err
 	}))
 	if err != nil {
 		log.Fatal(err)

@@ -36,14 +36,14 @@ func showsNoPassword(t *testing.T, values ...any) {
 }
 
 func TestPrintedCredentialsShowNoPassword(t *testing.T) {
-	login := redlock.Credentials{Username: "app", Password: printedPassword}
-	showsNoPassword(t, login, &login)
+	login := redlock.Credentials{Username: "app", Password: redlock.NewSecret(printedPassword)}
+	showsNoPassword(t, login, &login, login.Password, struct{ unexported redlock.Credentials }{login})
 	nested := struct {
 		Value   redlock.Credentials
 		Pointer *redlock.Credentials
 		List    []redlock.Credentials
 	}{login, &login, []redlock.Credentials{login}}
-	if text := fmt.Sprintf("%v %+v %#v", nested, nested, nested); strings.Contains(text, printedPassword) || strings.Count(text, "app") != 9 {
+	if text := fmt.Sprintf("%v %+v %#v", nested, nested, nested); strings.Contains(text, printedPassword) || strings.Count(text, "app") != 6 {
 		t.Error(text)
 	}
 	showsNoPassword(t, nested)
@@ -55,7 +55,7 @@ func TestPrintedCredentialsShowNoPassword(t *testing.T) {
 func TestAPrintedClientShowsNoPassword(t *testing.T) {
 	url := newServer(t, "--requirepass", printedPassword).url()
 	provide := func(context.Context) (redlock.Credentials, error) {
-		return redlock.Credentials{Password: printedPassword}, nil
+		return redlock.Credentials{Password: redlock.NewSecret(printedPassword)}, nil
 	}
 	for url, option := range map[string]redlock.Option{
 		url + "?pass=" + printedPassword: redlock.WithLabel("printed"),
