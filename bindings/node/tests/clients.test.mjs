@@ -297,6 +297,21 @@ test("the_extra_cas_of_node_apply_to_an_existing_client", async () => {
   assert.equal(out + error, "locked\n");
 });
 
+test("an_existing_client_trusts_only_the_default_cas_of_node", async () => {
+  const lock = `
+    const theirs = new (require("ioredis"))({ ...${JSON.stringify(secure)}, tls: {}, lazyConnect: true });
+    new (require("libredlock").Client)(theirs, ${JSON.stringify(patient)}).using("default", () => "locked").catch((error) => error.code).then(console.log);`;
+  const trust = (/** @type {string} */ list) => `const tls = require("node:tls"); tls.setDefaultCACertificates(${list});`;
+  const [none, system] = [{ NODE_EXTRA_CA_CERTS: "", SSL_CERT_FILE: "" }, { NODE_EXTRA_CA_CERTS: "", SSL_CERT_FILE: values.ca_file }];
+  const results = await Promise.all([
+    run(trust(`[require("node:fs").readFileSync(${JSON.stringify(values.ca_file)})]`) + lock, { bare: true, env: none }),
+    run(trust("tls.rootCertificates") + lock, { bare: true, env: system }),
+    run(lock, { bare: true, env: system, args: ["--use-openssl-ca"] }),
+    run(lock, { bare: true, env: system, args: ["--use-system-ca"] }),
+  ]);
+  assert.deepEqual(results.map(({ out, error }) => out + error), ["locked\n", "CONFIG\n", "locked\n", "locked\n"]);
+});
+
 test("a_client_is_recognised_inside_the_sandbox_of_jest", async () => {
   const sandboxed = load("./another-realm.cjs")();
   for (const theirs of [lazy({ ...secured, password }), redis.createClientPool({ socket: secured, password })]) {

@@ -1,7 +1,7 @@
 // Converts the TLS options of existing clients to those of a lock client.
 import { createPrivateKey } from "node:crypto";
-import { readFileSync } from "node:fs";
-import { rootCertificates } from "node:tls";
+import { getCACertificates } from "node:tls";
+import { isDeepStrictEqual } from "node:util";
 
 import type { ClientOptions } from "../options";
 import { pemOf, type Pem } from "../pem";
@@ -59,21 +59,16 @@ function common(setting: string, option: string, values: (string | undefined)[])
   return values[0];
 }
 
-/** Undefined stands for the usual CAs. */
 function trustedBy({ ca }: Tls): string | undefined {
-  if (ca) {
-    return pemOf("ca", ca);
-  }
-  const { NODE_EXTRA_CA_CERTS: extra, SSL_CERT_FILE: system, NODE_OPTIONS: flags = "" } = process.env;
-  if (!extra || system || /--use-(openssl|system)-ca/.test(flags + process.execArgv.join())) {
-    return undefined;
-  }
-  try {
-    return pemOf("NODE_EXTRA_CA_CERTS", [...rootCertificates, readFileSync(extra)]);
-  } catch {
-    // Node.js has warned of this at its start, and ignores the file too.
-    return undefined;
-  }
+  return ca ? pemOf("ca", ca) : defaultCas();
+}
+
+/** Returns the CAs that Node.js trusts at the moment. */
+function defaultCas(): string | undefined {
+  const listed = getCACertificates("default");
+  // A Node.js that uses the store of OpenSSL lists only the extra CAs.
+  const unlisted = isDeepStrictEqual(listed, getCACertificates("extra")) ? getCACertificates("system") : [];
+  return [...new Set([...unlisted, ...listed])].join("\n") || undefined;
 }
 
 /** The library needs the key without encryption. */
