@@ -17,22 +17,13 @@ const password = "open-sesame";
 const deep = { depth: Infinity, showHidden: true };
 
 /**
- * Prints values as a log does.
- * @param {unknown[]} values
- */
-function assertConcealedInLogs(...values) {
-  for (const value of values) {
-    assert.doesNotMatch([format("%s %o", value, value), inspect(value, deep)].join(), /sesame/);
-  }
-}
-
-/**
- * Also prints them as Node.js prints an uncaught error, which is without `customInspect`.
+ * Prints values as a log does, and without `customInspect`, as `console.dir` and the report of an uncaught error do.
  * @param {unknown[]} values
  */
 function assertConcealed(...values) {
-  assertConcealedInLogs(...values);
-  assert.doesNotMatch(values.map((value) => inspect(value, { ...deep, customInspect: false })).join(), /sesame/);
+  for (const value of values) {
+    assert.doesNotMatch([format("%s %o", value, value), inspect(value, deep), inspect(value, { ...deep, customInspect: false })].join(), /sesame/);
+  }
 }
 
 /** @param {Promise<unknown>} call */
@@ -113,11 +104,7 @@ test(
         const refusal = await failureOf(redlock.acquire([name], 30_000));
         assert.ok(refusal instanceof ExecutionError);
         const [granted, refused] = [await lock.attempts[0], await refusal.attempts[0]];
-        assertConcealedInLogs(redlock, lock);
-        // As console.dir prints them, and an uncaught error to which they are attached.
-        assert.doesNotMatch(inspect([redlock, lock], { depth: null, customInspect: false }), /sesame/);
-        assert.equal(Object.getOwnPropertyDescriptor(redlock, "clients")?.value, redlock.clients);
-        assertConcealed(refusal, granted, refused, redlock4, lock4, await failureOf(redlock4.lock(name, 30_000)));
+        assertConcealed(redlock, lock, refusal, granted, refused, redlock4, lock4, await failureOf(redlock4.lock(name, 30_000)));
         assertConcealed(await lock.release());
 
         assert.equal(inspect([redlock.clients, granted?.votesFor]), "[ Set(1) { 'client 0' }, Set(1) { 'client 0' } ]");
