@@ -12,9 +12,9 @@ export interface Credentials {
   username?: string | undefined;
   /** The password or access token. */
   password: string;
-  /** When the password expires, as a `Date` or in milliseconds since 1970. `Infinity` means never. Without it, the expiry is read
-   * from the password if that is a JWT. Otherwise a provider is asked again every five minutes. */
-  expiresAt?: Date | number | undefined;
+  /** When the password expires, as a `Date`, a `Temporal.Instant` or in milliseconds since 1970. `Infinity` means never. Without it,
+   * the expiry is read from the password if that is a JWT. Otherwise a provider is asked again every five minutes. */
+  expiresAt?: Date | { readonly epochMilliseconds: number } | number | undefined;
 }
 
 interface NodeRedisLogin {
@@ -63,9 +63,9 @@ function lifetimeOf(expiresAt: unknown): number {
   if (expiresAt === undefined || expiresAt === null) {
     return UNKNOWN;
   }
-  const time = types.isDate(expiresAt) ? expiresAt.getTime() : expiresAt;
+  const time = types.isDate(expiresAt) ? expiresAt.getTime() : ((expiresAt as { epochMilliseconds?: unknown }).epochMilliseconds ?? expiresAt);
   if (typeof time !== "number" || !(time >= SECONDS_MAX)) {
-    throw new TypeError("expiresAt is a Date, or a number of milliseconds (not seconds) since 1970");
+    throw new TypeError("expiresAt is a Date, a Temporal.Instant, or a number of milliseconds (not seconds) since 1970");
   }
   return time > Number.MAX_SAFE_INTEGER ? FOR_EVER : Math.max(1, Math.floor(time - wallNow()));
 }

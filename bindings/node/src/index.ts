@@ -9,7 +9,7 @@ export { Lease } from "./lease";
 export type { Backend } from "./load";
 export type { Stats } from "./native";
 export type { Observer } from "./observer";
-export type { ClientOptions, LockOptions, Name, Names, UsingOptions } from "./options";
+export type { ClientOptions, Duration, LockOptions, Name, Names, UsingOptions } from "./options";
 export type { Pem } from "./pem";
 export type { Server } from "./servers";
 export { testing } from "./testing";

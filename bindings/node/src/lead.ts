@@ -4,15 +4,15 @@ import { callBody } from "./lazy-work";
 import { throwUnlessRepeated, type Lease } from "./lease";
 import { debug, summarised } from "./log";
 import { OVERDUE } from "./native";
-import { count, type LockOptions } from "./options";
+import { count, type Duration, type LockOptions } from "./options";
 import { follow, newController } from "./signals";
 import { clearTimeout, LONGEST_TIMEOUT, setTimeout, steadyNow } from "./timers";
 
-/** How a program leads. All times are in milliseconds. */
+/** How a program leads. */
 export interface LeadOptions {
   /** After this time another program can replace a leader that has crashed. One that ends properly is replaced at once.
    * Default: `defaultTtl` of the client, usually 15 000. */
-  ttl?: number | undefined;
+  ttl?: Duration | undefined;
   /** Requests a fencing token: {@link Term.fence}. */
   fence?: boolean | undefined;
   /** Called with true before the body begins, and with false after it has ended and before another program can lead. */

@@ -5,7 +5,7 @@ import { Hold } from "./hold";
 import type { Inspection } from "./inspection";
 import { library } from "./load";
 import * as native from "./native";
-import { nativeOptions, type ClientOptions, type Name } from "./options";
+import { nativeOptions, type ClientOptions, type Duration, type Name } from "./options";
 
 let lastTag = 0;
 /** The locks that are held in the test mode, by tag. */
@@ -76,7 +76,7 @@ function endHolders(name: Name, cause: string): number {
 }
 
 /** Fails as with servers if they would not be asked for such a lock. */
-function refuseImpossible(request: native.Request, maxTtl: number | undefined): void {
+function refuseImpossible(request: native.Request, maxTtl: Duration | undefined): void {
   let addon;
   try {
     addon = library().calls;
