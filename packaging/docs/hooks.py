@@ -8,6 +8,7 @@ import textwrap
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import Files
 from mkdocs.structure.pages import Page
 
@@ -46,7 +47,10 @@ def on_post_build(config: MkDocsConfig) -> None:
 
 def prefer_headings(worker: Path) -> None:
     """Ranks a match in a heading first, so that a search for a function finds its own entry. MkDocs has no option for this."""
-    worker.write_text(worker.read_text().replace("this.field('title')", "this.field('title', {boost: 10})"))
+    script, field = worker.read_text(), "this.field('title')"
+    if field not in script:
+        raise PluginError(f"{worker} no longer contains {field}: adapt prefer_headings to this version of MkDocs")
+    worker.write_text(script.replace(field, "this.field('title', {boost: 10})"))
 
 
 def name_pages_in_results(path: Path) -> None:
