@@ -54,11 +54,22 @@ def mixed_tree(release: Release) -> Path:
         else:
             shutil.copy(source, place)
 
+    # After tools/set-address, the release's Go samples import a module that no longer exists.
+    old, new = go_module(release.tree), go_module(ROOT)
+    if old != new:
+        for sample in [*tree.rglob("*.go"), *tree.rglob("*.md")]:
+            sample.write_text(sample.read_text().replace(old, new))
+
     for name in NODE_BUILD:
         (tree / name).symlink_to(ROOT / name)
     # The copy of this script would build its program again.
     (tree / "tools/servers").write_text(f'#!/bin/sh\nexec "{ROOT}/tools/servers" "$@"\n')
     return tree
+
+
+def go_module(tree: Path) -> str:
+    """Returns the path by which programs import the Go package of this checkout."""
+    return str(re.findall(r"^module (\S+)", (tree / "bindings/go/go.mod").read_text(), re.MULTILINE)[0])
 
 
 def apply_edit(release: Release, edit: dict[str, str]) -> None:
