@@ -9,12 +9,12 @@
 #   COPY --from=redlock /usr/local/share/doc/redlock /usr/local/share/doc/redlock
 #   ENTRYPOINT ["redlock", "run", "nightly-report", "--"]
 #   CMD ["/report.sh"]
-FROM rust:1-slim-bookworm AS build
+FROM rust:1-slim-trixie AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --release --locked -p redlock-cli && tools/notices >THIRD-PARTY-NOTICES
 
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/target/release/redlock /usr/local/bin/redlock
 # The licences of the command and of the libraries inside.
