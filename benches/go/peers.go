@@ -76,9 +76,9 @@ func hasGivenUp(err error) bool {
 	if err == nil {
 		return false
 	}
-	var taken *redsync.ErrTaken
-	var partlyTaken *redsync.ErrNodeTaken
-	return errors.Is(err, redsync.ErrFailed) || errors.As(err, &taken) || errors.As(err, &partlyTaken)
+	_, isTaken := errors.AsType[*redsync.ErrTaken](err)
+	_, isPartlyTaken := errors.AsType[*redsync.ErrNodeTaken](err)
+	return errors.Is(err, redsync.ErrFailed) || isTaken || isPartlyTaken
 }
 
 func openRedislock() (string, holdFunc) {

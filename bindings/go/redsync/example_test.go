@@ -11,7 +11,7 @@ import (
 
 func Example() {
 	var pools []redsync.Pool
-	for _, url := range strings.Split(os.Getenv("REDLOCK_NODES"), ",") {
+	for url := range strings.SplitSeq(os.Getenv("REDLOCK_NODES"), ",") {
 		pools = append(pools, redsync.NewPool(url))
 	}
 	rs := redsync.New(pools...)

@@ -12,8 +12,8 @@ func missingServer(t *testing.T) Pool { return NewPool("unix://" + t.TempDir() +
 
 func expectOutage(t *testing.T, err error, isTimeout bool) {
 	t.Helper()
-	var network net.Error
-	if !errors.As(err, &network) || network.Timeout() != isTimeout || !errors.As(err, new(*RedisError)) || errors.Is(err, ErrFailed) {
+	network, isFound := errors.AsType[net.Error](err)
+	if !isFound || network.Timeout() != isTimeout || !errors.As(err, new(*RedisError)) || errors.Is(err, ErrFailed) {
 		t.Errorf("%v has the net.Error %#v", err, network)
 	}
 }

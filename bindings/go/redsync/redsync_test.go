@@ -33,7 +33,7 @@ func pools(t *testing.T) []Pool {
 		t.Fatal("REDLOCK_NODES names no servers: tools/servers run 5 -- go test ./...")
 	}
 	var all []Pool
-	for _, url := range strings.Split(nodes, ",") {
+	for url := range strings.SplitSeq(nodes, ",") {
 		all = append(all, NewPool(url))
 	}
 	return all
@@ -150,8 +150,8 @@ func TestALockThatIsTakenSaysWhere(t *testing.T) {
 		t.Errorf("%q until %v", holder.Value(), holder.Until())
 	}
 	err := other.TryLock()
-	var taken *ErrTaken
-	if !errors.As(err, &taken) || len(taken.Nodes) < 3 || !errors.Is(err, ErrFailed) {
+	taken, isFound := errors.AsType[*ErrTaken](err)
+	if !isFound || len(taken.Nodes) < 3 || !errors.Is(err, ErrFailed) {
 		t.Errorf("%v", err)
 	}
 	if ok, err := holder.Valid(); !ok || err != nil {
@@ -175,7 +175,7 @@ func TestALockThatIsTakenSaysWhere(t *testing.T) {
 	if ok || !errors.Is(err, ErrExtendFailed) || errors.Is(err, ErrFailed) {
 		t.Errorf("%v, %v", ok, err)
 	}
-	if !errors.As(err, &taken) || len(taken.Nodes) < 3 {
+	if taken, isFound := errors.AsType[*ErrTaken](err); !isFound || len(taken.Nodes) < 3 {
 		t.Errorf("%T: %v", err, err)
 	}
 }
@@ -281,8 +281,8 @@ func TestATakenLockIsToldAsInRedsync(t *testing.T) {
 	if _, ok := err.(*ErrTaken); !ok || !errors.Is(err, ErrFailed) {
 		t.Errorf("%T: %v", err, err)
 	}
-	var detail *redlock.Error
-	if !errors.As(err, &detail) || len(detail.Nodes) == 0 {
+	detail, isFound := errors.AsType[*redlock.Error](err)
+	if !isFound || len(detail.Nodes) == 0 {
 		t.Errorf("no outcomes: %v", err)
 	}
 }
@@ -329,8 +329,8 @@ func TestDeadServersAreNamed(t *testing.T) {
 	majority := New(some[:3]...)
 	defer majority.Close()
 	err := majority.NewMutex(name(t)).TryLock()
-	var node *RedisError
-	if errors.Is(err, ErrFailed) || !errors.As(err, &node) {
+	_, isFound := errors.AsType[*RedisError](err)
+	if errors.Is(err, ErrFailed) || !isFound {
 		t.Errorf("%v", err)
 	}
 	if err := New().NewMutex("nowhere").Lock(); err == nil {

@@ -57,8 +57,8 @@ func TestEachExcludesTheOther(t *testing.T) {
 	if err := b.Lock(); err != nil {
 		t.Fatal(err)
 	}
-	var taken *ours.ErrTaken
-	if err := a.TryLock(); !errors.As(err, &taken) {
+	err := a.TryLock()
+	if _, isTaken := errors.AsType[*ours.ErrTaken](err); !isTaken {
 		t.Fatal(err)
 	}
 	if ok, err := mine.NewMutex(t.Name(), ours.WithValue(b.Value())).Unlock(); !ok || err != nil {

@@ -35,13 +35,13 @@ func (s tlsSession) Read(to []byte) (int, error) {
 }
 
 func classifyHandshakeError(err error) error {
-	var header tls.RecordHeaderError
+	header, isBadRecord := errors.AsType[tls.RecordHeaderError](err)
 	switch {
 	case err == nil:
 		return nil
 	case err == io.EOF || err == io.ErrUnexpectedEOF:
 		return errors.New("TLS: the server closed the connection during the handshake")
-	case errors.As(err, &header) && header.Conn != nil: // The very first bytes.
+	case isBadRecord && header.Conn != nil: // The very first bytes.
 		if strings.IndexByte("-+:$*%>_", header.RecordHeader[0]) >= 0 {
 			return tlsRefusal("the port does not speak TLS: use redis:// instead of rediss://")
 		}
@@ -59,11 +59,11 @@ func classifyHandshakeError(err error) error {
 
 // classifyTLSError makes problems of trust and compatibility permanent.
 func classifyTLSError(err error) error {
-	if errors.As(err, new(permanentError)) || errors.As(err, new(syscall.Errno)) {
+	if _, isOfSystem := errors.AsType[syscall.Errno](err); isOfSystem || isPermanent(err) {
 		return err
 	}
-	var remote *net.OpError
-	if !errors.As(err, &remote) || remote.Op != "remote error" {
+	remote, isOfConnection := errors.AsType[*net.OpError](err)
+	if !isOfConnection || remote.Op != "remote error" {
 		return errors.New("TLS: " + withoutPackageNames(err))
 	}
 

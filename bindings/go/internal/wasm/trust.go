@@ -43,7 +43,7 @@ func tlsRefusal(format string, a ...any) error {
 
 // loadTrust reads the CA certificates, the client's certificate and its key. It returns a place in tlsTrusts, counted from 1.
 func (in *Instance) loadTrust(sources [3]string, isInsecure bool) (place int, err error) {
-	t := &trust{trustSource: trustSource{isInsecure: isInsecure}}
+	t := &trust{isInsecure: isInsecure}
 	var files [3][]byte
 	var names [3]string
 	defer func() { clear(files[2]) }()
@@ -128,15 +128,16 @@ func (t *trust) verify(chain []*x509.Certificate, names []string) error {
 	paths, err := leaf.Verify(options)
 
 	isListed := slices.ContainsFunc(t.caCertificates, leaf.Equal)
-	var invalid x509.CertificateInvalidError
+	_, isUnknown := errors.AsType[x509.UnknownAuthorityError](err)
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	switch now := time.Now(); {
 	case now.After(leaf.NotAfter):
 		return tlsRefusal("the server's certificate has expired: renew it")
 	case now.Before(leaf.NotBefore):
 		return tlsRefusal("the server's certificate is not valid yet: compare the clocks")
-	case errors.As(err, new(x509.UnknownAuthorityError)):
+	case isUnknown:
 		return tlsRefusal("the server's certificate is not signed by a trusted CA: set tls_ca_file to that CA's certificate")
-	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
+	case isInvalid && invalid.Reason == x509.IncompatibleUsage:
 		return tlsRefusal("the server's certificate is not valid for servers: add extendedKeyUsage serverAuth")
 	case err != nil:
 		return tlsRefusal("the server's certificate is not accepted: %s", withoutPackageNames(err))

@@ -55,8 +55,8 @@ func report(err error) {
 }
 
 func isCancelledRelease(err error) bool {
-	var failure *redlock.Error
-	return errors.Is(err, redlock.ErrCanceled) && errors.As(err, &failure) && failure.Op == "unlock"
+	failure, isFound := errors.AsType[*redlock.Error](err)
+	return errors.Is(err, redlock.ErrCanceled) && isFound && failure.Op == "unlock"
 }
 
 // caller makes one call for each order.
