@@ -129,10 +129,8 @@ export class Renewal {
   }
 
   async #renew(source: Source): Promise<void> {
-    let timer: NodeJS.Timeout | undefined;
-    const overdue = new Promise<never>((_, reject) => {
-      timer = setTimeout(() => reject(new Error(`it did not answer within ${PATIENCE / 1000} s`)), PATIENCE).unref();
-    });
+    const { promise: overdue, reject } = Promise.withResolvers<never>();
+    const timer = setTimeout(() => reject(new Error(`it did not answer within ${PATIENCE / 1000} s`)), PATIENCE).unref();
     source.isAsked = true;
     try {
       this.asker.setCredentials(source.node, await Promise.race([ask(source.provider), overdue]));

@@ -79,8 +79,8 @@ export class Call {
 
 /** Gives false if a check takes too long. An inspection waits for every server that is being connected, even beyond the quorum. */
 function within(milliseconds: number, check: Promise<boolean>): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => resolve(false), Math.max(0, milliseconds));
-    check.finally(() => clearTimeout(timer)).then(resolve, reject);
-  });
+  const { promise, resolve, reject } = Promise.withResolvers<boolean>();
+  const timer = setTimeout(() => resolve(false), Math.max(0, milliseconds));
+  check.finally(() => clearTimeout(timer)).then(resolve, reject);
+  return promise;
 }

@@ -12,18 +12,18 @@ const HOSTS = process.platform === "win32" ? `${process.env["SystemRoot"]}\\Syst
 
 /** Returns the IP addresses of a host. Only the system's resolver can make this fail. */
 export function resolveHost(name: string): Promise<string[]> {
-  return new Promise((resolve, reject) => {
-    let timer = setTimeout(() => {
-      timer = setTimeout(() => {
-        void resolveWithoutPool(name, contents(HOSTS), contents("/etc/resolv.conf")).then((found) => found.length > 0 && resolve(found));
-      }, PATIENCE);
-      // A slow name server is no reason to bypass the system, whose answer may differ, as in a VPN.
-      randomFill(Buffer.alloc(1), () => clearTimeout(timer));
+  const { promise, resolve, reject } = Promise.withResolvers<string[]>();
+  let timer = setTimeout(() => {
+    timer = setTimeout(() => {
+      void resolveWithoutPool(name, contents(HOSTS), contents("/etc/resolv.conf")).then((found) => found.length > 0 && resolve(found));
     }, PATIENCE);
-    void lookup(name, { all: true, order: "verbatim" })
-      .then((found) => resolve(found.map(({ address }) => address)), reject)
-      .finally(() => clearTimeout(timer));
-  });
+    // A slow name server is no reason to bypass the system, whose answer may differ, as in a VPN.
+    randomFill(Buffer.alloc(1), () => clearTimeout(timer));
+  }, PATIENCE);
+  void lookup(name, { all: true, order: "verbatim" })
+    .then((found) => resolve(found.map(({ address }) => address)), reject)
+    .finally(() => clearTimeout(timer));
+  return promise;
 }
 
 /** Follows hosts(5) and resolv.conf(5), whose contents it is given. Returns no addresses if it finds none. */
