@@ -4,7 +4,7 @@ go 1.27
 
 require (
 	github.com/bsm/redislock v0.10.0
-	github.com/go-redsync/redsync/v4 v4.18.1
+	github.com/go-redsync/redsync/v4 v4.18.1 // 4.18.2 needs rueidiscompat v1.0.80, which the module proxy has refused to serve.
 	github.com/libredlock/libredlock/bindings/go v0.0.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
