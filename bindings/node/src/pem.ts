@@ -5,15 +5,20 @@ export type Pem = string | Uint8Array | readonly (string | Uint8Array)[];
 
 /** Joins certificates or keys into one text. `name` is the option that they were passed as. */
 export function pemOf(name: string, value: unknown): string {
-  const parts = [value].flat().map((part) => (typeof part === "string" || types.isUint8Array(part) ? asciiOf(part) : ""));
+  const parts = [value].flat().map((part) => (typeof part === "string" || types.isUint8Array(part) ? textOf(part) : ""));
   if (parts.length === 0 || !parts.every((part) => part.includes("-----BEGIN "))) {
-    throw new TypeError(`${name} is text in PEM format, as a string or a Buffer: the contents of a file, not its path`);
+    const fault = encodingFault(parts.join()) ?? "pass the contents of a file, not its path";
+    throw new TypeError(`${name} must be text in PEM format, as a string or a Buffer; ${fault}`);
   }
   return parts.join("\n");
 }
 
-/** PEM is ASCII. Without the other bytes, byte order marks are gone, and the UTF-16 of Windows PowerShell has become ASCII too. */
-export function asciiOf(pem: string | Uint8Array): string {
-  const text = typeof pem === "string" ? pem : Buffer.from(pem).toString("latin1");
-  return text.replaceAll(/[^\t\n\r -~]/g, "");
+/** Decodes PEM. The byte order mark of UTF-16 begins with 0xff in the files that Windows PowerShell writes. */
+export function textOf(pem: string | Uint8Array): string {
+  return typeof pem === "string" ? pem : new TextDecoder(pem[0] === 0xff ? "utf-16" : "utf-8").decode(pem);
+}
+
+/** Returns why a text that should be PEM cannot be read, if that is its encoding. */
+export function encodingFault(text: string): string | undefined {
+  return text.includes("B\0E\0G\0I\0N") ? "it is in UTF-16: save it as UTF-8" : undefined;
 }

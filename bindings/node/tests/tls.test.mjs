@@ -9,6 +9,8 @@ import { inspect } from "node:util";
 
 import { Redis } from "ioredis";
 
+import { Client } from "libredlock";
+
 import { backend, connected, freePort, lockOnce, sharedTable, temporary, withServers } from "./support.mjs";
 
 /**
@@ -94,4 +96,10 @@ test("a_key_in_place_of_the_name_of_its_file_is_not_quoted", async () => {
     assert.match(error.message, /is not the path of a file/);
     return !inspect(error).includes(String(key.split("\n")[1]));
   });
+});
+
+test("pem_in_utf16_is_decoded_or_named_as_the_cause", async () => {
+  const bytes = readFileSync(resolve(folder, "ca-utf16.crt"));
+  await new Client({ tlsCa: bytes }).close();
+  assert.throws(() => new Client({ tlsCa: bytes.toString() }), { name: "TypeError", message: /tlsCa .*it is in UTF-16/ });
 });

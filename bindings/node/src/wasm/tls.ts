@@ -3,7 +3,7 @@ import { createHash, X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
 
-import { asciiOf } from "../pem";
+import { encodingFault, textOf } from "../pem";
 import { Fault, wordsOf } from "./fault";
 import { readInto } from "./files";
 
@@ -72,7 +72,7 @@ function read(part: Part, source: string | undefined): string | undefined {
     const text = strictPem(source.startsWith(INLINE) ? source.slice(1) : readFile(source));
     // Node.js would take an empty list of CA certificates as the wish for its own.
     if (!text.includes(`${what.toUpperCase()}-----`) || (part === "key" && /ENCRYPTED( PRIVATE|\s)/.test(text))) {
-      throw new Error(`no ${what} in it (PEM without encryption is expected)`);
+      throw new Error(encodingFault(text) ?? `no ${what} in it (PEM without encryption is expected)`);
     }
     return text;
   } catch (error) {
@@ -82,8 +82,9 @@ function read(part: Part, source: string | undefined): string | undefined {
 
 /** OpenSSL skips a block that is indented, or that follows a file without a final line end. The rules are those of src/net/tls/pem.rs. */
 function strictPem(pem: string | Buffer): string {
-  const lines = asciiOf(pem).split(/[\r\n]+/);
-  return lines.map((line) => line.trim().replace(/^(-----END .*?)(-----BEGIN )/, "$1\n$2")).join("\n");
+  // To JavaScript, a byte order mark is white space.
+  const lines = textOf(pem).split(/[\r\n]+/);
+  return lines.map((line) => line.trim().replace(/^(-----END .*?)\s*(-----BEGIN )/, "$1\n$2")).join("\n");
 }
 
 function readFile(path: string): Buffer {
