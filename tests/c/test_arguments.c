@@ -116,6 +116,8 @@ static void the_setters_of_a_request_refuse_what_is_out_of_range(void **state)
     INVALID(redlock_request_set_ttl_ms(request, 0));
     INVALID(redlock_request_set_ttl_ms(request, UINT64_MAX));
     INVALID(redlock_request_set_shared(request, 2));
+    INVALID(redlock_request_set_nested(request, 2));
+    INVALID(redlock_request_set_provisional(request, 2));
     INVALID(redlock_request_set_limit(request, 0));
     INVALID(redlock_request_set_limit(request, 65));
     INVALID(redlock_request_set_min_hold_ms(request, UINT64_MAX));
@@ -289,6 +291,23 @@ static void every_text_is_there_also_for_numbers_that_mean_nothing(void **state)
                                                  REDLOCK_VERSION_PATCH);
 }
 
+static void a_quoted_name_is_one_printable_line_that_fits(void **state)
+{
+    static const char name[] = "a\n\x7f\xc2\x9b\xe2\x80\xa8\xff\0\xc3\xa9";
+    char quoted[REDLOCK_QUOTED_NAME_SIZE];
+    char smileys[4 * 80];
+    (void)state;
+
+    OK(redlock_quote_name(name, sizeof name - 1, quoted, sizeof quoted));
+    assert_string_equal(quoted, "\"a\\n\\u{7f}\\u{9b}\\u{2028}\\xff\\0\xc3\xa9\"");
+    INVALID(redlock_quote_name("abc", 3, quoted, 5));
+
+    for (size_t at = 0; at < sizeof smileys; at++)
+        smileys[at] = "\xf0\x9f\x99\x82"[at % 4];
+    OK(redlock_quote_name(smileys, sizeof smileys, quoted, sizeof quoted));
+    assert_int_equal(strlen(quoted), sizeof smileys + 2);
+}
+
 static void on_success_no_error_object_is_written(void **state)
 {
     struct fixture *f = *state;
@@ -360,6 +379,7 @@ int main(void)
         cmocka_unit_test(submitted_operations_are_checked_like_others),
         cmocka_unit_test(counters_that_are_null_are_zero),
         cmocka_unit_test(every_text_is_there_also_for_numbers_that_mean_nothing),
+        cmocka_unit_test(a_quoted_name_is_one_printable_line_that_fits),
         cmocka_unit_test(on_success_no_error_object_is_written),
     };
 

@@ -66,6 +66,17 @@ static void a_forced_unlock_counts_the_holders_that_it_removes(void **state)
     assert_int_equal(removed, 0);
     OK(redlock_force_unlock(f->rl, resource, NULL, NULL));
     redlock_lease_free(lease);
+
+    redlock_request_t *request = redlock_request_new();
+    OK(redlock_request_set_resource(request, resource));
+    OK(redlock_request_set_ttl_ms(request, 60000));
+    OK(redlock_request_set_token(request, "worker-7"));
+    OK(redlock_lock_request(f->rl, request, &lease, NULL));
+    assert_int_equal(redlock_force_unlock(f->rl, resource, NULL, NULL), REDLOCK_E_CONFIG);
+    OK(redlock_force_unlock_any_token(f->rl, resource, strlen(resource), &removed, NULL));
+    assert_int_equal(removed, 1);
+    redlock_request_free(request);
+    redlock_lease_free(lease);
 }
 
 static void resources_and_tokens_may_hold_any_bytes(void **state)

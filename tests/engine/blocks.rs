@@ -57,6 +57,22 @@ fn a_close_tells_a_block_and_goes_on_extending_only_its_lease() {
 }
 
 #[test]
+fn a_close_gives_back_a_provisional_lease_unless_it_was_accepted() {
+    let cluster = Cluster::start(3);
+    let handle = connect(&cluster);
+    let [unused, accepted, of_block] = ["unused", "accepted", "block"].map(|name| {
+        handle.lock(&LockRequest { provisional: true, min_hold_ms: 50_000, ..request(name, 0) }).expect("a free lock")
+    });
+    accepted.accept().expect("an open handle");
+    of_block.begin_block().expect("an open handle");
+
+    handle.close(false, 1_000).expect("nothing is left behind");
+    assert_eq!(unused.accept().expect_err("too late").status, Status::Closed);
+    thread::sleep(Duration::from_millis(100));
+    assert_eq!(["unused", "accepted", "block"].map(|name| cluster.holding(name)), [0, 3, 3]);
+}
+
+#[test]
 fn a_block_hears_of_a_loss_after_the_close() {
     let cluster = Cluster::start(1);
     let handle = connect(&cluster);

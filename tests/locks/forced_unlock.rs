@@ -59,7 +59,7 @@ fn the_smallest_user_frees_a_plain_lock_and_is_told_of_permits() {
         let operator = connect_with(&[cluster[0].url().replace("://", "://least:pw@")], &options());
         let force = || operator.force_unlock(b"job").map_err(|error| error.status);
 
-        cluster[0].cli(&["SET", "job", "stuck"]);
+        cluster[0].cli(&["SET", "job", "5f0c1c0e6c1b4f0f9a3d7e52b8a4c611@web-3:812"]);
         assert_eq!(force(), Ok(1));
         assert_eq!(force(), for_free_name);
 

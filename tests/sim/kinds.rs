@@ -72,7 +72,15 @@ impl Wanted {
     pub fn claim(self, is_fenced: bool) -> Claim {
         let (is_shared, limit) = (self.is_shared, Some(u64::from(self.limit)));
         let names = self.resources().map(key_of).collect();
-        let spec = ClaimSpec { names, prefix_bytes: 2, min_hold_ms: self.min_hold_ms, is_shared, limit, is_fenced };
+        let spec = ClaimSpec {
+            names,
+            prefix_bytes: 2,
+            min_hold_ms: self.min_hold_ms,
+            is_shared,
+            is_nested: false,
+            limit,
+            is_fenced,
+        };
         spec.claim().expect("a lock that can exist")
     }
 

@@ -7,7 +7,7 @@ use crate::locking::*;
 use crate::test;
 use redlock::core::claim::RESTING;
 use redlock::core::report::Status;
-use redlock::engine::{Lease, LeaseState, LockRequest, Redlock};
+use redlock::engine::{Error, Force, Lease, LeaseState, LockRequest, Redlock};
 use support::{Cluster, IS_TIME_VIRTUAL, Proxy, wait_for};
 
 const SOON: Duration = Duration::from_secs(20);
@@ -30,6 +30,10 @@ fn set_everywhere(cluster: &Cluster, value: &str) {
     }
 }
 
+fn force_any_token(handle: &Redlock) -> Result<usize, Error> {
+    Ok(handle.force_unlock_with(b"job", Force { any_token: true, retry_ms: 0 })?.len())
+}
+
 #[track_caller]
 fn assert_free(handle: &Redlock, name: &str) {
     let holders = handle.inspect(name.as_bytes()).expect("answers").holders;
@@ -38,7 +42,7 @@ fn assert_free(handle: &Redlock, name: &str) {
 
 #[track_caller]
 fn assert_fails(handle: &Redlock, status: Status, words: &str) {
-    let error = handle.force_unlock(b"job").expect_err("something remains");
+    let error = force_any_token(handle).expect_err("something remains");
     assert!(error.status == status && error.message.contains(words), "{error}");
 }
 
@@ -51,7 +55,6 @@ fn every_lock_type_is_freed_and_its_holders_are_counted() {
     let types = [
         (job(), 1),
         (LockRequest { fence: true, ..job() }, 1),
-        (LockRequest { token: Some(vec![b'x'; 256]), ..job() }, 1),
         (scheduled_job(), 1),
         (LockRequest { more_resources: others.clone(), ..scheduled_job() }, 1),
         (LockRequest { shared: true, ..job() }, 20),
@@ -97,17 +100,37 @@ fn permits_with_the_same_token_are_all_freed() {
     let handles = [(); 3].map(|()| connect(&cluster));
     let _leases = handles.each_ref().map(|handle| handle.lock(&permit).expect("room"));
 
-    assert_eq!(connect(&cluster).force_unlock(b"job"), Ok(3));
+    assert_eq!(force_any_token(&connect(&cluster)), Ok(3));
     assert_free(&handles[0], "job");
 }
 
 #[test]
-fn any_string_counts_as_a_lock_unless_it_is_too_long() {
+fn a_key_that_may_be_data_is_spared() {
+    let cluster = Cluster::start(3);
+    let handle = connect(&cluster);
+    let assert_spared = || {
+        let error = handle.force_unlock(b"job").expect_err("it may be data");
+        assert!(error.status == Status::Config && error.message.ends_with("use any_token"), "{error}");
+        assert_eq!(cluster.holding("job"), 3);
+        assert_eq!(force_any_token(&handle), Ok(1));
+    };
+
+    for value in [r#"{"total":120}"#, "", "5f0c1c0e6c1b4f0f9a3d7e52b8a4c611"] {
+        set_everywhere(&cluster, value);
+        assert_spared();
+    }
+    let _chosen = take(&handle, &LockRequest { token: Some(vec![b'x'; 256]), ..job() }, 1);
+    assert!(wait_for(SOON, || cluster.holding("job") == 3));
+    assert_spared();
+}
+
+#[test]
+fn with_any_token_every_string_counts_as_a_lock_unless_it_is_too_long() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
     for value in ["another library's token", "", &"x".repeat(256)] {
         set_everywhere(&cluster, value);
-        assert_eq!(handle.force_unlock(b"job"), Ok(1), "{value}");
+        assert_eq!(force_any_token(&handle), Ok(1), "{value}");
         assert_eq!(cluster.holding("job"), 0);
     }
 
@@ -160,7 +183,7 @@ fn a_key_on_a_minority_stays_and_is_an_error_if_it_blocks_the_lock() {
     let cluster = Cluster::start(3);
     let handle = connect(&cluster);
     cluster[0].cli(&["SET", "job", "an attempt"]);
-    assert_eq!(handle.force_unlock(b"job"), Ok(0));
+    assert_eq!(force_any_token(&handle), Ok(0));
 
     cluster[1].cli(&["SET", "job", "another attempt"]);
     assert_fails(&handle, Status::Unknown, "by its owner token; held on nodes 1,2");
@@ -176,7 +199,7 @@ fn a_quorum_is_enough_and_fewer_nodes_are_an_error() {
     let handle = connect(&cluster);
     set_everywhere(&cluster, "stuck");
     cluster[2].stop();
-    assert_eq!(handle.force_unlock(b"job"), Ok(1));
+    assert_eq!(force_any_token(&handle), Ok(1));
     cluster[2].cont();
     assert_gone(&cluster, "job");
 
@@ -196,7 +219,7 @@ fn force_with_lost_reply(stuck: &str, next: &str, retry_ms: u64) -> Result<usize
     proxy.delay_to_client(if IS_TIME_VIRTUAL { 80 } else { 2_000 });
 
     let result = thread::scope(|scope| {
-        let call = scope.spawn(|| operator.force_unlock_with_retries(b"job", retry_ms));
+        let call = scope.spawn(|| operator.force_unlock_with(b"job", Force { any_token: true, retry_ms }));
         assert!(wait_for(SOON, || cluster.holding("job") == 0));
         set_everywhere(&cluster, next);
         proxy.refuse_new(true);
