@@ -24,7 +24,7 @@ const KINDS: [RequestKind; 13] = [
     RequestKind::Enqueue,
     RequestKind::Leave,
     RequestKind::Turn,
-    RequestKind::Waiters,
+    RequestKind::QueueTtl,
     RequestKind::Confirm,
 ];
 
