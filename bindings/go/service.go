@@ -24,7 +24,7 @@ type lockService interface {
 
 	extendToken(ctx context.Context, resource, token string, ttl time.Duration) error
 	unlockToken(ctx context.Context, resource, token string) error
-	forceUnlock(ctx context.Context, resource string) (removed int, err error)
+	forceUnlock(ctx context.Context, resource string, anyToken bool) (removed int, err error)
 	inspect(ctx context.Context, resource string) (*Inspection, error)
 
 	// waitReady and stats need handleMu, and a handle that has not been freed.
@@ -112,10 +112,10 @@ func (service realService) unlockToken(ctx context.Context, resource, token stri
 	return e.credentials.attachProviderError(e.awaitRelease(ctx, o, resource, 0, false))
 }
 
-func (service realService) forceUnlock(ctx context.Context, resource string) (removed int, err error) {
+func (service realService) forceUnlock(ctx context.Context, resource string, anyToken bool) (removed int, err error) {
 	e := service.engine
 	r, err := e.runUnlessCancelled(ctx, opForceUnlock, resource, func(tag uint64, _ bool) (int32, *capi.Failure) {
-		return e.handle.SubmitForceUnlock(resource, tag)
+		return e.handle.SubmitForceUnlock(resource, anyToken, tag)
 	})
 	return r.Removed, err
 }

@@ -124,7 +124,7 @@ func (f *fakeService) unlockToken(_ context.Context, resource, token string) err
 	return nil
 }
 
-func (f *fakeService) forceUnlock(_ context.Context, resource string) (removed int, err error) {
+func (f *fakeService) forceUnlock(_ context.Context, resource string, _ bool) (removed int, err error) {
 	if f.engine.isClosing.Load() {
 		return 0, newError(opForceUnlock, resource, capi.Closed, nil)
 	}

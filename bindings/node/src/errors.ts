@@ -92,7 +92,7 @@ export class LockError extends Error {
     const code = CODES[status] ?? "INTERNAL";
     return new LockError(
       code,
-      code === "INVALID" ? inOwnWords(message) : message,
+      code === "INVALID" ? inOwnWords(message) : message.replace("use any_token", "use { anyToken: true }"),
       nodes.map(toNodeOutcome),
       ["NO_QUORUM", "CONFIG", "UNKNOWN", "LOST"].includes(code) ? loginFailure : undefined,
     );

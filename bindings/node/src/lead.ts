@@ -57,7 +57,7 @@ export async function lead<T>(
     let result, failure;
     try {
       const term = { signal: stop.signal, fence: rest.fence ? lease.fence : undefined };
-      result = await lease.use(() => serve(String(lease.name), term, stop, onChange, body));
+      result = await lease.use(() => serve(debug.enabled ? lease.quotedName : "", term, stop, onChange, body));
     } finally {
       stop.abort();
       endWatch();
@@ -84,7 +84,7 @@ async function serve<T>(
   body: (term: Term) => T | PromiseLike<T>,
 ): Promise<{ value: T } | undefined> {
   await onChange?.(true);
-  debug('leading "%s"', name);
+  debug("leading %s", name);
   try {
     const value = await callBody(body, term);
     return term.signal.aborted ? undefined : { value };
@@ -96,7 +96,7 @@ async function serve<T>(
   } finally {
     // The body may have left jobs running that only this signal stops.
     stop.abort();
-    debug('no longer leading "%s"', name);
+    debug("no longer leading %s", name);
     await onChange?.(false);
   }
 }
@@ -117,7 +117,7 @@ function stopInTime(lease: Lease, third: number, stop: AbortController): () => v
     if (now < stopAt) {
       timer = setTimeout(look, Math.min(stopAt - now, third / CHECKS_PER_MARGIN, LONGEST_TIMEOUT));
     } else if (!stop.signal.aborted) {
-      const reason = new LockError("LOST", `no longer sure to lead ${JSON.stringify(String(lease.name))}`);
+      const reason = new LockError("LOST", `no longer sure to lead ${lease.quotedName}`);
       warnOfDoubt(() => reason.message);
       stop.abort(reason);
     }

@@ -20,6 +20,8 @@ export function pretend(request: native.Request, { maxTtl, label }: ClientOption
   const tag = ++lastTag;
   const forget = (): void => void held.delete(tag);
   const keeper = {
+    // The test mode needs no library.
+    quote: (name: Name) => JSON.stringify(String(name)),
     remaining: () => request.ttl,
     peekRemaining: () => request.ttl,
     release: (): Promise<void> => {

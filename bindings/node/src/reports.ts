@@ -1,6 +1,7 @@
 // Passes the library's reports to the log. The library words and limits them, but only JavaScript knows which task holds a lock.
 import { LEVEL_INFO, LEVEL_WARNING } from "./constants";
 import type { Hold } from "./hold";
+import { library } from "./load";
 import { debug, summarised, warn } from "./log";
 import type { LogReport } from "./native";
 import { callSites } from "./stack";
@@ -40,8 +41,10 @@ export class OwnLocksInTheWay {
     const marks = this.holds.map((hold) => hold?.markTask());
     const awaiting = new Set<unknown>(callSites(DEPTH_MAX).map((site) => site.getFunctionName()));
     if (marks[this.needsOnlyOne ? "every" : "some"]((mark) => awaiting.has(mark))) {
-      const name = JSON.stringify(this.name);
-      warnOfDeadlock(() => `waiting for the lock ${name}, but the function that waits for it holds it itself: locks are not re-entrant`);
+      warnOfDeadlock(() => {
+        const name = library().calls.quoteName(this.name);
+        return `waiting for the lock ${name}, but the function that waits for it holds it itself: locks are not re-entrant`;
+      });
     }
     return this.result;
   }

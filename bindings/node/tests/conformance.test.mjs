@@ -245,10 +245,10 @@ class Adapter {
   }
 
   /** @param {Step} step */
-  async force_unlock({ holders, is, name = this.#name }) {
-    const removed = this.#client().forceUnlock(name);
-    if (is === "invalid") {
-      await assert.rejects(removed, { code: "INVALID" });
+  async force_unlock({ holders, is, any_token, name = this.#name }) {
+    const removed = this.#client().forceUnlock(name, { anyToken: any_token });
+    if (is === "invalid" || is === "config") {
+      await assert.rejects(removed, { code: is.toUpperCase() });
     } else {
       assert.equal(await removed, holders);
     }

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 
 import { until, withClient } from "./support.mjs";
@@ -81,4 +82,58 @@ test(
     },
     { label: "web-3" },
   ),
+);
+
+/**
+ * Starts a writer, and waits until it keeps new readers out. Call it outside any reader.
+ * @param {import("libredlock").Client} client
+ * @param {string} name
+ */
+async function letWriterWait(client, name) {
+  const written = client.using(name, () => "written");
+  await until(async () => !(await client.using(name, { shared: true, skip: true }, () => true)));
+  return { written };
+}
+
+test(
+  "a_read_lock_inside_a_reader_passes_a_waiting_writer",
+  withClient(async (client, name) => {
+    const [outside, options] = [AsyncLocalStorage.snapshot(), { shared: true, wait: 20_000 }];
+    const { written } = await client.using(name, options, async () => {
+      const writer = await outside(letWriterWait, client, name);
+      assert.equal(await client.tryLock([name, `${name}-not-held`], { shared: true }), undefined);
+      assert.equal(await client.using(Buffer.from(name), options, () => client.using(name, options, () => "read")), "read");
+      return writer;
+    });
+    assert.equal(await written, "written");
+  }),
+);
+
+test(
+  "a_nested_reader_that_outlives_its_outer_one_lets_nobody_pass",
+  withClient(async (client, name) => {
+    const [outside, entered, outerEnded] = [AsyncLocalStorage.snapshot(), Promise.withResolvers(), Promise.withResolvers()];
+    const { inner } = await client.using(name, { shared: true }, async () => {
+      const inner = client.using(name, { shared: true }, async () => {
+        entered.resolve(undefined);
+        await outerEnded.promise;
+        const writer = await outside(letWriterWait, client, name);
+        assert.equal(await client.tryLock(name, { shared: true }), undefined);
+        return writer;
+      });
+      await entered.promise;
+      return { inner };
+    });
+    outerEnded.resolve(undefined);
+    assert.equal(await (await inner).written, "written");
+  }),
+);
+
+test(
+  "only_any_token_forces_a_key_that_may_be_data",
+  withClient(async (client, name) => {
+    (await client.lock(name, { token: "an order", ttl: 60_000 })).detach();
+    await assert.rejects(client.forceUnlock(name), { code: "CONFIG", message: /use { anyToken: true }/ });
+    assert.equal(await client.forceUnlock(name, { anyToken: true }), 1);
+  }),
 );

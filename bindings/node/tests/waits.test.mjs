@@ -29,6 +29,17 @@ describe("waits", { concurrency: true }, () => {
     });
   }
 
+  test("the_packages_own_messages_escape_a_name", async () => {
+    const { out } = await outputOf(`
+      const odd = name + "\\x7f\\u202e\\u2028\\x9b";
+      const lease = await client.lock(odd);
+      await lease.release();
+      try { lease.ensureHeld(); } catch ({ message }) { console.log(message); }
+      client.using(odd, async () => { await client.lock(odd); });
+      await warned();`);
+    assert.match(out, /^the lock "NAME[ -~]+" is not held any more\nwaiting for the lock "NAME[ -~]+", but the function/);
+  });
+
   for (const [waiter, program] of Object.entries({
     another_task: `await Promise.all([client.using(name, () => sleep(4_500)), sleep(50).then(() => client.using(name, done))])`,
     a_task_that_the_holder_does_not_await: `await client.using(name, () => { client.using(name, done); return sleep(4_500); })`,

@@ -100,7 +100,7 @@ type Request struct {
 	Tag                               uint64
 	TTLMs, MaxHoldMs, WaitMs, Retries int64
 	MinHoldMs, Limit                  int64
-	Fence, AutoExtend, Shared         bool
+	Fence, AutoExtend, Shared, Nested bool
 	Watch, ReportRemaining, Send      bool
 }
 

@@ -79,6 +79,7 @@ func (h Handle) fillRequest(r *Request) (whyInvalid string) {
 	setFlag("redlock_request_set_auto_extend", r.AutoExtend, last.AutoExtend)
 	setFlag("redlock_request_set_watch", r.Watch, last.Watch)
 	setFlag("redlock_request_set_shared", r.Shared, last.Shared)
+	setFlag("redlock_request_set_nested", r.Nested, last.Nested)
 	setFlag("redlock_request_set_report_remaining", r.ReportRemaining, last.ReportRemaining)
 	return ""
 }
@@ -102,10 +103,13 @@ func (h Handle) SubmitExtendToken(resource, token string, ttlMs, tag uint64) (in
 }
 
 // SubmitForceUnlock submits a forced unlock.
-func (h Handle) SubmitForceUnlock(resource string, tag uint64) (int32, *Failure) {
+func (h Handle) SubmitForceUnlock(resource string, anyToken bool, tag uint64) (int32, *Failure) {
 	h.Enter()
 	defer h.scheduleAndLeave()
 	r, rn := h.CopyIn(resource)
+	if anyToken {
+		return h.callWithError("redlock_submit_force_unlock_any_token", h.handle, r, rn, tag)
+	}
 	return h.callWithError("redlock_submit_force_unlock_bytes", h.handle, r, rn, tag)
 }
 

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
-import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST, REPORT_IN_MEMORY } from "../constants";
+import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST, QUOTED_NAME_SIZE, REPORT_IN_MEMORY } from "../constants";
 import { isInMemory, OVERDUE, ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
 import { Host, memoryNodes } from "./host";
 import { MemoryDescriptor } from "./memory";
@@ -87,9 +87,10 @@ export class Engine implements Orders, Questions {
     this.#submitted(tag, this.#host.withBytes(name, (...text) => this.#try("submit_inspect_bytes", this.#handle, ...text, wide(tag))));
   }
 
-  forceUnlock(tag: number, name: Bytes): void {
+  forceUnlock(tag: number, name: Bytes, anyToken: number): void {
+    const submit = anyToken ? "submit_force_unlock_any_token" : "submit_force_unlock_bytes";
     this.#forced.add(tag);
-    this.#submitted(tag, this.#host.withBytes(name, (...text) => this.#try("submit_force_unlock_bytes", this.#handle, ...text, wide(tag))));
+    this.#submitted(tag, this.#host.withBytes(name, (...text) => this.#try(submit, this.#handle, ...text, wide(tag))));
   }
 
   cancel(tag: number): void {
@@ -176,6 +177,16 @@ export class Engine implements Orders, Questions {
     const parse = (first: number, second: number, out: number): Defaults | Failure =>
       this.#try("defaults_parse", first, second, out) ?? defaults(host, host.memory.readUInt32LE(out));
     return host.withBytes(minReplicas, (first) => host.withBytes(ttl, (second) => host.withRoom(POINTER, (out) => parse(first, second, out))));
+  }
+
+  quoteName(name: Bytes): string {
+    const host = this.#host;
+    return host.withBytes(name, (...text) =>
+      host.withRoom(QUOTED_NAME_SIZE, (quoted) => {
+        host.call("quote_name", ...text, quoted, QUOTED_NAME_SIZE);
+        return host.memory.toString("utf8", quoted, host.memory.indexOf(0, quoted));
+      }),
+    );
   }
 
   resetMemory(url: string | undefined): Failure | undefined {

@@ -11,7 +11,7 @@ export interface Orders {
   extend(tag: number, lease: number, ttl: number): void;
   byToken(tag: number, name: Bytes, token: Bytes, ttl: number): void;
   inspect(tag: number, name: Bytes): void;
-  forceUnlock(tag: number, name: Bytes): void;
+  forceUnlock(tag: number, name: Bytes, anyToken: number): void;
   cancel(tag: number): void;
   stopExtending(lease: number): void;
   reportLoss(lease: number): void;
@@ -37,9 +37,10 @@ export interface Questions {
   credentialsWanted(): number;
   isClosing(): boolean;
   setCredentials(node: number, ...login: Login): Failure | undefined;
-  /** These three come in place of `open`, for a client without a handle. */
+  /** These come in place of `open`, for a client without a handle. */
   splitServers(list: string): string;
   parseDefaults(minReplicas: string, ttl: string): Defaults | Failure;
+  quoteName(name: Bytes): string;
   resetMemory(url: string | undefined): Failure | undefined;
   /** `unused`: leases of which the program has not heard. Returns the last reports. */
   close(timeout: number, unused: number[]): Promise<LogReport[]>;

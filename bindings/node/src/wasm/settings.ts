@@ -1,6 +1,6 @@
 // Passes options and requests to the module, as addon/options.c and addon/calls.c do.
 import { E_INVALID } from "../constants";
-import { AUTO_EXTEND, SHARED, WITH_FENCE, type Bytes, type Failure, type Ordered } from "../native";
+import { AUTO_EXTEND, NESTED, SHARED, WITH_FENCE, type Bytes, type Failure, type Ordered } from "../native";
 import type { Host } from "./host";
 import { attempt } from "./reports";
 
@@ -57,6 +57,7 @@ export function setRequest(host: Host, request: number, wanted: Ordered): Failur
   host.call("request_set_fence", request, flags & WITH_FENCE ? 1 : 0);
   host.call("request_set_auto_extend", request, flags & AUTO_EXTEND ? 1 : 0);
   host.call("request_set_shared", request, flags & SHARED ? 1 : 0);
+  host.call("request_set_nested", request, flags & NESTED ? 1 : 0);
   if (![names].flat().every((name, at) => takes(at === 0 ? "request_set_resource_bytes" : "request_add_resource_bytes", name))) {
     return refused("a name", "empty or too long, or there are more than 30");
   }

@@ -5,6 +5,8 @@ import { Engine } from "./engine";
 import { compile } from "./host";
 import { ENDED, type Answer, type Call, type News, type Start } from "./protocol";
 
+const WITHOUT_HANDLE = new Set<Call[2]>(["splitServers", "parseDefaults", "quoteName", "resetMemory"]);
+
 const { file, calls, answers, futex } = workerData as Start;
 const engines = new Map<number, Engine>();
 let compiled: object | undefined;
@@ -32,7 +34,7 @@ function giveUp(client: number, error: unknown): void {
 }
 
 function perform([client, , name, values]: Call): unknown {
-  const needsNoHandle = name === "splitServers" || name === "parseDefaults" || name === "resetMemory";
+  const needsNoHandle = WITHOUT_HANDLE.has(name);
   if (name === "open" || needsNoHandle) {
     compiled ??= compile(file);
     engines.set(client, new Engine(compiled, (events, at) => tell({ client, events, at }), (error) => giveUp(client, error)));
