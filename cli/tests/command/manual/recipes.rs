@@ -11,7 +11,7 @@ const PAGE: &str = include_str!("../../../../docs/recipes.md");
 /// The servers that the page names.
 const SERVERS: &str = "redis://10.0.0.1 redis://10.0.0.2 redis://10.0.0.3";
 /// The jobs that the page starts.
-const JOBS: [&str; 6] = ["report.sh", "import.sh", "migrate.sh", "roll-out.sh", "report", "scheduler"];
+const JOBS: [&str; 6] = ["report.sh", "import.sh", "upload.sh", "roll-out.sh", "report", "scheduler"];
 
 /// Returns the code blocks of one language in a section.
 fn blocks(heading: &str, language: &str) -> Vec<&'static str> {
@@ -177,7 +177,7 @@ fn the_steps_of_the_deployment_share_one_lock() {
         assert_success(&site.prepared_shell(step));
         assert_eq!(is_held(&site.cluster, "deploy"), index + 1 < steps.len(), "after {step}");
     }
-    assert_eq!(site.runs(), ["migrate.sh:", "roll-out.sh:"]);
+    assert_eq!(site.runs(), ["upload.sh:", "roll-out.sh:"]);
 }
 
 /// GitHub cancels a step with a signal to its shell alone.
