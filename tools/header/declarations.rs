@@ -53,7 +53,7 @@ pub fn python(interface: &Interface) -> String {
         out += &format!("{} = {}\n", constant.name.trim_start_matches("REDLOCK_"), constant.value);
     }
     out += "\nP = c_void_p\n#: For each function the type of its result and of its parameters. Objects are pointers.\n";
-    out += "FUNCTIONS: Dict[str, Tuple[Any, List[Any]]] = {\n";
+    out += "FUNCTIONS: dict[str, tuple[Any, list[Any]]] = {\n";
     for function in interface.functions() {
         let returns = if function.returns_bytes() { "P".to_owned() } else { kind(&function.returns) };
         let parameters: Vec<String> = function.parameters.iter().map(|parameter| kind(&parameter.kind)).collect();
