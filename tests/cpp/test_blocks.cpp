@@ -152,3 +152,90 @@ TEST_CASE("a guard waits no longer than its request says")
     redlock::semaphore(c, job).acquire(code);
     CHECK(code == redlock::errc::not_acquired);
 }
+
+TEST_CASE("a destructor releases the locks of its own thread, and leaves those of others to expire")
+{
+    const redlock::client c = patient();
+    const std::string exclusive = fresh("exclusive"), pool = fresh("pool"), own = fresh("own");
+    // As with a global object, the memory stays after the destructor.
+    static union remains {
+        remains() {}
+        ~remains() {}
+        struct { redlock::mutex mutex; redlock::semaphore permits; } of;
+    } global;
+    new (&global.of.mutex) redlock::mutex(c, exclusive, seconds(3));
+    new (&global.of.permits) redlock::semaphore(c, pool, seconds(3), 2);
+    std::thread([] {
+        global.of.mutex.lock();
+        global.of.permits.acquire();
+    }).join();
+    global.of.permits.acquire();
+
+    global.of.mutex.~mutex();
+    global.of.permits.~semaphore();
+    redlock::mutex(c, own, seconds(600)).lock();
+    await([&] { return !c.inspect(own).is_held() && c.inspect(pool).holder_count() == 1; });
+    CHECK(c.inspect(exclusive).is_held());
+    await([&] { return !c.inspect(exclusive).is_held() && !c.inspect(pool).is_held(); });
+}
+
+TEST_CASE("a read lock inside another one passes a waiting writer, but lets no further one pass")
+{
+    const redlock::client c = patient(), other = patient();
+    const std::string index = fresh("index");
+    const redlock::request read = redlock::request(index).shared();
+    const auto admits_new_reader = [&] { return static_cast<bool>(other.try_lock(read)); };
+    redlock::shared_mutex outer(c, index), inner(c, index);
+    outer.lock_shared();
+    std::thread writer([&] { other.lock(index).unlock(); });
+    await([&] { return !admits_new_reader(); });
+
+    std::thread([&] { CHECK_FALSE(inner.try_lock_shared()); }).join();
+    CHECK(c.try_lock(read));
+    CHECK(inner.try_lock_shared());
+    outer.unlock_shared();
+    CHECK_FALSE(c.try_lock(read));
+    inner.unlock_shared();
+    writer.join();
+}
+
+TEST_CASE("a close strands no lock of a mutex that was just being locked")
+{
+    const redlock::client other = patient();
+    const std::string name = fresh("returning");
+    redlock::client c;
+    // The observer runs after the grant, and before the block begins.
+    redlock::observer closer;
+    closer.acquired = [&](const std::string &, redlock::observer::seconds) { c.close(false, seconds(10)); };
+    c = patient(redlock::options().observed_by(closer));
+
+    std::error_code code;
+    redlock::mutex(c, name, seconds(600)).lock(code);
+    CHECK(code == redlock::errc::closed);
+    await([&] { return !other.inspect(name).is_held(); });
+}
+
+TEST_CASE("tokens and names outlive their lease and their inspection")
+{
+    const redlock::client c = patient();
+    const std::string name = fresh("export");
+    redlock::lease lease = c.lock(name, seconds(600));
+    const auto token = lease.token(), resource = lease.resource();
+    lease.detach();
+    const auto inspected = c.inspect(name).token();
+    const auto holder = c.inspect(name).holder(0);
+
+    CHECK((resource.str() == name && inspected.str() == token.str() && holder.token.str() == token.str()));
+    c.unlock_token(resource, token);
+}
+
+TEST_CASE("a forced unlock spares a chosen token unless any token is accepted")
+{
+    const redlock::client c = patient();
+    const std::string name = fresh("chosen");
+    const redlock::lease lease = c.lock(redlock::request(name).token("worker-7"));
+    CHECK(has(error_of([&] { c.force_unlock(name); }), "any_token"));
+    CHECK(c.force_unlock_any_token(name) == 1);
+    await([&] { return !lease.held(); });
+    (void)stderr_of([&] { lease.unlock_and_print_loss(); });
+}

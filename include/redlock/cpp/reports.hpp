@@ -7,9 +7,9 @@
 
 namespace redlock {
 
-/// One of those who hold a lock. The bytes and the string are borrowed from the inspection.
+/// One of those who hold a lock. The label is valid as long as the report or its inspection exists.
 struct holder_report {
-    bytes token;            ///< "redlock-resting": the remainder of a minimum hold time
+    owned_bytes token;      ///< "redlock-resting": the remainder of a minimum hold time
     const char *label;      ///< nullptr: none
     milliseconds remaining; ///< negative: no expiry
     std::size_t node_count; ///< no more than half of the nodes: it does not have the lock
@@ -20,16 +20,18 @@ struct holder_report {
 class inspection {
 public:
     inspection() noexcept = default;
-    explicit inspection(redlock_inspection_t *owned) noexcept : raw_(owned) {}
+    explicit inspection(redlock_inspection_t *owned) noexcept : raw_(detail::owned<redlock_inspection_t, redlock_inspection_free>(owned)) {}
+    inspection(inspection &&) noexcept = default;
+    inspection &operator=(inspection &&) noexcept = default;
 
     explicit operator bool() const noexcept { return static_cast<bool>(raw_); }
     bool is_held() const noexcept { return redlock_inspection_is_held(get()) != 0; }
-    /// Borrowed from the inspection.
-    bytes token() const noexcept
+    /// The result may outlive the inspection.
+    owned_bytes token() const noexcept
     {
         std::size_t size = 0;
         const char *const data = redlock_inspection_token(get(), &size);
-        return bytes(data, size);
+        return owned_bytes(bytes(data, size), raw_);
     }
     /// The label in that token, which names the holder; nullptr: none.
     const char *holder() const noexcept { return redlock_inspection_holder(get()); }
@@ -40,7 +42,7 @@ public:
         const redlock_inspection_t *inspected = get();
         std::size_t size = 0;
         const char *const token = redlock_inspection_holder_token(inspected, index, &size);
-        return holder_report{ bytes(token, size), redlock_inspection_holder_label(inspected, index),
+        return holder_report{ owned_bytes(bytes(token, size), raw_), redlock_inspection_holder_label(inspected, index),
                               milliseconds(redlock_inspection_holder_remaining_ms(inspected, index)),
                               redlock_inspection_holder_node_count(inspected, index),
                               redlock_inspection_holder_is_own(inspected, index) != 0 };
@@ -59,7 +61,7 @@ public:
     redlock_inspection_t *get() const noexcept { return raw_.get(); }
 
 private:
-    detail::owned<redlock_inspection_t, redlock_inspection_free> raw_;
+    std::shared_ptr<redlock_inspection_t> raw_;
 };
 
 /// A snapshot of the counters of a client. Pass get() to the redlock_stats_ functions for single nodes. Move-only.
@@ -83,32 +85,33 @@ private:
     detail::owned<redlock_stats_t, redlock_stats_free> raw_;
 };
 
-/// Says why a call is still waiting for a lock, or what is wrong with a lease. The strings and bytes are borrowed from the
-/// report. Move-only.
+/// Says why a call is still waiting for a lock, or what is wrong with a lease. Move-only.
 class wait_report {
 public:
     wait_report() noexcept = default;
-    explicit wait_report(redlock_wait_report_t *owned) noexcept : raw_(owned) {}
+    explicit wait_report(redlock_wait_report_t *owned) noexcept : raw_(detail::owned<redlock_wait_report_t, redlock_wait_report_free>(owned)) {}
+    wait_report(wait_report &&) noexcept = default;
+    wait_report &operator=(wait_report &&) noexcept = default;
 
     explicit operator bool() const noexcept { return static_cast<bool>(raw_); }
-    /// A complete line for a log.
+    /// A complete line for a log, borrowed from the report.
     const char *message() const noexcept { return redlock_wait_report_message(get()); }
     /// One of the REDLOCK_LEVEL_ values. REDLOCK_LEVEL_NONE marks a repetition that need not be logged.
     std::int32_t level() const noexcept { return redlock_wait_report_level(get()); }
     /// One of the REDLOCK_WAIT_ or REDLOCK_REPORT_ values.
     std::int32_t reason() const noexcept { return redlock_wait_report_reason(get()); }
     /// The lock name. For a wait, it is the name that is in the way.
-    bytes resource() const noexcept
+    owned_bytes resource() const noexcept
     {
         std::size_t size = 0;
         const char *const data = redlock_wait_report_resource(get(), &size);
-        return bytes(data, size);
+        return owned_bytes(bytes(data, size), raw_);
     }
     /// For the other redlock_wait_report_ functions.
     redlock_wait_report_t *get() const noexcept { return raw_.get(); }
 
 private:
-    detail::owned<redlock_wait_report_t, redlock_wait_report_free> raw_;
+    std::shared_ptr<redlock_wait_report_t> raw_;
 };
 
 using report = wait_report;
