@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 
+use crate::readers::Reader;
+
 /// Waits for a future of this crate in the calling thread. It is meant for programs without an executor. In async code, it
 /// would block the other tasks of the thread.
 ///
@@ -20,8 +22,9 @@ use std::thread::{self, Thread};
 pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
     let mut future = pin!(future.into_future());
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let reader = Reader::of_thread();
     loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+        match reader.enclose(|| future.as_mut().poll(&mut Context::from_waker(&waker))) {
             Poll::Ready(output) => return output,
             Poll::Pending => thread::park(),
         }

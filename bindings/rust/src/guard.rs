@@ -11,6 +11,7 @@ use crate::error::{Error, ErrorKind};
 use crate::grant::Grant;
 use crate::lease::{Held, Lease};
 use crate::log::log;
+use crate::readers::Reading;
 use crate::session::Session;
 use crate::time::ms;
 
@@ -22,6 +23,8 @@ use crate::time::ms;
 pub struct Guard {
     pub(crate) held: Arc<Held>,
     lease: Lease,
+    /// Lets the holder's further read locks on the same names pass a waiting writer.
+    pub(crate) reading: Option<Reading>,
     /// Whether the lock was already released or detached, so that dropping the guard sends no release.
     is_released_or_detached: bool,
 }
@@ -41,7 +44,7 @@ impl Guard {
         };
 
         let held = Arc::new(Held::new(lease, counted, reserve_ms));
-        let guard = Guard { lease: Lease::new(&held), held, is_released_or_detached: false };
+        let guard = Guard { lease: Lease::new(&held), held, reading: None, is_released_or_detached: false };
 
         log!(debug, lock = guard.name(), "acquired the lock {} after {waited:?}", Quoted(guard.name()));
         session.observers.notify_each(guard.name(), |observer, name| observer.acquired(name, waited));

@@ -405,10 +405,16 @@ impl<'a> Stage<'a> {
                 let found = closed.as_ref().map_or_else(result_of, |()| "value");
                 assert_eq!(found, step["is"].as_str().unwrap_or("value"), "{closed:?}");
             }
-            "force_unlock" => match self.main.force_unlock(key).await {
-                Ok(removed) => assert_eq!(step["holders"], removed),
-                Err(error) => assert_eq!(step["is"], result_of(&error), "{error}"),
-            },
+            "force_unlock" => {
+                let result = match step["any_token"].as_bool() {
+                    Some(true) => self.main.force_unlock_any_token(key).await,
+                    _ => self.main.force_unlock(key).await,
+                };
+                match result {
+                    Ok(removed) => assert_eq!(step["holders"], removed),
+                    Err(error) => assert_eq!(step["is"], result_of(&error), "{error}"),
+                }
+            }
             "inspect" => {
                 let found = self.main.inspect(self.name).await.expect("answers");
                 assert_eq!(found.is_held(), step["held"]);
