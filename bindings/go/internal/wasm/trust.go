@@ -107,14 +107,14 @@ func (t *trust) loadRoots(path string, file []byte) (err error) {
 	return nil
 }
 
-// config is for a server that must prove one of these names.
-func (t *trust) config(names []string) *tls.Config {
+// config is for a server that must prove one of these names, with a certificate from the CAs of trusted.
+func (t *trust) config(trusted *trust, names []string) *tls.Config {
 	config := &tls.Config{ServerName: names[0], MinVersion: tls.VersionTLS12, CipherSuites: ciphers,
 		// The usual check knows only one name. VerifyConnection replaces it.
 		InsecureSkipVerify:   true,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &t.clientCertificate, nil }}
 	if !t.isInsecure {
-		config.VerifyConnection = func(state tls.ConnectionState) error { return t.verify(state.PeerCertificates, names) }
+		config.VerifyConnection = func(state tls.ConnectionState) error { return trusted.verify(state.PeerCertificates, names) }
 	}
 	return config
 }

@@ -16,6 +16,8 @@ interface Configuration {
   rejectUnauthorized: boolean;
   /** The certificates that the user has named as trusted, in PEM format. */
   ca: string | undefined;
+  /** Combines the client's certificate and key with other CAs. */
+  trusting: (ca: string | undefined) => SecureContext;
 }
 
 /** The TLS configurations of a client. A number always means the same contents of the files. */
@@ -35,8 +37,9 @@ export class Configurations {
     }
     try {
       // Any certificate in the CA file is trusted, also that of an intermediate CA.
-      const secureContext = createSecureContext({ ca, cert, key, minVersion: "TLSv1.2", allowPartialTrustChain: ca !== undefined });
-      const number = this.#contexts.push({ secureContext, rejectUnauthorized: !isInsecure, ca });
+      const trusting = (trusted: string | undefined) =>
+        createSecureContext({ ca: trusted, cert, key, minVersion: "TLSv1.2", allowPartialTrustChain: trusted !== undefined });
+      const number = this.#contexts.push({ secureContext: trusting(ca), rejectUnauthorized: !isInsecure, ca, trusting });
       this.#loaded.set(paths, { digest, number });
       return number;
     } catch (error) {
@@ -44,12 +47,14 @@ export class Configurations {
     }
   }
 
-  /** Begins the handshake with a server that must prove one of these names. */
-  secure(socket: Socket, number: number, names: string[]): TLSSocket {
-    const { ca, ...configuration } = this.#contexts[number - 1]!;
+  /** Begins the handshake with a server that must prove one of these names, through the CAs of the configuration `trusted`. */
+  secure(socket: Socket, number: number, trusted: number, names: string[]): TLSSocket {
+    const own = this.#contexts[number - 1]!;
+    const { ca } = this.#contexts[trusted - 1]!;
     return connect({
       socket,
-      ...configuration,
+      secureContext: ca === own.ca ? own.secureContext : own.trusting(ca),
+      rejectUnauthorized: own.rejectUnauthorized,
       servername: isIP(names[0]!) ? "" : names[0],
       checkServerIdentity: (_host, { raw }) => checkNames(new X509Certificate(raw), names, ca),
     });
