@@ -32,8 +32,7 @@ impl Calls {
         lock.last_votes = votes;
 
         // An error or a late grant is newer than the last sign of a holder, also for the calls behind this one.
-        let has_error =
-            tally.failure_status(runtime.nodes.len(), runtime.quorum).is_some() && !lock.last_votes.is_silence();
+        let has_error = tally.failure_status(runtime.nodes.len(), runtime.quorum).is_some() && !lock.has_no_news();
         if has_error || tally.done >= runtime.quorum {
             runtime.resources.forget_seen_held(&lock.params.claim);
             self.lines.forget_seen_full(&lock.params.claim);
