@@ -15,8 +15,8 @@ pub struct Note {
 
 #[derive(Debug)]
 pub enum Fact {
-    /// A master has set or extended the key of a lock, or has got it with its promotion. Without a token, the key is gone.
-    Write { key: Bytes, token: Option<Bytes> },
+    /// A master has set or extended a key with this token, or has got it with its promotion.
+    Write { key: Bytes, token: Bytes },
     /// A replica has received a key with this token. The note can be late, but precedes the replica's confirmation.
     Copy { token: Bytes },
     /// The server has replaced this master.
@@ -47,24 +47,36 @@ impl Network {
         }
     }
 
-    /// Notes the present values of those keys that are locks. The library's other keys have a colon in their names.
+    /// Notes the present holders of those keys that have any.
     pub(super) fn note_writes(&mut self, server: usize, keys: &[Bytes]) {
         if self.journal.is_none() || self.nodes[server].is_replica() {
             return;
         }
-        for key in keys.iter().filter(|key| !key.contains(&b':')) {
-            let token = self.nodes[server].data.get(key).and_then(|entry| match &entry.value {
-                Value::Text(token) => Some(Bytes::clone(token)),
-                Value::Scores(_) => None,
-            });
-            self.note(server, Fact::Write { key: Bytes::clone(key), token });
+        for key in keys {
+            for token in tokens(key, self.nodes[server].data.get(key)) {
+                self.note(server, Fact::Write { key: Bytes::clone(key), token });
+            }
         }
     }
 
-    /// Notes that a replica receives this entry, if it can be that of a lock.
-    pub(super) fn note_copy(&mut self, replica: usize, entry: Option<&Entry>) {
-        if let Some(Entry { value: Value::Text(token), .. }) = entry {
-            self.note(replica, Fact::Copy { token: Bytes::clone(token) });
+    /// Notes the holders in an entry that a replica receives.
+    pub(super) fn note_copy(&mut self, replica: usize, key: &[u8], entry: Option<&Entry>) {
+        for token in tokens(key, entry) {
+            self.note(replica, Fact::Copy { token });
         }
+    }
+}
+
+/// The owner tokens in the key of a lock, of a permit or of readers, as `docs/wire.md` describes them. Names and labels
+/// must have no colon.
+fn tokens(key: &[u8], entry: Option<&Entry>) -> Vec<Bytes> {
+    let kind = key.iter().rposition(|&byte| byte == b':').map(|colon| &key[colon + 1..]);
+    let token = |value: &Bytes| Bytes::from(value.split(|&byte| byte == b':').next().unwrap_or_default());
+    match entry.map(|entry| &entry.value) {
+        Some(Value::Text(value)) if kind.is_none_or(|kind| kind.starts_with(b"slot-")) => vec![token(value)],
+        Some(Value::Scores(readers)) if kind == Some(b"readers-and-ends") => {
+            readers.iter().map(|(_, reader)| token(reader)).collect()
+        }
+        _ => Vec::new(),
     }
 }
