@@ -11,6 +11,8 @@ mod clock;
 mod combination;
 mod dice;
 mod events;
+mod judge;
+mod model;
 mod record;
 mod runner;
 mod sample;
@@ -31,7 +33,7 @@ use sample::Sample;
 use scores::Score;
 
 /// How many times as many runs as an ordinary check the record and the long form have.
-const RECORD_TIMES: u64 = 4;
+const RECORD_TIMES: u64 = 2;
 const THOROUGH_TIMES: u64 = 10;
 
 /// Larger numbers would overflow the seeds, or exhaust the memory.

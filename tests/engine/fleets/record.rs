@@ -101,12 +101,14 @@ fn parse_line(line: &str) -> Option<(String, Tally)> {
 #[test]
 fn a_record_is_read_as_it_was_written() {
     let mut record = Record::default();
-    record
-        .set(&Combination::all()[3], Tally::of(&[Scores([0, 1, 0, 3, 4, 5, 6, 7]), Scores([0, 1, 0, 0, 0, 0, 9, 9])]));
+    let runs = [2, 5].map(|modulus| Scores(std::array::from_fn(|score| score as u64 % modulus)));
+    record.set(&Combination::all()[3], Tally::of(&runs));
     let text = record.text();
     assert_eq!(Record::parse(&text), Ok(record));
 
-    for line in ["name", "name 0 0 0 0 0 0 0 0 0", "name 2 1 0 0 0 0 0 0 0", "name 2 0 0 0 0 0 0 0 0 0"] {
-        assert_eq!(Record::parse(line), Err(line));
+    let others = " 0".repeat(Score::ALL.len() - 1);
+    assert!(Record::parse(&format!("name 2 0{others}")).is_ok());
+    for line in ["name 2", "name 0 0", "name 2 1", "name 2 0 0"].map(|start| format!("{start}{others}")) {
+        assert_eq!(Record::parse(&line), Err(line.as_str()));
     }
 }

@@ -1,8 +1,9 @@
 //! Decides whether a score is worse than the record by more than chance explains.
 //!
 //! A check makes thousands of comparisons, so some always look worse. That includes zeros: what happens in one run of a
-//! thousand is missing from most records. A suspect therefore gets a second look, with as many other seeds as the record
-//! has, and only that look counts. An overlap that the manual does not explain needs none if its event has never had one.
+//! thousand is missing from most records. A suspect therefore gets a second look, with twice as many other seeds as the
+//! record has, and only that look counts. An overlap that the manual does not explain needs none if its event has never
+//! had one.
 
 use std::fmt;
 
@@ -18,7 +19,7 @@ const SUSPECT: f64 = 2.5;
 /// Chance exceeds this many standard errors in one of 30,000 comparisons.
 const CERTAIN: f64 = 4.0;
 
-/// The same for a zero. It takes about twelve runs with an incident.
+/// The same for a zero. It takes about twenty runs with an incident.
 const CERTAIN_FOR_ZERO: f64 = 3.5;
 
 /// A time must also grow by this much and by this part of itself. One more round trip nearby is measurable, but harmless.
@@ -138,7 +139,7 @@ pub fn worse(samples: &[Sample], record: &Record, mut take: impl FnMut(Order) ->
 
 fn second_look(samples: &[Sample], record: &Record) -> Order {
     let next_seeds = |Sample { combination, seeds, .. }: &Sample| {
-        Some((*combination, seeds.end..seeds.end + record.get(combination)?.runs))
+        Some((*combination, seeds.end..seeds.end + 2 * record.get(combination)?.runs))
     };
     samples.iter().filter_map(next_seeds).collect()
 }

@@ -1,14 +1,16 @@
 //! The threads of one client, which use the library as an application does and write down every call.
 
+use std::ops::RangeInclusive;
 use std::thread;
 
 use modelled::core::report::Status;
-use modelled::engine::{Error, Lease, LockRequest, Redlock};
+use modelled::engine::{Error, Lease, LockRequest, Options, Redlock};
 
 use crate::clock::{self, MS, Time, now, sleep_until};
 use crate::dice::Dice;
+use crate::events::PASSWORD;
 use crate::settings::Settings;
-use crate::workloads::{Client, IDLE_MS, Start, lock_name};
+use crate::workloads::{Client, IDLE_MS, Kind, MIN_HOLD_MS, PERIOD_MS, Start, lock_name};
 
 /// No call begins so shortly before the end of a run.
 const LAST_CALL: Time = 200 * MS;
@@ -26,18 +28,48 @@ pub struct Call {
     /// No other call was made by the same process.
     pub is_short_lived: bool,
     pub lock: i64,
+    pub kind: Kind,
     pub asked: Time,
     pub wait: Time,
     pub answered: Time,
     pub answer: Answer,
 }
 
+/// A call that got its lock.
+pub type Held<'a> = (&'a Call, &'a Hold);
+
+impl Call {
+    pub fn held(&self) -> Option<Held<'_>> {
+        if let Answer::Granted(hold) = &self.answer { Some((self, hold)) } else { None }
+    }
+
+    /// The numbers of the names that it wants.
+    pub fn locks(&self) -> RangeInclusive<i64> {
+        self.lock..=self.lock + i64::from(self.kind == Kind::Pair)
+    }
+
+    pub fn shares_name_with(&self, other: &Call) -> bool {
+        self.locks().any(|lock| other.locks().contains(&lock))
+    }
+
+    /// Whether the two calls compete for a name.
+    pub fn is_rival_of(&self, other: &Call) -> bool {
+        self.shares_name_with(other) && (self.kind, other.kind) != (Kind::Reader, Kind::Reader)
+    }
+
+    /// How many rivals must hold the lock to keep this call out.
+    pub fn limit(&self) -> usize {
+        if let Kind::Permit(limit) = self.kind { limit as usize } else { 1 }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub enum Answer {
     Granted(Hold),
-    /// The lock was busy, or the end of the run has cut the wait short.
-    Refused,
+    Busy,
     Failed,
+    /// The call has failed because the end of the run has cut its wait short.
+    CutShort,
 }
 
 /// The work under a lock, which begins when the call is answered.
@@ -46,6 +78,8 @@ pub struct Hold {
     pub token: Vec<u8>,
     pub ended: Time,
     pub end: End,
+    /// When the release returned, or the minimum hold time ended if that was later.
+    pub freed: Time,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +113,7 @@ pub struct Process {
     pub end: Time,
     /// The event has a history of some minutes, which the clients must have lived through.
     pub has_history: bool,
+    pub has_login: bool,
 }
 
 impl Process {
@@ -87,9 +122,9 @@ impl Process {
 
         let handle = (!self.plan.is_short_lived).then(|| self.connect());
         let calls = thread::scope(|scope| {
-            let start = |_| {
+            let start = |thread| {
                 let (handle, dice) = (handle.as_ref(), dice.split());
-                scope.spawn(move || self.work_until_end(handle, dice))
+                scope.spawn(move || self.work_until_end(thread, handle, dice))
             };
             let threads = Vec::from_iter((0..self.plan.threads).map(start));
             threads.into_iter().flat_map(|thread| thread.join().expect("a worker does not panic")).collect()
@@ -119,7 +154,9 @@ impl Process {
     }
 
     fn connect(&self) -> Redlock {
-        Redlock::new(&self.urls, &self.settings.options()).expect("valid settings")
+        let password = self.has_login.then(|| PASSWORD.into());
+        let username = self.has_login.then(|| "app".to_owned());
+        Redlock::new(&self.urls, &Options { username, password, ..self.settings.options() }).expect("valid settings")
     }
 
     fn close(&self, handle: &Redlock, timeout_ms: i64) {
@@ -128,10 +165,11 @@ impl Process {
         }
     }
 
-    fn work_until_end(&self, shared: Option<&Redlock>, mut dice: Dice) -> Vec<Call> {
+    fn work_until_end(&self, thread: usize, shared: Option<&Redlock>, mut dice: Dice) -> Vec<Call> {
+        let own_lock = self.plan.locks.clone().cycle().nth(thread).filter(|_| self.plan.has_lock_per_thread);
         let mut calls = Vec::new();
         while now() + LAST_CALL < self.end {
-            let lock = dice.within(self.plan.locks.clone());
+            let lock = own_lock.unwrap_or_else(|| dice.within(self.plan.locks.clone()));
             let work = dice.within(self.plan.work_ms.clone()) * MS;
             let rest = dice.within(self.plan.rest_ms.clone()) * MS;
 
@@ -140,8 +178,9 @@ impl Process {
                 None => self.call_in_new_process(lock, work),
             };
             let back_off = if matches!(call.answer, Answer::Granted(_)) { 0 } else { BACK_OFF };
+            let next = if call.kind == Kind::Scheduled { call.asked + PERIOD_MS * MS } else { now() + rest + back_off };
             calls.push(call);
-            sleep_until((now() + rest + back_off).max(self.start()).min(self.end));
+            sleep_until(next.max(self.start()).min(self.end));
         }
         calls
     }
@@ -158,30 +197,42 @@ impl Process {
         let asked = now();
         let left_ms = (self.end - asked) / MS;
         let wait_ms = self.plan.wait_ms.map_or(left_ms, |wait_ms| wait_ms.min(left_ms));
-        let request = LockRequest {
+
+        self.trace(lock, "asks for", None);
+        let result = handle.lock(&self.request(lock, wait_ms));
+        let answered = now();
+        self.trace(lock, if result.is_ok() { "gets" } else { "does not get" }, result.as_ref().err());
+
+        let answer = match result {
+            Ok(lease) => Answer::Granted(self.hold(&lease, lock, work.min(self.end + LAST_WORK - answered).max(0))),
+            Err(error) if error.status == Status::NotAcquired => Answer::Busy,
+            Err(_) if answered + MS >= self.end => Answer::CutShort,
+            Err(_) => Answer::Failed,
+        };
+        let Client { is_short_lived, kind, .. } = self.plan;
+        Call { client: self.number, is_short_lived, lock, kind, asked, wait: wait_ms * MS, answered, answer }
+    }
+
+    fn request(&self, lock: i64, wait_ms: i64) -> LockRequest {
+        let plain = LockRequest {
             resource: lock_name(lock).into(),
             ttl_ms: self.settings.ttl_ms,
             wait_ms,
             auto_extend: self.plan.auto_extend,
             ..LockRequest::default()
         };
-
-        self.trace(lock, "asks for", None);
-        let result = handle.lock(&request);
-        let answered = now();
-        self.trace(lock, if result.is_ok() { "gets" } else { "does not get" }, result.as_ref().err());
-
-        let answer = match result {
-            Ok(lease) => Answer::Granted(self.hold(&lease, lock, work.min(self.end + LAST_WORK - answered).max(0))),
-            Err(error) if error.status == Status::NotAcquired || answered + MS >= self.end => Answer::Refused,
-            Err(_) => Answer::Failed,
-        };
-        let is_short_lived = self.plan.is_short_lived;
-        Call { client: self.number, is_short_lived, lock, asked, wait: wait_ms * MS, answered, answer }
+        match self.plan.kind {
+            Kind::Plain => plain,
+            Kind::Reader => LockRequest { shared: true, ..plain },
+            Kind::Permit(limit) => LockRequest { limit, ..plain },
+            Kind::Pair => LockRequest { more_resources: vec![lock_name(lock + 1).into()], ..plain },
+            Kind::Scheduled => LockRequest { min_hold_ms: MIN_HOLD_MS.unsigned_abs(), ..plain },
+        }
     }
 
     /// Works until the time is over or the lock is lost, and releases it.
     fn hold(&self, lease: &Lease, lock: i64, work: Time) -> Hold {
+        let rests_until = now() + if self.plan.kind == Kind::Scheduled { MIN_HOLD_MS * MS } else { 0 };
         if self.plan.auto_extend {
             lease.wait_lost(work / MS, None).expect("nothing interrupts the wait");
         } else {
@@ -201,13 +252,14 @@ impl Process {
                 if error.status == Status::Lost { End::LostAtRelease } else { End::ReleaseFailed }
             }
         };
-        Hold { token: lease.token().to_vec(), ended, end }
+        Hold { token: lease.token().to_vec(), ended, end, freed: now().max(rests_until) }
     }
 
     fn trace(&self, lock: i64, verb: &str, error: Option<&Error>) {
+        let name = lock_name(lock);
         match error {
-            Some(error) => clock::trace(format_args!("client {} {verb} lock{lock}: {error}", self.number)),
-            None => clock::trace(format_args!("client {} {verb} lock{lock}", self.number)),
+            Some(error) => clock::trace(format_args!("client {} {verb} {name}: {error}", self.number)),
+            None => clock::trace(format_args!("client {} {verb} {name}", self.number)),
         }
     }
 }

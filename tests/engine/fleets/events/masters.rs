@@ -3,6 +3,7 @@
 
 use modelled::servers::{self, forwarding};
 
+use super::refusals::{AFTER_ANY_START, IN_MID_LIFE};
 use super::{Deployment, Event, Stage, add_servers, ns};
 use crate::clock::{at, silently_at};
 
@@ -28,6 +29,10 @@ pub const DEPLOYMENT: Deployment = Deployment {
         Event { name: "swap", length_ms: 26_000, plan: swap },
     ],
     long_form_events: &[],
+    routine_events: &[
+        Event { name: "one-refuses", length_ms: 12_000, plan: one_refuses },
+        Event { name: "closed-starts", length_ms: 18_000, plan: start_closed_in_turn },
+    ],
 };
 
 fn start(stage: &mut Stage) -> usize {
@@ -70,6 +75,23 @@ fn one_down(stage: &mut Stage) {
     match stage.dice.one_in(2) {
         true => at(0, format!("server {master} crashes"), move || servers::stop(master)),
         false => at(0, format!("server {master} hangs"), move || servers::pause(master, true)),
+    }
+}
+
+/// One master refuses writes for the rest of the run.
+fn one_refuses(stage: &mut Stage) {
+    stage.require_login(&MASTERS);
+    let (master, obstacle) = (stage.dice.pick(&MASTERS), stage.dice.pick(IN_MID_LIFE));
+    obstacle.arise(0..2 * stage.end_ms, master);
+}
+
+/// A rolling restart in which each master refuses writes at first. The next one stops only when it has opened.
+fn start_closed_in_turn(stage: &mut Stage) {
+    stage.require_login(&MASTERS);
+    let obstacle = stage.dice.pick(AFTER_ANY_START);
+    let mut next_ms = 0;
+    for master in stage.dice.shuffled(MASTERS) {
+        next_ms = stage.restart_closed(next_ms, master, obstacle) + stage.dice.within(200..=2_000);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use modelled::servers;
 
+use super::refusals::{AFTER_EMPTY_START, BRIEF_MS, IN_MID_LIFE, Obstacle};
 use super::{Deployment, Event, SHORT_IDLE_TIMEOUTS_MS, Stage, add_servers};
 use crate::clock::at;
 
@@ -22,7 +23,29 @@ pub const DEPLOYMENT: Deployment = Deployment {
         Event { name: "drain", length_ms: 8_000, plan: |stage| stage.drain_connections(&[SERVER]) },
     ],
     long_form_events: &[],
+    routine_events: &[
+        Event { name: "loading", length_ms: 14_000, plan: |stage| start_closed(stage, Obstacle::LOADING) },
+        Event { name: "late-user", length_ms: 14_000, plan: |stage| start_closed(stage, Obstacle::UnknownUser) },
+        Event { name: "closed-start", length_ms: 14_000, plan: start_refusing },
+        Event { name: "refusal", length_ms: 14_000, plan: refuse_briefly },
+    ],
 };
+
+fn start_closed(stage: &mut Stage, obstacle: Obstacle) {
+    stage.require_login(&[SERVER]);
+    stage.restart_closed(0, SERVER, obstacle);
+}
+
+fn start_refusing(stage: &mut Stage) {
+    let obstacle = stage.dice.pick(AFTER_EMPTY_START);
+    start_closed(stage, obstacle);
+}
+
+fn refuse_briefly(stage: &mut Stage) {
+    stage.require_login(&[SERVER]);
+    let (obstacle, length_ms) = (stage.dice.pick(IN_MID_LIFE), stage.dice.within(BRIEF_MS));
+    obstacle.arise(0..length_ms, SERVER);
+}
 
 fn restart(stage: &mut Stage, keeps_data: bool) {
     let down_ms = stage.dice.within(50..=4_000);
