@@ -69,7 +69,7 @@ pub fn run(bytes: &[u8]) {
                 while !choices.is_over() {
                     // SAFETY: each pointer is NULL or an object that this thread keeps alive during the call.
                     let status = unsafe { call(&shared, &mut choices) };
-                    assert!((REDLOCK_E_INTERNAL..=REDLOCK_OK).contains(&status), "{status}");
+                    assert!((REDLOCK_E_RUN_FAILED..=REDLOCK_OK).contains(&status), "{status}");
                     assert_ne!(status, REDLOCK_E_INTERNAL);
                 }
             });

@@ -279,7 +279,7 @@ static void every_text_is_there_also_for_numbers_that_mean_nothing(void **state)
 {
     (void)state;
     assert_string_equal(redlock_status_text(1), "unknown status");
-    assert_string_equal(redlock_status_text(REDLOCK_E_INTERNAL - 1), "unknown status");
+    assert_string_equal(redlock_status_text(REDLOCK_E_RUN_FAILED - 1), "unknown status");
     assert_string_equal(redlock_status_text(INT32_MIN), "unknown status");
     assert_string_equal(redlock_node_outcome_text(REDLOCK_NODE_PROTOCOL + 1), "unknown outcome");
     assert_string_equal(redlock_node_outcome_text(INT32_MAX), "unknown outcome");

@@ -190,9 +190,9 @@ static void unlocking_twice_harms_nobody(void **state)
 static void every_status_has_a_text_of_its_own(void **state)
 {
     (void)state;
-    for (redlock_status_t one = REDLOCK_E_INTERNAL; one <= REDLOCK_OK; one++) {
+    for (redlock_status_t one = REDLOCK_E_RUN_FAILED; one <= REDLOCK_OK; one++) {
         assert_true(strlen(redlock_status_text(one)) > 0);
-        for (redlock_status_t other = REDLOCK_E_INTERNAL; other < one; other++)
+        for (redlock_status_t other = REDLOCK_E_RUN_FAILED; other < one; other++)
             assert_string_not_equal(redlock_status_text(one), redlock_status_text(other));
     }
 }

@@ -78,6 +78,7 @@ impl Wanted {
             min_hold_ms: self.min_hold_ms,
             is_shared,
             is_nested: false,
+            run: None,
             limit,
             is_fenced,
         };

@@ -35,7 +35,7 @@ redlock_status_t note(struct run *run, const char *call, redlock_status_t status
     bool may_be_internal = wanted.kind == SHIM_EVENTFD || wanted.kind == SHIM_EPOLL_CREATE || wanted.kind == SHIM_EPOLL_CTL ||
                            wanted.kind == SHIM_TIMERFD_CREATE || wanted.kind == SHIM_THREAD;
     /* According to the header, REDLOCK_E_INTERNAL may also mean that the process has no free descriptor or thread. */
-    if (status > 0 || status < REDLOCK_E_INTERNAL || (status == REDLOCK_E_INTERNAL && !may_be_internal) ||
+    if (status > 0 || status < REDLOCK_E_RUN_FAILED || (status == REDLOCK_E_INTERNAL && !may_be_internal) ||
         status == REDLOCK_E_FORKED) {
         fprintf(stderr, "%s returned %d\n", call, status);
         wrong(run, "a status that may not be");

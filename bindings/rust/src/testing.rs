@@ -107,6 +107,7 @@ impl FakeServer {
             is_quorum: true,
             remaining_ms,
             is_own,
+            age_ms: None,
         };
 
         let holders = match self.mode {
@@ -115,7 +116,7 @@ impl FakeServer {
                 self.holders(name, None).iter().map(|own| holder(&own.token, own.left_ms(), true)).collect()
             }
         };
-        Inspection { holder: holders.last().cloned(), holders, nodes: Vec::new() }
+        Inspection { holder: holders.last().cloned(), holders, nodes: Vec::new(), last_run: None }
     }
 
     pub(crate) fn lose(&self, name: &[u8]) -> Result<(), Error> {

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use uuid::fmt::Simple;
+use uuid::{Builder, Uuid};
 
 use crate::core::entropy::Entropy;
 use crate::core::machine::Context;
@@ -19,10 +20,13 @@ const TOKENS_PER_CALL: usize = 16;
 /// both copies would make the same owner tokens from the bytes that are left in memory.
 const KEPT_NS: u64 = NS_PER_MS;
 
+/// A token whose time is further from now only looks like one of this library's.
+const PLAUSIBLE_AGE_MS: u64 = 10 * 365 * 86_400_000;
+
 /// How the random bytes of an owner token are written.
 #[derive(Debug)]
 pub enum TokenFormat {
-    /// The 32 hexadecimal digits of a UUID.
+    /// The 32 hexadecimal digits of a version 7 UUID, whose time is that of the acquisition.
     Hex,
     /// The digits of a UUID, followed by `@` and the client's label (its readable name). Each token is written over the
     /// digits of this one, which saves an allocation.
@@ -50,6 +54,8 @@ pub struct SystemEntropy {
     /// How many of the random bytes that were fetched in advance are still unused. They are `bytes[..left]`.
     left: usize,
     fetched_mono_ns: u64,
+    /// The same moment in milliseconds since 1970. It serves as the time of the tokens, which saves reading the clock.
+    fetched_unix_ms: u64,
     now_mono_ns: u64,
 }
 
@@ -68,6 +74,7 @@ impl SystemEntropy {
             bytes: [0; TOKENS_PER_CALL * TOKEN_BYTES],
             left: 0,
             fetched_mono_ns: 0,
+            fetched_unix_ms: 0,
             now_mono_ns: 0,
         }
     }
@@ -85,6 +92,7 @@ impl SystemEntropy {
             sys::random(&mut self.bytes);
             self.left = self.bytes.len();
             self.fetched_mono_ns = self.now_mono_ns;
+            self.fetched_unix_ms = sys::realtime_ns() / NS_PER_MS;
         }
 
         self.left -= TOKEN_BYTES;
@@ -97,10 +105,12 @@ impl SystemEntropy {
 impl Entropy for SystemEntropy {
     fn token(&mut self) -> Bytes {
         let random = self.take_random_bytes();
+        let [_, _, _, _, _, _, tail @ ..] = random;
+        let uuid = Builder::from_unix_timestamp_millis(self.fetched_unix_ms, &tail);
         match &mut self.format {
-            TokenFormat::Hex => encode_hex(random, &mut uuid::Uuid::encode_buffer()).into(),
+            TokenFormat::Hex => encode_hex(uuid, &mut Uuid::encode_buffer()).into(),
             TokenFormat::Labelled(token) => {
-                encode_hex(random, token);
+                encode_hex(uuid, token);
                 token[..].into()
             }
             TokenFormat::Base64 => Base64Display::new(&random, &STANDARD).to_string().as_bytes().into(),
@@ -110,7 +120,8 @@ impl Entropy for SystemEntropy {
     /// Returns a new queue ticket. Tickets are hexadecimal in every token format, because all clients rely on the
     /// hexadecimal form to recognise the keys of waiters.
     fn ticket(&mut self) -> Bytes {
-        encode_hex(self.take_random_bytes(), &mut uuid::Uuid::encode_buffer())[..TICKET_BYTES].into()
+        encode_hex(Builder::from_random_bytes(self.take_random_bytes()), &mut Uuid::encode_buffer())[..TICKET_BYTES]
+            .into()
     }
 
     fn up_to(&mut self, most: u64) -> u64 {
@@ -118,15 +129,44 @@ impl Entropy for SystemEntropy {
     }
 }
 
-/// Writes the digits of a version 4 UUID into `text`, and returns them.
+/// Writes the digits of a UUID into `text`, and returns them.
 #[inline]
-fn encode_hex(random: uuid::Bytes, text: &mut [u8]) -> &[u8] {
-    uuid::Builder::from_random_bytes(random).into_uuid().simple().encode_lower(text).as_bytes()
+fn encode_hex(uuid: Builder, text: &mut [u8]) -> &[u8] {
+    uuid.into_uuid().simple().encode_lower(text).as_bytes()
+}
+
+/// Returns how long ago this library has made a token, by this machine's clock. `None` if it has no time.
+pub(crate) fn token_age_ms(token: &[u8]) -> Option<u64> {
+    let (digits, rest) = token.split_at_checked(Simple::LENGTH)?;
+    let uuid = Uuid::try_parse_ascii(digits).ok()?;
+    if uuid.get_version_num() != 7 || uuid.get_variant() != uuid::Variant::RFC4122 || !matches!(rest, [] | [b'@', ..]) {
+        return None;
+    }
+
+    let made_ms = (uuid.as_u128() >> 80) as u64;
+    let now_ms = sys::realtime_ns() / NS_PER_MS;
+    (made_ms.abs_diff(now_ms) < PLAUSIBLE_AGE_MS).then(|| now_ms.saturating_sub(made_ms))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_token_with_a_plausible_time_has_an_age() {
+        for format in [TokenFormat::Hex, TokenFormat::labelled("web-3")] {
+            assert!(token_age_ms(&SystemEntropy::new(format).token()).is_some_and(|age_ms| age_ms < 600_000));
+        }
+
+        let an_hour_ago_ms = sys::realtime_ns() / NS_PER_MS - 3_600_000;
+        let age_min =
+            |rest: &str| token_age_ms(format!("{an_hour_ago_ms:012x}{rest}").as_bytes()).map(|ms| ms / 600_000 * 10);
+        assert_eq!(age_min("7def8123456789abcdef@web-3"), Some(60));
+        assert_eq!(age_min("4def8123456789abcdef@web-3"), None, "version 4 has no time");
+        assert_eq!(age_min("7def8123456789abcdef0"), None);
+        assert_eq!(token_age_ms(b"f123456789ab7def8123456789abcdef"), None);
+        assert_eq!(token_age_ms(&SystemEntropy::new(TokenFormat::Base64).token()), None);
+    }
 
     #[test]
     fn a_token_in_base64_has_sixteen_bytes_and_padding() {

@@ -30,6 +30,9 @@ impl Calls {
         let Some(Op::Lock(lock)) = runtime.ops.get_mut(op) else { return };
         let is_first_attempt = !lock.has_failed_attempt();
         lock.last_votes = votes;
+        if lock.is_run_over(&runtime.nodes) {
+            return self.fail_lock_operation(runtime, leases, cx, op);
+        }
 
         // An error or a late grant is newer than the last sign of a holder, also for the calls behind this one.
         let has_error = tally.failure_status(runtime.nodes.len(), runtime.quorum).is_some() && !lock.has_no_news();

@@ -22,13 +22,16 @@ impl Calls {
         attempt: LeaseId,
         NodeReply { from, reply, .. }: NodeReply<'_>,
     ) {
-        if matches!(reply, Reply::Taken(_) | Reply::Free(_))
+        if matches!(reply, Reply::Taken(_) | Reply::Free(_) | Reply::Run(_))
             && let Some(Op::Lock(lock)) = runtime.ops.get_mut(op)
         {
             match *reply {
                 Reply::Taken(place) => {
-                    lock.holder.get_or_insert_default(from).resource = leases[attempt].claim.resource(place)
+                    let holder = lock.holder.get_or_insert_default(from);
+                    holder.resource = leases[attempt].claim.resource(place);
+                    holder.run = None;
                 }
+                Reply::Run(ref news) => lock.record_run_news(cx.now, from, news),
                 Reply::Free(permits) => lock.free_permits.set(from, Some(permits)),
                 _ => {}
             }
