@@ -18,8 +18,8 @@
 //
 // # Lock types
 //
-// Options turn a lock into a multi-lock ([WithAlso]), a read lock ([WithShared]), a semaphore ([WithLimit]), or a lock that is
-// granted once per interval ([WithMinHold]). [Client.Lead] provides leader election.
+// Options turn a lock into a multi-lock ([WithAlso]), a read lock ([WithShared]), a semaphore ([WithLimit]), or a rate limit
+// ([WithMinHold]). [Client.Once] runs a scheduled job on one machine, and [Client.Lead] provides leader election.
 //
 // # Errors
 //

@@ -177,10 +177,8 @@ func ExampleWithLimit() {
 	// <nil>
 }
 
-// Several machines start the same job each minute. The first one runs it, and the others skip it, even if it has ended already.
-// The wait lets the job outlast a stall of the server, and must be well below the minimum hold time.
-// Without the maximum hold time, a job that hangs would stop the schedule on every machine.
-func ExampleWithMinHold() {
+// Several machines start the same job each hour. The first one runs it, and the others stand by until it has ended.
+func ExampleClient_Once() {
 	client, err := redlock.New(nil)
 	if err != nil {
 		log.Fatal(err)
@@ -188,10 +186,10 @@ func ExampleWithMinHold() {
 	defer client.Close()
 
 	for range 2 {
-		ran, err := client.TryDo(context.Background(), "example/minutely", func(context.Context) error {
+		ran, err := client.Once(context.Background(), "example/hourly", time.Hour, func(context.Context) error {
 			fmt.Println("running the job")
 			return nil
-		}, redlock.WithMinHold(50*time.Second), redlock.WithMaxHold(time.Hour), redlock.WithWait(5*time.Second))
+		})
 		if err != nil {
 			log.Print(err)
 		} else if !ran {

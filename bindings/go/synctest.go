@@ -32,17 +32,24 @@ func (s *leaseState) unlockOutsideBubble() (err error) {
 // lockInBubble makes single attempts, and counts the wait of the request in fake time. The interval grows with the wait, so that a
 // fake day takes seconds at most.
 func (e *engine) lockInBubble(ctx context.Context, r *request, s *leaseState) error {
-	single, begun := *r, time.Now()
-	if r.WaitMs != 0 {
-		single.WaitMs, single.Retries = 0, 0
+	single, begun, waitMs := *r, time.Now(), r.WaitMs
+	single.WaitMs = 0
+	if r.IsOnce && waitMs == noLimit {
+		waitMs = r.EveryMs / 10 * 9
+	} else if !r.IsOnce && waitMs != 0 {
+		single.Retries = 0
 	}
 
 	for retries := int64(0); ; retries++ {
 		err := e.lock(ctx, &single, s)
+		if r.IsOnce && errors.Is(err, ErrNotAcquired) && e.isRunOver(ctx, r.Resource) {
+			return err
+		}
+
 		waited := time.Since(begun)
 		pause := min(max(waited/10, bubblePauseMin), bubblePauseMax)
-		if r.WaitMs != noLimit {
-			pause = min(pause, durationFromMs(r.WaitMs)-waited)
+		if waitMs != noLimit {
+			pause = min(pause, durationFromMs(waitMs)-waited)
 		}
 		if pause <= 0 || retries == r.Retries || !errors.Is(err, ErrNotAcquired) && !errors.Is(err, ErrNoQuorum) {
 			return err
@@ -51,6 +58,12 @@ func (e *engine) lockInBubble(ctx context.Context, r *request, s *leaseState) er
 			return contextError(ctx, "lock", r.Resource, capi.Cancelled, nil)
 		}
 	}
+}
+
+// isRunOver reports whether a single attempt of Once was skipped for good, because there is no run to stand by for.
+func (e *engine) isRunOver(ctx context.Context, name string) bool {
+	found, err := e.service.inspect(ctx, name)
+	return err == nil && (found.LastRun == nil && !found.Held || found.LastRun != nil && found.LastRun.State == RunDone)
 }
 
 // waitReadyInBubble alternates between waiting in real time and in fake time, so that a deadline of ctx can pass.

@@ -141,10 +141,10 @@ func (f *fakeService) inspect(_ context.Context, resource string) (*Inspection, 
 		return nil, newError("inspect", resource, capi.Closed, nil)
 	}
 
-	in := &Inspection{Held: f.mode == TestFail}
+	in := &Inspection{Held: f.mode == TestFail, Age: -1}
 	for _, s := range f.holders(resource) {
 		in.Held, in.Token, in.Holder, in.Remaining = true, s.token, f.label, s.ttl
-		in.Holders = append(in.Holders, Holder{Token: s.token, Label: f.label, Remaining: s.ttl, Own: true})
+		in.Holders = append(in.Holders, Holder{Token: s.token, Label: f.label, Remaining: s.ttl, Own: true, Age: -1})
 	}
 	return in, nil
 }

@@ -60,6 +60,24 @@ static void set_key(napi_env env, napi_value object, const char *token, size_t l
         set_number(env, object, "remaining", (double)remaining);
 }
 
+static void set_age(napi_env env, napi_value object, int64_t age)
+{
+    if (age >= 0)
+        set_number(env, object, "age", (double)age);
+}
+
+static napi_value last_run(napi_env env, const redlock_inspection_t *found)
+{
+    napi_value out = new_object(env);
+
+    set_number(env, out, "state", redlock_inspection_run_state(found));
+    set_text(env, out, "holder", redlock_inspection_run_holder(found));
+    set_number(env, out, "began", (double)redlock_inspection_run_began_ms(found));
+    set_number(env, out, "ended", (double)redlock_inspection_run_ended_ms(found));
+    set_number(env, out, "lastSuccess", (double)redlock_inspection_last_success_ms(found));
+    return out;
+}
+
 static napi_value holders(napi_env env, const redlock_inspection_t *found)
 {
     size_t count = redlock_inspection_holder_count(found);
@@ -72,6 +90,7 @@ static napi_value holders(napi_env env, const redlock_inspection_t *found)
         const char *token = redlock_inspection_holder_token(found, i, &length);
         set_key(env, one, token, length, redlock_inspection_holder_remaining_ms(found, i));
         set_text(env, one, "holder", redlock_inspection_holder_label(found, i));
+        set_age(env, one, redlock_inspection_holder_age_ms(found, i));
         set_number(env, one, "nodeCount", (double)redlock_inspection_holder_node_count(found, i));
         napi_set_element(env, out, (uint32_t)i, one);
     }
@@ -87,6 +106,8 @@ napi_value inspection(napi_env env, const redlock_inspection_t *found)
     set_number(env, out, "held", redlock_inspection_is_held(found));
     set_key(env, out, token, length, redlock_inspection_remaining_ms(found));
     set_text(env, out, "holder", redlock_inspection_holder(found));
+    set_age(env, out, redlock_inspection_age_ms(found));
+    set(env, out, "lastRun", last_run(env, found));
     set(env, out, "holders", holders(env, found));
     set_number(env, out, "nodeCountHeld", (double)redlock_inspection_node_count_held(found));
     napi_create_array_with_length(env, count, &nodes);

@@ -9,6 +9,10 @@ export type ErrorCode =
   | "NO_QUORUM"
   /** The lock is not held any more, or never belonged to this token. Stop the work that it protected. */
   | "LOST"
+  /** The run that a call of `once()` belongs to has failed on another machine. */
+  | "RUN_FAILED"
+  /** Nobody could run the job of a call of `once()`, or its run was given up. */
+  | "RUN_MISSED"
   /** An argument is out of its range. */
   | "INVALID"
   /** Requires operator intervention: a malformed URL, a wrong password, missing permissions. */
@@ -54,6 +58,8 @@ const CODES: Record<number, ErrorCode> = {
   [c.E_NOT_ACQUIRED]: "NOT_ACQUIRED",
   [c.E_NO_QUORUM]: "NO_QUORUM",
   [c.E_LOST]: "LOST",
+  [c.E_RUN_FAILED]: "RUN_FAILED",
+  [c.E_MISSED]: "RUN_MISSED",
   [c.E_INVALID]: "INVALID",
   [c.E_CONFIG]: "CONFIG",
   [c.E_UNKNOWN]: "UNKNOWN",

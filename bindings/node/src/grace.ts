@@ -1,6 +1,7 @@
 // With the default timeouts, the library waits longer for a node that the quorum needs. An aborted call does not wait for that.
-import { LockError } from "./errors";
+import { hasCode, LockError } from "./errors";
 import type { Hold } from "./hold";
+import { messageOf } from "./log";
 import { follow, newController } from "./signals";
 import { clearTimeout, setTimeout, steadyNow } from "./timers";
 
@@ -30,4 +31,27 @@ export function releaseWithinGrace(hold: Hold, signal: AbortSignal | undefined, 
     };
     release.finally(cleanUp).then(resolve, reject);
   });
+}
+
+/** The grace period of a run's release if the node timeout is set, in milliseconds. That timeout does not end such a release. */
+const RUN_GRACE = 1000;
+
+/**
+ * Releases the lock of a scheduled job. The library waits until the end of the run is recorded, for up to an interval, so any of
+ * these signals ends that wait after the grace period. The release then finishes in the background.
+ */
+export async function releaseRun(hold: Hold, grace = RUN_GRACE, ...signals: (AbortSignal | undefined)[]): Promise<void> {
+  const [release, until, stop] = [hold.release(), steadyNow() + grace, newController()];
+  let timer: NodeJS.Timeout | undefined;
+  stop.signal.addEventListener("abort", () => (timer = setTimeout(() => hold.handle.cancelRelease(hold), Math.max(0, until - steadyNow()))));
+  const unfollow = follow(stop, ...signals);
+  try {
+    await release;
+  } catch (error) {
+    // The job is over, so a server that refuses to record that must not fail it.
+    throw hasCode(error, "CONFIG") ? new LockError("UNKNOWN", messageOf(error)) : error;
+  } finally {
+    unfollow();
+    clearTimeout(timer);
+  }
 }

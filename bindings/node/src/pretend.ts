@@ -33,10 +33,11 @@ export function pretend(request: native.Request, { maxTtl, label }: ClientOption
     stopExtending: () => undefined,
     reportLoss: () => undefined,
     dropMinHold: () => undefined,
+    finishRun: () => undefined,
     forget,
   };
   const token = request.token || randomUUID().replaceAll("-", "");
-  const hold = new Hold(keeper, keeper, tag, 0, token, request.flags & native.WITH_FENCE ? tag : 0, request.ttl, false);
+  const hold = new Hold(keeper, keeper, tag, 0, token, request.flags & native.WITH_FENCE ? tag : 0, request.ttl, false, false);
   held.set(tag, { hold, names: [request.names].flat().map(String), label });
   return hold;
 }

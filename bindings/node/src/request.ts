@@ -1,10 +1,10 @@
 import { types } from "node:util";
 
-import { RETRIES_OF_HANDLE } from "./constants";
+import { ONCE_NO_TAKEOVER, ONCE_RESUME, ONCE_RETRY_FAILED, RETRIES_OF_HANDLE } from "./constants";
 import { LockError } from "./errors";
-import { AUTO_EXTEND, NESTED, SHARED, WITH_FENCE, type Request } from "./native";
+import { AUTO_EXTEND, DEFAULT_WAIT, NESTED, ONCE, SHARED, WITH_FENCE, type Request } from "./native";
 import { checkLockOptions, count, limit, maxHoldOf, milliseconds, typeOf } from "./options";
-import type { ClientOptions, LockOptions, Names, UsingOptions } from "./options";
+import type { ClientOptions, LockOptions, Name, Names, OnceOptions, UsingOptions } from "./options";
 import { isInsideReader } from "./readers";
 
 /** This applies unless the client has a default TTL. */
@@ -24,11 +24,11 @@ export function requestOf(names: Names, options: LockOptions, defaults: UsingOpt
   const { defaultTtl = defaults.ttl ?? TTL, retryCount } = client;
   const { ttl = defaultTtl, wait = defaults.wait, autoExtend = defaults.autoExtend, fence, shared, retries, token = "" } = options;
   const minHold = milliseconds("minHold", options.minHold ?? 0);
-  if (minHold > 0 && (wait ?? retries ?? retryCount) === undefined) {
+  if (minHold > 0 && !("every" in defaults) && (wait ?? retries ?? retryCount) === undefined) {
     throw new LockError(
       "INVALID",
-      "invalid argument: minHold needs a wait: { wait: 0 } or a few seconds runs a job once per interval, and { wait: Infinity } lets " +
-        "every caller run it in turn",
+      "invalid argument: minHold needs a wait, because it grants the lock once per interval: { wait: 0 } refuses the other callers, " +
+        "and { wait: Infinity } gives each its turn. For a scheduled job, use once()",
     );
   }
   return {
@@ -41,6 +41,28 @@ export function requestOf(names: Names, options: LockOptions, defaults: UsingOpt
     token,
     limit: count("limit", options.limit ?? 1),
     minHold,
+    every: 0,
+    onceFlags: 0,
+  };
+}
+
+/** The options that only `once()` accepts. */
+const ONCE_OPTIONS = { every: undefined, resume: undefined, retryFailed: undefined, noTakeover: undefined };
+
+/** Like `requestOf`, for a scheduled job. The library refuses the options of other kinds of locks. */
+export function runRequestOf(name: Name, options: LockOptions & Partial<OnceOptions>, client: ClientOptions): Request {
+  if (options.every === undefined) {
+    throw new TypeError('once() needs the interval of its schedule, as in once("report", { every: 3_600_000 }, work)');
+  }
+  if (options.retries !== undefined || options.autoExtend === false) {
+    throw new TypeError("autoExtend and retries are not for once(), which always extends its lock and stands by until its wait ends");
+  }
+  const request = requestOf(name, options, { autoExtend: true, ...ONCE_OPTIONS }, client);
+  return {
+    ...request,
+    flags: request.flags | ONCE | (options.wait === undefined ? DEFAULT_WAIT : 0),
+    every: milliseconds("every", options.every),
+    onceFlags: (options.resume ? ONCE_RESUME : 0) | (options.retryFailed ? ONCE_RETRY_FAILED : 0) | (options.noTakeover ? ONCE_NO_TAKEOVER : 0),
   };
 }
 

@@ -18,3 +18,8 @@ export function follow(stop: AbortController, ...signals: (AbortSignal | undefin
   }
   return () => signals.forEach((signal) => signal?.removeEventListener("abort", abort));
 }
+
+/** Whether the program has aborted a signal because it is stopping. A timeout only says that the work took too long. */
+export function isStopRequested(signal: AbortSignal | undefined): boolean {
+  return signal?.aborted === true && (signal.reason as Partial<Error> | null)?.name !== "TimeoutError";
+}

@@ -1,7 +1,8 @@
 import { LockError } from "./errors";
 import { library } from "./load";
+import type { Failure } from "./native";
+import { milliseconds, type Duration, type Name } from "./options";
 import { lose } from "./pretend";
-import type { Name } from "./options";
 
 type Mode = "bypass" | "fail" | undefined;
 
@@ -24,16 +25,28 @@ export const testing = {
   lose(name: Name): void {
     lose(name);
   },
-  /** Deletes the locks in memory, including their minimum hold times. It never touches a server. A holder loses its lock as if the
-   * key had been deleted, and fencing tokens keep growing. With a `memory://per-process` URL, it empties only that node. Any other
-   * URL throws a `LockError` with the code `INVALID`. */
+  /** Deletes the locks in memory, including their minimum hold times and the runs of `once()`. It never touches a server. A holder
+   * loses its lock as if the key had been deleted, and fencing tokens keep growing. With a `memory://per-process` URL, it empties only
+   * that node. Any other URL throws a `LockError` with the code `INVALID`. */
   resetMemory(url?: string): void {
-    if (url !== undefined && (typeof url !== "string" || url.includes("\0"))) {
-      throw new TypeError("testing.resetMemory() takes no argument, or a URL as a string without NUL characters");
-    }
-    const failure = library().calls.resetMemory(url);
-    if (failure !== undefined) {
-      throw LockError.from(failure);
-    }
+    throwIfFailed(library().calls.resetMemory(checkedUrl(url)));
+  },
+  /** Moves the clock of the nodes in memory forward, so that a test can call `once()` again "tomorrow". Locks and minimum hold times
+   * expire as they would in that time, but no wait of a client ends sooner. It takes the same URL as `resetMemory`. */
+  advanceMemory(by: Duration, url?: string): void {
+    throwIfFailed(library().calls.advanceMemory(checkedUrl(url), milliseconds("the time", by)));
   },
 };
+
+function checkedUrl(url: unknown): string | undefined {
+  if (url !== undefined && (typeof url !== "string" || url.includes("\0"))) {
+    throw new TypeError("the URL of a node in memory is a string without NUL characters");
+  }
+  return url;
+}
+
+function throwIfFailed(failure: Failure | undefined): void {
+  if (failure !== undefined) {
+    throw LockError.from(failure);
+  }
+}

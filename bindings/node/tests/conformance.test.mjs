@@ -28,6 +28,7 @@ import { newName, patient, sharedTable, until, urls } from "./support.mjs";
 /**
  * @typedef {object} Call
  * @property {number} started
+ * @property {AbortController} stop
  * @property {AbortSignal[]} signals one for each time that the block was entered
  * @property {(by: string) => void} [finish]
  * @property {{ is: string, message?: string }} [result]
@@ -47,6 +48,10 @@ const OPTIONS = {
   shared: "shared",
   fence: "fence",
   auto_extend: "autoExtend",
+  every_ms: "every",
+  resume: "resume",
+  no_takeover: "noTakeover",
+  retry_failed: "retryFailed",
 };
 
 /** @type {string[]} */
@@ -140,7 +145,7 @@ class Adapter {
   /** @param {Step} step */
   start({ call: id, form, client, block_ms, options = {} }) {
     /** @type {Call} */
-    const call = { started: performance.now(), signals: [] };
+    const call = { started: performance.now(), stop: new AbortController(), signals: [] };
     const block = (/** @type {AbortSignal} */ signal) =>
       new Promise((resolve, reject) => {
         call.signals.push(signal);
@@ -157,6 +162,7 @@ class Adapter {
     const forms = {
       block: () => locks.using(name, given, block),
       skip: () => locks.using(name, { ...given, skip: true }, block),
+      once: () => locks.once(name, { every: NaN, ...given, signal: call.stop.signal }, block),
       lead: () =>
         locks.lead(name, { ...given, onChange: callbacks[options.on_change] }, ({ signal, fence = 0 }) => {
           this.#fences.push(fence);
@@ -193,6 +199,9 @@ class Adapter {
 
   /** @param {Step} step */
   finish({ call, by }) {
+    if (by === "shutdown") {
+      this.#call(call).stop.abort();
+    }
     (this.#call(call).finish ?? assert.fail("the block is not running"))(by);
   }
 
@@ -255,9 +264,14 @@ class Adapter {
   }
 
   /** @param {Step} step */
-  async inspect({ held, holders }) {
+  async inspect({ held, holders, last_run, run_holder, has_success, has_age }) {
     const found = await this.#client().inspect(this.#name);
     assert.deepEqual([found.held, holders && found.holders.length], [held, holders]);
+    assert.ok(has_age === undefined || [found, ...found.holders].every(({ age }) => (age !== undefined) === has_age), "the age");
+
+    const { state = "none", holder, began, ended, lastSuccess } = found.lastRun ?? {};
+    assert.deepEqual([state, holder, lastSuccess instanceof Date], [last_run ?? state, run_holder ?? holder, has_success ?? lastSuccess !== undefined]);
+    assert.deepEqual([began instanceof Date, ended instanceof Date], [state !== "none", ["done", "failed", "stopped"].includes(state)]);
   }
 
   /** @param {Step} step */
@@ -284,6 +298,12 @@ class Adapter {
   reset_memory({ is }) {
     const reset = () => testing.resetMemory(this.#url);
     return is === "invalid" ? assert.throws(reset, { code: "INVALID" }) : reset();
+  }
+
+  /** @param {Step} step */
+  advance_memory({ ms, is }) {
+    const advance = () => testing.advanceMemory(ms, this.#url);
+    return is === "invalid" ? assert.throws(advance, { code: "INVALID" }) : advance();
   }
 
   /** @param {Step} step */

@@ -49,7 +49,7 @@ test("every_status_and_outcome_of_the_header_has_its_name", () => {
     const [code, outcome] = [/^REDLOCK_E_(.*)/.exec(name)?.[1], /^REDLOCK_NODE_(.*)/.exec(name)?.[1]];
     // These are an abort, and what cannot happen in Node.js.
     if (code !== undefined && !["CANCELLED", "INTERRUPTED", "FORKED"].includes(code)) {
-      assert.equal(/** @type {any} */ (LockError).from({ status: value, message: "", nodes: [] }).code, code);
+      assert.equal(/** @type {any} */ (LockError).from({ status: value, message: "", nodes: [] }).code, code === "MISSED" ? "RUN_MISSED" : code);
     } else if (outcome !== undefined && value >= 0) {
       assert.equal(outcomeOf(value), outcome);
     }

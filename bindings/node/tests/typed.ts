@@ -15,6 +15,10 @@ export class Orders {
   }
 }
 
+export const report: Promise<number | undefined> = new Client().once("report", { every: 3_600_000, resume: true }, () => 1);
+// @ts-expect-error -- The interval is missing.
+void new Client().once("report", {}, () => 1);
+
 const redlock = new Redlock(["redis://a"], { retryCount: 0 });
 export const lock: Promise<Lock> = redlock.using(["a"], 5_000, async (signal) => {
   if (signal.error instanceof ExecutionError) throw signal.error;

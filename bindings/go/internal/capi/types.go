@@ -54,15 +54,25 @@ type Inspection struct {
 	Token       string
 	Holder      string
 	RemainingMs int64
+	AgeMs       int64
+	LastRun     Run
 	NodesHeld   int
 	Holders     []Holder
 	Nodes       []Node
+}
+
+// Run is the last run of a scheduled job.
+type Run struct {
+	State                           int32
+	Holder                          string
+	BeganMs, EndedMs, LastSuccessMs int64
 }
 
 // Holder is one of those who hold a lock.
 type Holder struct {
 	Token, Label string
 	RemainingMs  int64
+	AgeMs        int64
 	Nodes        int
 	Own          bool
 }
@@ -102,6 +112,10 @@ type Request struct {
 	MinHoldMs, Limit                  int64
 	Fence, AutoExtend, Shared, Nested bool
 	Watch, ReportRemaining, Send      bool
+	// IsOnce makes it a call for a scheduled job. A negative WaitMs then stands for the default wait.
+	IsOnce    bool
+	EveryMs   int64
+	OnceFlags uint32
 }
 
 // Stats is a copy of a redlock_stats_t. The type of the same name in package redlock describes the fields.

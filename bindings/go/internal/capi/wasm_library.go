@@ -76,17 +76,24 @@ func phrase(phrases []string, i int32) string {
 }
 
 // ResetMemory empties the node in memory with this URL, or all of them if it is nil.
-func ResetMemory(url *string) (failure *Failure) {
-	reset := func(nodes *wasm.Instance) {
+func ResetMemory(url *string) *Failure { return changeMemory("redlock_reset_memory", url) }
+
+// AdvanceMemory moves the clock of the node in memory with this URL, or of all of them if it is nil.
+func AdvanceMemory(url *string, byMs uint64) *Failure {
+	return changeMemory("redlock_advance_memory", url, byMs)
+}
+
+func changeMemory(function string, url *string, arguments ...uint64) (failure *Failure) {
+	change := func(nodes *wasm.Instance) {
 		var text uint64
 		if url != nil {
 			text, _ = nodes.CopyIn(*url)
 		}
-		_, failure = (&library{Instance: nodes}).callWithError("redlock_reset_memory", text)
+		_, failure = (&library{Instance: nodes}).callWithError(function, append([]uint64{text}, arguments...)...)
 	}
 
 	bubble.Outside(func() {
-		if err := wasm.ChangeMemoryNodes(reset); err != nil {
+		if err := wasm.ChangeMemoryNodes(change); err != nil {
 			failure = &Failure{Status: Internal, Message: err.Error()}
 		}
 	})

@@ -17,15 +17,24 @@ func (h Handle) CheckLock(r *Request) (int32, *Failure) { return h.lock("redlock
 func (h Handle) lock(function string, r *Request) (int32, *Failure) {
 	h.Enter()
 	defer h.leaveAfterSubmit(r.Send)
+	if r.IsOnce {
+		// Such a request belongs to one call.
+		h.freeRequest()
+		defer h.freeRequest()
+	}
 	if whyInvalid := h.fillRequest(r); whyInvalid != "" {
-		h.Call("redlock_request_free", h.request)
-		h.request = 0
+		h.freeRequest()
 		return Invalid, &Failure{Status: Invalid, Message: StatusText(Invalid) + ": " + whyInvalid}
 	}
 
 	h.lastRequest = *r
 	h.lastRequest.Resource, h.lastRequest.More = "", nil
 	return h.callWithError(function, h.handle, h.request)
+}
+
+func (h Handle) freeRequest() {
+	h.Call("redlock_request_free", h.request)
+	h.request = 0
 }
 
 // fillRequest fills the redlock_request_t. Calls of the module are expensive, so it sets only what differs from the last lock. If an
@@ -72,8 +81,15 @@ func (h Handle) fillRequest(r *Request) (whyInvalid string) {
 		return "WithLimit is out of range; it must be 1 to 64"
 	}
 
+	if r.IsOnce {
+		// If this refuses its arguments, the lock call says why.
+		h.Call("redlock_request_set_once", h.request, uint64(r.EveryMs), uint64(r.OnceFlags))
+	}
+
 	// These accept every value that the package passes.
-	refuses("redlock_request_set_wait_ms", r.WaitMs, last.WaitMs)
+	if !r.IsOnce || r.WaitMs >= 0 {
+		refuses("redlock_request_set_wait_ms", r.WaitMs, last.WaitMs)
+	}
 	h.Call("redlock_request_set_tag", h.request, r.Tag)
 	setFlag("redlock_request_set_fence", r.Fence, last.Fence)
 	setFlag("redlock_request_set_auto_extend", r.AutoExtend, last.AutoExtend)
@@ -151,6 +167,9 @@ func (l Lease) SubmitExtend(ttlMs, tag uint64) (int32, *Failure) {
 
 // DropMinHold lets others get the lock as soon as it is released, in spite of its minimum.
 func (l Lease) DropMinHold() { l.call("redlock_lease_drop_min_hold") }
+
+// Finish sets the outcome of a scheduled job's run, before the release.
+func (l Lease) Finish(hasSucceeded bool) { l.call("redlock_lease_finish", flag(hasSucceeded)) }
 
 // StopExtending lets the lease end with its TTL.
 func (l Lease) StopExtending() { l.call("redlock_lease_stop_extending") }

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
 import { E_INTERRUPTED, EVENT_CREDENTIALS_WANTED, EVENT_DONE, EVENT_LEASE_LOST, QUOTED_NAME_SIZE, REPORT_IN_MEMORY } from "../constants";
-import { isInMemory, OVERDUE, ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
+import { isInMemory, ONCE, OVERDUE, ROWS, type Bytes, type Defaults, type Failure, type Login, type LogReport, type Ordered, type Stats } from "../native";
 import { Host, memoryNodes } from "./host";
 import { MemoryDescriptor } from "./memory";
 import { now, type Event, type Moment, type Orders, type Questions } from "./protocol";
@@ -22,6 +22,8 @@ export class Engine implements Orders, Questions {
   readonly #leases = new Map<number, number>();
   /** The tags of the pending forced unlocks. The events of other operations need one call less. */
   readonly #forced = new Set<number>();
+  /** The tags of the pending calls for scheduled jobs. */
+  readonly #runs = new Set<number>();
   #events: Event[] = [];
   #closed: Promise<void> | undefined;
   #isClosing = false;
@@ -34,8 +36,7 @@ export class Engine implements Orders, Questions {
     readonly onBroken: (error: unknown) => void,
   ) {
     this.#host = new Host(module, this.#turns);
-    this.#request = this.#host.call("request_new");
-    this.#host.call("request_set_report_remaining", this.#request, 1);
+    this.#request = this.#newRequest();
   }
 
   open(urls: string[], list: (string | number)[]): Failure | undefined {
@@ -62,8 +63,17 @@ export class Engine implements Orders, Questions {
   }
 
   lock(tag: number, ...request: Ordered): void {
-    this.#host.call("request_set_tag", this.#request, wide(tag));
-    this.#submitted(tag, setRequest(this.#host, this.#request, request) ?? this.#try("submit_lock", this.#handle, this.#request));
+    // The request of a scheduled job belongs to one call.
+    const [, , , flags] = request;
+    const raw = flags & ONCE ? this.#newRequest() : this.#request;
+    if (flags & ONCE) {
+      this.#runs.add(tag);
+    }
+    this.#host.call("request_set_tag", raw, wide(tag));
+    this.#submitted(tag, setRequest(this.#host, raw, request) ?? this.#try("submit_lock", this.#handle, raw));
+    if (flags & ONCE) {
+      this.#host.call("request_free", raw);
+    }
   }
 
   unlock(tag: number, lease: number): void {
@@ -107,6 +117,10 @@ export class Engine implements Orders, Questions {
 
   dropMinHold(lease: number): void {
     this.#host.call("lease_drop_min_hold", this.#lease(lease));
+  }
+
+  finish(lease: number, hasSucceeded: number): void {
+    this.#host.call("lease_finish", this.#lease(lease), hasSucceeded);
   }
 
   forget(lease: number): void {
@@ -190,12 +204,11 @@ export class Engine implements Orders, Questions {
   }
 
   resetMemory(url: string | undefined): Failure | undefined {
-    // Before the first node exists, any instance can check the URL.
-    const host = memoryNodes ?? this.#host;
-    const reset = (text: number): Failure | undefined => attempt(host, "reset_memory", [text]);
-    const failed = url === undefined ? reset(0) : host.withBytes(url, reset);
-    MemoryDescriptor.deliverAll();
-    return failed;
+    return this.#changeMemory("reset_memory", url);
+  }
+
+  advanceMemory(url: string | undefined, by: number): Failure | undefined {
+    return this.#changeMemory("advance_memory", url, wide(by));
   }
 
   beginClose(timeout: number, unused: number[]): void {
@@ -238,6 +251,21 @@ export class Engine implements Orders, Questions {
     this.#isClosing = false;
   }
 
+  #changeMemory(name: string, url: string | undefined, ...values: bigint[]): Failure | undefined {
+    // Before the first node exists, any instance can check the arguments.
+    const host = memoryNodes ?? this.#host;
+    const change = (text: number): Failure | undefined => attempt(host, name, [text, ...values]);
+    const failed = url === undefined ? change(0) : host.withBytes(url, change);
+    MemoryDescriptor.deliverAll();
+    return failed;
+  }
+
+  #newRequest(): number {
+    const request = this.#host.call("request_new");
+    this.#host.call("request_set_report_remaining", request, 1);
+    return request;
+  }
+
   #lease(tag: number): number {
     return this.#leases.get(tag) ?? 0;
   }
@@ -263,6 +291,7 @@ export class Engine implements Orders, Questions {
   #submitted(tag: number, failed: Failure | undefined): void {
     if (failed !== undefined) {
       this.#forced.delete(tag);
+      this.#runs.delete(tag);
       this.#events.push({ kind: EVENT_DONE, tag, failure: failed });
     }
   }
@@ -309,6 +338,10 @@ export class Engine implements Orders, Questions {
         this.#owesMemoryWarning = false;
         this.fetchReports();
       }
+    }
+    if (this.#runs.delete(event.tag) && status !== 0) {
+      // The program must have the warning about a run that was done long ago when its call returns.
+      this.fetchReports();
     }
     if (found !== 0) {
       event.found = inspection(host, found);

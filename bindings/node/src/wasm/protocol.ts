@@ -16,6 +16,7 @@ export interface Orders {
   stopExtending(lease: number): void;
   reportLoss(lease: number): void;
   dropMinHold(lease: number): void;
+  finish(lease: number, hasSucceeded: number): void;
   forget(lease: number): void;
   failCredentials(node: number, reason: string): void;
   /** Ends with an event. */
@@ -42,6 +43,7 @@ export interface Questions {
   parseDefaults(minReplicas: string, ttl: string): Defaults | Failure;
   quoteName(name: Bytes): string;
   resetMemory(url: string | undefined): Failure | undefined;
+  advanceMemory(url: string | undefined, by: number): Failure | undefined;
   /** `unused`: leases of which the program has not heard. Returns the last reports. */
   close(timeout: number, unused: number[]): Promise<LogReport[]>;
 }

@@ -41,9 +41,18 @@ export function inspection(host: Host, found: number): Found {
     held: host.call("inspection_is_held", found),
     ...key(host.token("inspection_token", found), host.call("inspection_remaining_ms", found)),
     ...holder(host.text("inspection_holder", found)),
+    ...age(host.call("inspection_age_ms", found)),
+    lastRun: {
+      state: host.call("inspection_run_state", found),
+      ...holder(host.text("inspection_run_holder", found)),
+      began: host.call("inspection_run_began_ms", found),
+      ended: host.call("inspection_run_ended_ms", found),
+      lastSuccess: host.call("inspection_last_success_ms", found),
+    },
     holders: Array.from({ length: host.call("inspection_holder_count", found) }, (_, index) => ({
       ...key(host.token("inspection_holder_token", found, index), host.call("inspection_holder_remaining_ms", found, index)),
       ...holder(host.text("inspection_holder_label", found, index)),
+      ...age(host.call("inspection_holder_age_ms", found, index)),
       nodeCount: host.call("inspection_holder_node_count", found, index),
     })),
     nodeCountHeld: host.call("inspection_node_count_held", found),
@@ -118,6 +127,10 @@ function eachNode<T>(host: Host, noun: string, object: number, read: Reader<T>):
 
 function remaining(time: number): { remaining?: number } {
   return time < 0 ? {} : { remaining: time };
+}
+
+function age(time: number): { age?: number } {
+  return time < 0 ? {} : { age: time };
 }
 
 function holder(label: string | undefined): { holder?: string } {

@@ -1,6 +1,6 @@
 // Passes options and requests to the module, as addon/options.c and addon/calls.c do.
 import { E_INVALID } from "../constants";
-import { AUTO_EXTEND, NESTED, SHARED, WITH_FENCE, type Bytes, type Failure, type Ordered } from "../native";
+import { AUTO_EXTEND, DEFAULT_WAIT, NESTED, ONCE, SHARED, WITH_FENCE, type Bytes, type Failure, type Ordered } from "../native";
 import type { Host } from "./host";
 import { attempt } from "./reports";
 
@@ -48,7 +48,7 @@ function setOption(host: Host, options: number, name: string, value: string | nu
 }
 
 export function setRequest(host: Host, request: number, wanted: Ordered): Failure | undefined {
-  const [names, ttl, wait, flags, retries, maxHold, token, limit, minHold] = wanted;
+  const [names, ttl, wait, flags, retries, maxHold, token, limit, minHold, every, onceFlags] = wanted;
   const takes = (setter: string, bytes: Bytes): boolean =>
     host.withBytes(bytes, (at, length) => host.call(setter, request, length === 0 ? 0 : at, length)) === 0;
   const set = (name: string, setter: string, value: number, problem?: string): Failure | undefined =>
@@ -58,12 +58,16 @@ export function setRequest(host: Host, request: number, wanted: Ordered): Failur
   host.call("request_set_auto_extend", request, flags & AUTO_EXTEND ? 1 : 0);
   host.call("request_set_shared", request, flags & SHARED ? 1 : 0);
   host.call("request_set_nested", request, flags & NESTED ? 1 : 0);
+  if (flags & ONCE) {
+    // If this refuses its arguments, the lock call says why.
+    host.call("request_set_once", request, wide(every), onceFlags);
+  }
   if (![names].flat().every((name, at) => takes(at === 0 ? "request_set_resource_bytes" : "request_add_resource_bytes", name))) {
     return refused("a name", "empty or too long, or there are more than 30");
   }
   return (
     set("ttl", "request_set_ttl_ms", ttl) ??
-    set("wait", "request_set_wait_ms", wait) ??
+    (flags & DEFAULT_WAIT ? undefined : set("wait", "request_set_wait_ms", wait)) ??
     set("retries", "request_set_retries", retries) ??
     set("maxHold", "request_set_max_hold_ms", maxHold) ??
     (takes("request_set_token_bytes", token) ? undefined : refused("token")) ??

@@ -5,7 +5,7 @@ import { Engine } from "./engine";
 import { compile } from "./host";
 import { ENDED, type Answer, type Call, type News, type Start } from "./protocol";
 
-const WITHOUT_HANDLE = new Set<Call[2]>(["splitServers", "parseDefaults", "quoteName", "resetMemory"]);
+const WITHOUT_HANDLE = new Set<Call[2]>(["splitServers", "parseDefaults", "quoteName", "resetMemory", "advanceMemory"]);
 
 const { file, calls, answers, futex } = workerData as Start;
 const engines = new Map<number, Engine>();
