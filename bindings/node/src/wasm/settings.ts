@@ -1,4 +1,4 @@
-// Passes options and requests to the module, as addon/options.c and addon/calls.c do.
+// Passes options and requests to the module, as addon/options.c and addon/request.c do.
 import { E_INVALID } from "../constants";
 import { AUTO_EXTEND, DEFAULT_WAIT, NESTED, ONCE, SHARED, WITH_FENCE, type Bytes, type Failure, type Ordered } from "../native";
 import type { Host } from "./host";
