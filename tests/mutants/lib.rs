@@ -5,6 +5,7 @@ pub mod faults;
 pub mod fleet_faults;
 #[path = "../../src/redis/scripts/fold.rs"]
 mod fold;
+pub mod replica_faults;
 pub mod seeding;
 pub mod unit_faults;
 
@@ -15,10 +16,15 @@ pub fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
+/// All faults that a unit test must find.
+pub fn faults_for_unit_tests() -> Vec<seeding::Fault> {
+    [unit_faults::UNIT_FAULTS, replica_faults::REPLICA_FAULTS].concat()
+}
+
 /// Fails immediately if a change to the sources removes what a fault replaces.
 #[test]
 fn every_seeded_fault_still_finds_its_place() {
-    for faults in [faults::FAULTS, unit_faults::UNIT_FAULTS] {
+    for faults in [faults::FAULTS, &faults_for_unit_tests()] {
         let errors = seeding::seed(root(), faults).err().unwrap_or_default();
         assert!(errors.is_empty(), "{}", errors.join("\n"));
     }

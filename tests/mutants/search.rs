@@ -14,7 +14,6 @@ use mutants::copy::Copy;
 use mutants::faults::FAULTS;
 use mutants::root;
 use mutants::seeding::{CHOICE, Fault, seed};
-use mutants::unit_faults::UNIT_FAULTS;
 
 /// The number of seeds within which the simulator must find each fault. A fault that is rare selects a small part of them by
 /// their settings, and the others are skipped.
@@ -67,20 +66,21 @@ fn the_model_finds_every_seeded_fault_of_its_size() {
 #[test]
 fn each_unit_test_finds_its_seeded_fault() {
     // `code.rs` builds the unit tests too, and Cargo would confuse two copies of them.
-    let mut programs = seeded_copy("mutants-code", UNIT_FAULTS).cargo(&["test", "--no-run", "--lib"]).programs();
+    let faults = mutants::faults_for_unit_tests();
+    let mut programs = seeded_copy("mutants-code", &faults).cargo(&["test", "--no-run", "--lib"]).programs();
     let program = programs.remove("redlock").expect("the library has unit tests");
     let passes = |test: &str, name: &str| {
         Command::new(&program).arg(test).env(CHOICE, name).output().expect("the program starts").status.success()
     };
     println!("| seeded fault | found by |\n|---|---|");
-    all_are_found(UNIT_FAULTS.iter(), |fault| {
+    all_are_found(faults.iter(), |fault| {
         assert!(passes(fault.only, ""), "{} also fails without {}", fault.only, fault.name);
         (!passes(fault.only, fault.name)).then(|| fault.only.to_owned())
     });
 }
 
 /// Prints one line per fault. `find` returns what found it.
-fn all_are_found(faults: impl Iterator<Item = &'static Fault>, find: impl Fn(&Fault) -> Option<String>) {
+fn all_are_found<'a>(faults: impl Iterator<Item = &'a Fault>, find: impl Fn(&Fault) -> Option<String>) {
     let only = env::var(CHOICE).unwrap_or_default();
     let chosen: Vec<&Fault> = faults.filter(|fault| only.is_empty() || only == fault.name).collect();
     assert!(!chosen.is_empty(), "no fault has this name");

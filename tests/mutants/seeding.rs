@@ -10,6 +10,7 @@ use std::path::Path;
 use crate::fold::{Folded, fold};
 
 /// A mistake that a programmer might make.
+#[derive(Clone, Copy)]
 pub struct Fault {
     pub name: &'static str,
     pub what: &'static str,

@@ -201,7 +201,8 @@ fn a_sentinel_that_forbids_listening_is_named_with_a_cure_that_works() {
         run(&format!("ACL SETUSER app reset on >s3cret +sentinel|get-master-addr-by-name +sentinel|master {rules}"));
         assert_report(&doctor(&ports, login), 0, &["alone", "listening", "replicas"], cure);
     }
-    assert_eq!(sentinel_checks(&doctor(&ports, &format!("{login}&min_replicas=1"))), ["alone"], "it does not listen");
+    let with_option = doctor(&ports, &format!("{login}&min_replicas=1"));
+    assert_eq!(sentinel_checks(&with_option), ["alone", "listening", "replicas"]);
 
     cure.split("; ").for_each(run);
     assert_report(&doctor(&ports, login), 0, &["alone", "replicas"], "ACL SETUSER app +sentinel|replicas");
