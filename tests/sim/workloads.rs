@@ -181,6 +181,7 @@ impl World {
             wait_ms: Some(0),
             retries: None,
             token: None,
+            is_token_new: false,
             explain: false,
             auto_extend: false,
             max_hold_ms: None,

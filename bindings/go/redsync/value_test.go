@@ -1,6 +1,7 @@
 package redsync
 
 import (
+	"crypto/rand"
 	"encoding/base64"
 	"testing"
 	"time"
@@ -10,20 +11,27 @@ import (
 )
 
 func TestALockDoesNotWaitForItsOwnKeyAfterAStall(t *testing.T) {
-	proxy := proxytest.Start(t)
-	rs := New(NewPool(proxy.URL))
-	defer rs.Close()
-	if err := rs.NewMutex(name(t)).Lock(); err != nil {
-		t.Fatal(err)
-	}
-	proxy.DropReplies()
-	// The key of the unanswered attempt would outlast the wait. This expiry still has the library's default timeouts.
-	mutex := rs.NewMutex(name(t), WithExpiry(19*time.Second), WithTries(13), WithRetryDelay(time.Second))
-	if err := mutex.Lock(); err != nil {
-		t.Fatal("nobody holds the lock:", err)
-	}
-	if ok, err := mutex.Unlock(); !ok {
-		t.Error(err)
+	for kind, generate := range map[string]func() (string, error){
+		"the layer's value":   nil,
+		"the program's value": func() (string, error) { return rand.Text(), nil },
+	} {
+		t.Run(kind, func(t *testing.T) {
+			proxy := proxytest.Start(t)
+			rs := New(NewPool(proxy.URL))
+			defer rs.Close()
+			if err := rs.NewMutex(name(t)).Lock(); err != nil {
+				t.Fatal(err)
+			}
+			proxy.DropReplies()
+			// The key of the unanswered attempt would outlast the wait. This expiry still has the library's default timeouts.
+			mutex := rs.NewMutex(name(t), WithExpiry(19*time.Second), WithTries(13), WithRetryDelay(time.Second), WithGenValueFunc(generate))
+			if err := mutex.Lock(); err != nil {
+				t.Fatal("nobody holds the lock:", err)
+			}
+			if ok, err := mutex.Unlock(); !ok {
+				t.Error(err)
+			}
+		})
 	}
 }
 

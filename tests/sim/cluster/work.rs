@@ -128,6 +128,7 @@ impl World {
             wait_ms: (self.knobs.scenario != Scenario::Queue).then_some(self.rng.pick(&[0, 0, 30, 1_000])),
             retries: None,
             token: token.map(|token| token.bytes()),
+            is_token_new: false,
             explain: self.rng.one_in(4),
             auto_extend: self.rng.one_in(2),
             max_hold_ms: None,

@@ -108,6 +108,7 @@ impl Client {
                 wait_ms: Some(if act == Act::Wait { WAIT_MS } else { 0 }),
                 retries: Some(u64::from(act == Act::Wait)),
                 token: None,
+                is_token_new: false,
                 explain: false,
                 auto_extend: false,
                 max_hold_ms: None,

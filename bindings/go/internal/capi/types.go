@@ -112,6 +112,8 @@ type Request struct {
 	MinHoldMs, Limit                  int64
 	Fence, AutoExtend, Shared, Nested bool
 	Watch, ReportRemaining, Send      bool
+	// IsTokenNew says that Token was made for this call.
+	IsTokenNew bool
 	// IsOnce makes it a call for a scheduled job. A negative WaitMs then stands for the default wait.
 	IsOnce    bool
 	EveryMs   int64

@@ -96,6 +96,7 @@ func (h Handle) fillRequest(r *Request) (whyInvalid string) {
 	setFlag("redlock_request_set_watch", r.Watch, last.Watch)
 	setFlag("redlock_request_set_shared", r.Shared, last.Shared)
 	setFlag("redlock_request_set_nested", r.Nested, last.Nested)
+	setFlag("redlock_request_set_token_is_new", r.IsTokenNew, last.IsTokenNew)
 	setFlag("redlock_request_set_report_remaining", r.ReportRemaining, last.ReportRemaining)
 	return ""
 }
