@@ -49,8 +49,9 @@ for (const [ending, [job, state]] of Object.entries(ENDINGS)) {
 test(
   "a_job_that_succeeds_without_its_lock_has_done_the_run",
   withClient(async (client, name) => {
+    await using operator = await connected();
     const job = client.once(name, { every }, async (signal, { token }) => {
-      await client.unlock(name, token);
+      await operator.unlock(name, token);
       await aborted(signal);
     });
     await assert.rejects(job, { code: "LOST" });
