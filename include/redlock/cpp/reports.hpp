@@ -14,6 +14,28 @@ struct holder_report {
     milliseconds remaining; ///< negative: no expiry
     std::size_t node_count; ///< no more than half of the nodes: it does not have the lock
     bool is_own;            ///< the client that made the inspection has the lock itself
+    milliseconds age;       ///< how long it has held the lock; negative: not known
+};
+
+/// What has become of a scheduled job's run.
+enum class run_state : std::int32_t {
+    none = REDLOCK_RUN_NONE, ///< no run is recorded
+    running = REDLOCK_RUN_RUNNING,
+    done = REDLOCK_RUN_DONE,
+    failed = REDLOCK_RUN_FAILED,
+    stopped = REDLOCK_RUN_STOPPED, ///< its machine was stopped, and nobody has taken over
+    lost = REDLOCK_RUN_LOST        ///< its holder has vanished, and nobody has taken over
+};
+
+/// The last run of a job for client::once(). The times are on the servers' clocks, and `time_point()` if there is none.
+struct run_report {
+    using time_point = std::chrono::system_clock::time_point;
+
+    run_state state;
+    std::string holder;      ///< the label of the client that has started the job last; empty: none
+    time_point began;        ///< when the job was last started
+    time_point ended;        ///< none while the run is running or lost
+    time_point last_success; ///< the end of the latest run that has succeeded
 };
 
 /// The nodes' replies about one resource. Move-only.
@@ -45,10 +67,20 @@ public:
         return holder_report{ owned_bytes(bytes(token, size), raw_), redlock_inspection_holder_label(inspected, index),
                               milliseconds(redlock_inspection_holder_remaining_ms(inspected, index)),
                               redlock_inspection_holder_node_count(inspected, index),
-                              redlock_inspection_holder_is_own(inspected, index) != 0 };
+                              redlock_inspection_holder_is_own(inspected, index) != 0,
+                              milliseconds(redlock_inspection_holder_age_ms(inspected, index)) };
     }
     /// Negative: the key has no expiry, and was not set by this library.
     milliseconds remaining() const noexcept { return milliseconds(redlock_inspection_remaining_ms(get())); }
+    /// How long the lock has been held. Negative if it is free, or if its owner token does not tell.
+    milliseconds age() const noexcept { return milliseconds(redlock_inspection_age_ms(get())); }
+    run_report last_run() const
+    {
+        const auto at = [](std::uint64_t ms) { return run_report::time_point(milliseconds(static_cast<milliseconds::rep>(ms))); };
+        return run_report{ static_cast<run_state>(redlock_inspection_run_state(get())), bytes(redlock_inspection_run_holder(get())).str(),
+                           at(redlock_inspection_run_began_ms(get())), at(redlock_inspection_run_ended_ms(get())),
+                           at(redlock_inspection_last_success_ms(get())) };
+    }
     std::size_t node_count_held() const noexcept { return redlock_inspection_node_count_held(get()); }
     std::size_t node_count() const noexcept { return redlock_inspection_node_count(get()); }
     node_report node(std::size_t index) const noexcept
