@@ -176,7 +176,15 @@ impl Lease {
     /// # Errors
     /// [`Status::Closed`], [`Status::Forked`], [`Status::Internal`].
     pub fn start_unlock(&self) -> Result<Call<()>, Error> {
-        self.start(router::Call::Unlock { lease: self.id }, 0)
+        self.start_tagged_unlock(0)
+    }
+
+    /// Like [`Lease::start_unlock`], but [`Redlock::cancel`] with this tag ends the wait for the nodes.
+    ///
+    /// # Errors
+    /// Those of [`Lease::start_unlock`].
+    pub fn start_tagged_unlock(&self, tag: u64) -> Result<Call<()>, Error> {
+        self.start(router::Call::Unlock { lease: self.id }, tag)
     }
 
     /// Starts to extend the lease to `ttl_ms` milliseconds from now. Unlike [`Lease::extend`], the future does not call

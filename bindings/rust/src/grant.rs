@@ -85,9 +85,20 @@ impl Grant {
         }
     }
 
-    pub(crate) fn start_unlock(&self) -> Result<Started, Error> {
+    pub(crate) fn finish(&self, has_succeeded: bool) -> Result<(), Error> {
         match self {
-            Grant::Real(lease) => lease.start_unlock().map(Started::Call),
+            Grant::Real(lease) => lease.finish(has_succeeded),
+            Grant::Fake(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn start_unlock(&self) -> Result<Started, Error> {
+        self.start_tagged_unlock(0)
+    }
+
+    pub(crate) fn start_tagged_unlock(&self, tag: u64) -> Result<Started, Error> {
+        match self {
+            Grant::Real(lease) => lease.start_tagged_unlock(tag).map(Started::Call),
             Grant::Fake(lease) => {
                 lease.unlock()?;
                 Ok(Started::Done)

@@ -12,7 +12,7 @@ use crate::grant::Grant;
 use crate::lease::{Held, Lease};
 use crate::log::log;
 use crate::readers::Reading;
-use crate::session::Session;
+use crate::session::{Session, WAIT_TAG};
 use crate::time::ms;
 
 /// A held lock. It is extended in the background for as long as the guard exists.
@@ -27,6 +27,8 @@ pub struct Guard {
     pub(crate) reading: Option<Reading>,
     /// Whether the lock was already released or detached, so that dropping the guard sends no release.
     is_released_or_detached: bool,
+    /// Whether the release ends the run of a scheduled job. It then waits through an outage, unless the client is closed.
+    ends_run: bool,
 }
 
 impl Guard {
@@ -44,11 +46,20 @@ impl Guard {
         };
 
         let held = Arc::new(Held::new(lease, counted, reserve_ms));
-        let guard = Guard { lease: Lease::new(&held), held, reading: None, is_released_or_detached: false };
+        let guard =
+            Guard { lease: Lease::new(&held), held, reading: None, is_released_or_detached: false, ends_run: false };
 
         log!(debug, lock = guard.name(), "acquired the lock {} after {waited:?}", Quoted(guard.name()));
         session.observers.notify_each(guard.name(), |observer, name| observer.acquired(name, waited));
         Ok(guard)
+    }
+
+    /// Lets the release end the run of a scheduled job. A failure after a close is a stop instead, so that a standby takes
+    /// over.
+    pub(crate) fn finish_run(&mut self, has_succeeded: bool) {
+        if has_succeeded || self.held.session.check_open().is_ok() {
+            self.ends_run = self.held.lease.finish(has_succeeded).is_ok();
+        }
     }
 
     /// The name of the lock, or the first one of a multi-lock.
@@ -107,7 +118,9 @@ impl Guard {
         self.held.take_new_loss();
         self.is_released_or_detached = true;
 
-        let released = match self.held.lease.start_unlock() {
+        let released = match self.held.lease.start_tagged_unlock(if self.ends_run { WAIT_TAG } else { 0 }) {
+            // The close came too early to cancel this wait. It takes care of the release, within its own timeout.
+            Ok(_) if self.ends_run && self.held.session.check_open().is_err() => Ok(()),
             Ok(call) => call.await,
             Err(error) => Err(error),
         };

@@ -1,7 +1,7 @@
 //! The result of asking the nodes who holds a lock.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use crate::core::claim::RESTING;
 use crate::core::label::label_of;
@@ -16,6 +16,27 @@ pub struct Inspection {
     holder: Option<Holder>,
     holders: Vec<Holder>,
     nodes: Vec<NodeReport>,
+    last_run: Option<LastRun>,
+}
+
+/// The last run of a [scheduled job](crate::Lock::once). Its times are on the servers' clocks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastRun(engine::LastRun);
+
+/// What has become of a scheduled job's run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum RunState {
+    /// The job is running.
+    Running,
+    /// The job has succeeded.
+    Done,
+    /// The job has failed.
+    Failed,
+    /// The job's machine was stopped, and nobody has taken over.
+    Stopped,
+    /// The job's holder has vanished, and nobody has taken over.
+    Lost,
 }
 
 /// A holder of a lock, as reported by at least one node.
@@ -28,6 +49,7 @@ impl Inspection {
             holder: found.holder.filter(|holder| holder.is_quorum).map(Holder),
             holders: found.holders.into_iter().map(Holder).collect(),
             nodes: found.nodes.into_iter().map(|node| NodeReport { url: node.url, outcome: node.outcome }).collect(),
+            last_run: found.last_run.map(LastRun),
         }
     }
 
@@ -55,6 +77,60 @@ impl Inspection {
     pub fn nodes(&self) -> &[NodeReport] {
         &self.nodes
     }
+
+    /// How long the lock has been held, if it is held and its owner token tells.
+    #[must_use]
+    pub fn age(&self) -> Option<Duration> {
+        self.holder.as_ref()?.age()
+    }
+
+    /// The last run, if the lock is that of a [scheduled job](crate::Lock::once).
+    #[must_use]
+    pub fn last_run(&self) -> Option<&LastRun> {
+        self.last_run.as_ref()
+    }
+}
+
+impl LastRun {
+    /// What has become of the run.
+    #[must_use]
+    pub fn state(&self) -> RunState {
+        match self.0.state {
+            engine::RunState::Running => RunState::Running,
+            engine::RunState::Done => RunState::Done,
+            engine::RunState::Failed => RunState::Failed,
+            engine::RunState::Stopped => RunState::Stopped,
+            engine::RunState::Lost => RunState::Lost,
+        }
+    }
+
+    /// The [label](crate::ClientBuilder::label) of the client that has started the job last.
+    #[must_use]
+    pub fn holder(&self) -> Option<&str> {
+        self.0.holder.as_deref()
+    }
+
+    /// When the job was last started.
+    #[must_use]
+    pub fn began(&self) -> Option<SystemTime> {
+        self.0.began_ms.and_then(time_since_1970)
+    }
+
+    /// When the run has ended. `None` while it is running or lost.
+    #[must_use]
+    pub fn ended(&self) -> Option<SystemTime> {
+        self.0.ended_ms.and_then(time_since_1970)
+    }
+
+    /// When the job has last succeeded, in this run or an earlier one.
+    #[must_use]
+    pub fn last_success(&self) -> Option<SystemTime> {
+        self.0.last_success_ms.and_then(time_since_1970)
+    }
+}
+
+fn time_since_1970(ms: u64) -> Option<SystemTime> {
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms))
 }
 
 impl Holder {
@@ -80,6 +156,12 @@ impl Holder {
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
         self.0.remaining_ms.map(Duration::from_millis)
+    }
+
+    /// How long the holder has had the lock. `None` if its owner token does not tell, as with one that its caller chose.
+    #[must_use]
+    pub fn age(&self) -> Option<Duration> {
+        self.0.age_ms.map(Duration::from_millis)
     }
 
     /// The number of nodes that report this holder.

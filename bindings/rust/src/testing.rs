@@ -1,10 +1,11 @@
-//! Support for an application's tests: the test mode, which fakes locks without a server, and the reset of `memory://`
-//! locks.
+//! Support for an application's tests: the test mode, which fakes locks without a server, and the reset and the clock of
+//! `memory://` locks.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use crate::core::report::{Quoted, Status};
 use crate::engine::{Error, Holder, Inspection, LeaseState, LockRequest};
@@ -25,8 +26,9 @@ pub enum TestMode {
     Fail,
 }
 
-/// Deletes the locks in the memory of this process, including their minimum hold times. Call it between tests. It never
-/// touches a server. A holder loses its lock as if the key had been deleted, and fencing tokens keep growing.
+/// Deletes the locks in the memory of this process, including their minimum hold times and the records of scheduled
+/// jobs. Call it between tests. It never touches a server. A holder loses its lock as if the key had been deleted, and
+/// fencing tokens keep growing.
 ///
 /// If `url` is `None`, all in-memory nodes are emptied, including those that tests in other threads use. Otherwise only
 /// the node with that URL is emptied, if it exists.
@@ -40,6 +42,29 @@ pub enum TestMode {
 /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the URL is not a `memory://per-process` URL.
 pub fn reset_memory(url: Option<&str>) -> Result<(), crate::Error> {
     crate::engine::reset_memory(url).map_err(crate::Error::from_engine)
+}
+
+/// Advances the clock of the locks in the memory of this process. Keys expire, so that holders lose their locks, and the
+/// next call of [`once`](crate::Lock::once) gets a new run. The waits of the clients do not move. `url` is as for
+/// [`reset_memory`].
+///
+/// ```
+/// # use std::time::Duration;
+/// let url = "memory://per-process/nightly";
+/// let locks = libredlock::Client::builder().server(url).build()?;
+/// let day = Duration::from_hours(24);
+/// assert!(locks.lock("report").blocking_once(day, |_| ())?.is_some());
+/// assert!(locks.lock("report").blocking_once(day, |_| ())?.is_none());
+///
+/// libredlock::advance_memory(day, Some(url))?;
+/// assert!(locks.lock("report").blocking_once(day, |_| ())?.is_some());
+/// # Ok::<(), libredlock::Error>(())
+/// ```
+///
+/// # Errors
+/// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for more than ten years, or a URL that is not `memory://per-process`.
+pub fn advance_memory(by: Duration, url: Option<&str>) -> Result<(), crate::Error> {
+    crate::engine::advance_memory(url, crate::time::ms(by)).map_err(crate::Error::from_engine)
 }
 
 /// Replaces the servers of a client in the test mode. Its callers have checked the arguments.

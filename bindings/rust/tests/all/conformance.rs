@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use libredlock::{Client, ClientBuilder, Error, ErrorKind, Guard, Lease, Lock, Observer, TestMode};
+use libredlock::{
+    Client, ClientBuilder, Error, ErrorKind, Guard, Inspection, LastRun, Lease, Lock, Observer, RunState, TestMode,
+};
 use serde_json::Value;
 use support::shards::Shards;
 use support::{Cluster, Node, Proxy};
@@ -200,6 +202,15 @@ impl Call {
         let task = match text(&step["form"]) {
             "block" => tokio::spawn(lock.run_with(block)),
             "lead" => tokio::spawn(lock.lead_with(block)),
+            "once" => {
+                let every = duration(&step["options"]["every_ms"]);
+                let work =
+                    move |lease| async move { Some(block(lease).await).filter(|&end| end == "value").ok_or("thrown") };
+                tokio::spawn(async move {
+                    let ran = lock.once_with(every, work).await?;
+                    Ok(ran.map_or_else(|thrown| thrown, |value| value.unwrap_or("skipped")))
+                })
+            }
             "skip" => tokio::spawn(async move {
                 let Some(guard) = lock.if_free().await? else { return Ok("skipped") };
                 let output = block(guard.lease().clone()).await;
@@ -234,6 +245,7 @@ impl Call {
                 let passed = self.started.elapsed();
                 assert!((duration(&step["min_ms"])..=duration(&step["max_ms"])).contains(&passed), "{passed:?}");
             }
+            "finish" if step["by"] == "shutdown" => self.task.as_ref().expect("a call").abort(),
             "finish" => self.finish.send(if step["by"] == "return" { "value" } else { "thrown" }).expect("a block"),
             "result" => {
                 let result = soon(self.task.take().expect("a call")).await.expect("no panic");
@@ -255,7 +267,29 @@ fn result_of(error: &Error) -> &'static str {
         ErrorKind::Config => "config",
         ErrorKind::Invalid => "invalid",
         ErrorKind::Unknown => "unknown",
+        ErrorKind::RunFailed => "run_failed",
+        ErrorKind::RunMissed => "run_missed",
         _ => "another error",
+    }
+}
+
+/// Checks what a step `inspect` says about the last run and the age.
+fn check_run_and_age(found: &Inspection, step: &Value) {
+    let run = found.last_run();
+    if let Some(expected) = step["last_run"].as_str() {
+        assert_eq!(run.map_or("none".to_owned(), |run| format!("{:?}", run.state()).to_lowercase()), expected);
+        if let Some(run) = run {
+            assert!(run.began().is_some(), "{run:?}");
+            assert_eq!(run.ended().is_none(), matches!(run.state(), RunState::Running | RunState::Lost), "{run:?}");
+            assert!(step["run_holder"].is_null() || step["run_holder"].as_str() == run.holder(), "{run:?}");
+        }
+    }
+    if let Some(has_success) = step["has_success"].as_bool() {
+        assert_eq!(run.and_then(LastRun::last_success).is_some(), has_success, "{run:?}");
+    }
+    if let Some(has_age) = step["has_age"].as_bool() {
+        assert_eq!(found.age().is_some(), has_age);
+        assert!(found.holders().iter().all(|holder| holder.age().is_some() == has_age));
     }
 }
 
@@ -342,7 +376,10 @@ impl<'a> Stage<'a> {
             name => client.lock(name.as_str().unwrap_or(self.name)),
         };
         fields(&step["options"]).fold(lock, |lock, (option, value)| match &**option {
-            "name" => lock,
+            "name" | "every_ms" => lock,
+            "resume" if value == true => lock.resume(),
+            "retry_failed" if value == true => lock.retry_failed(),
+            "no_takeover" if value == true => lock.no_takeover(),
             "on_change" if value == "record" => lock,
             "ttl_ms" => lock.ttl(duration(value)),
             "wait_ms" => lock.wait(duration(value)),
@@ -417,7 +454,8 @@ impl<'a> Stage<'a> {
             }
             "inspect" => {
                 let found = self.main.inspect(self.name).await.expect("answers");
-                assert_eq!(found.is_held(), step["held"]);
+                assert!(step["held"].is_null() || step["held"] == found.is_held(), "{found:?}");
+                check_run_and_age(&found, step);
                 assert!(step["holders"].is_null() || step["holders"] == found.holders().len(), "{found:?}");
             }
             "key" if step["is"] == "held" => assert!(self.left_ms(key).await.is_some()),
@@ -438,6 +476,13 @@ impl<'a> Stage<'a> {
             "reset_memory" => {
                 let failure = libredlock::reset_memory(Some(&self.url)).err().map(|error| error.kind());
                 assert_eq!(failure, (step["is"] == "invalid").then_some(ErrorKind::Invalid));
+            }
+            "advance_memory" => {
+                let result = libredlock::advance_memory(duration(&step["ms"]), Some(&self.url));
+                assert_eq!(
+                    result.err().map(|error| error.kind()),
+                    (step["is"] == "invalid").then_some(ErrorKind::Invalid)
+                );
             }
             "pause" => self.proxy.as_ref().expect("a proxy").pause(number(&step["ms"])),
             "sleep" => tokio::time::sleep(duration(&step["ms"])).await,

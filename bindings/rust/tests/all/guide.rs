@@ -31,7 +31,7 @@ async fn the_examples_run() -> Outcome {
     guard(Client::from_env()?).await?;
     existing_client()?;
     skip(Client::from_env()?).await?;
-    wait(Client::from_env()?).await?;
+    once(Client::from_env()?).await?;
     fencing(Client::from_env()?).await?;
     Ok(())
 }
@@ -44,9 +44,9 @@ async fn run() -> Outcome {
 }
 
 async fn spawned(locks: Client) -> Outcome {
-    let guard = locks.lock("migrations").await?;
+    let guard = locks.lock("archive").await?;
     let job = tokio::task::spawn_blocking(move || {
-        migrate();
+        compress();
         guard.check()
     });
     job.await??;
@@ -76,16 +76,8 @@ async fn skip(locks: Client) -> Outcome {
     Ok(())
 }
 
-async fn wait(locks: Client) -> Outcome {
-    let report = locks
-        .lock("report")
-        .wait(Duration::from_secs(5))
-        .min_hold(Duration::from_secs(50))
-        .max_hold(Duration::from_secs(3600));
-    match report.run(write_report()).await {
-        Err(error) if error.kind() == ErrorKind::NotAcquired => println!("busy: {error}"),
-        other => other?,
-    }
+async fn once(locks: Client) -> Outcome {
+    locks.lock("report").once(Duration::from_mins(1), write_report()).await??;
     Ok(())
 }
 
@@ -102,6 +94,8 @@ async fn fencing(locks: Client) -> Outcome {
 }
 
 async fn ship_order(_: u64) {}
-async fn write_report() {}
+async fn write_report() -> std::io::Result<()> {
+    Ok(())
+}
 async fn write_page(_: u32, _: Option<u64>) {}
-fn migrate() {}
+fn compress() {}

@@ -12,6 +12,7 @@ mod failover;
 mod guide;
 mod locking;
 mod logging;
+mod once;
 mod readers;
 mod stopping;
 mod testing;
