@@ -17,6 +17,7 @@ jobs:
       # The CLI's tests start containers with `unshare`, which Ubuntu refuses to ordinary users by default.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - uses: ./.github/actions/toolchains
+      - uses: ./.github/actions/compilers
       - run: make test
       - run: make test-ci
       - run: make lint

@@ -14,20 +14,20 @@ c-tests-asan: $(C_TESTS:$(TARGET)/tests-c/%=$(TARGET)/tests-asan/%)
 
 $(C_SUPPORT_OBJECTS): $(TARGET)/tests-c/%.o: tests/c/%.c $(wildcard tests/c/support/*.h) include/redlock.h
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) -c $< -o $@
+	$(CC) -std=gnu23 $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) -c $< -o $@
 
 $(TARGET)/tests-c/%: tests/c/%.c $(C_SUPPORT_OBJECTS) $(RELEASE)/libredlock.so
-	$(CC) -std=gnu2x $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(LINK) -lcmocka -o $@
+	$(CC) -std=gnu23 $(CFLAGS) $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(LINK) -lcmocka -o $@
 
 # The adapters for tests/conformance/crossings.
 test-c: $(TARGET)/tests-crossings/blocking $(TARGET)/tests-crossings/loop
 $(TARGET)/tests-crossings/%: tests/c/crossings/%.c tests/c/crossings/adapter.h $(RELEASE)/libredlock.so
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) $(WARNINGS) -Iinclude $< $(LINK) -o $@
+	$(CC) -std=gnu23 $(CFLAGS) $(WARNINGS) -Iinclude $< $(LINK) -o $@
 
 $(TARGET)/tests-quick/%: tests/c/%.c $(C_SUPPORT_OBJECTS) | $(QUICK_LIBRARY)
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) -O0 $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(subst $(RELEASE),$(DEMO),$(LINK)) -lcmocka -o $@
+	$(CC) -std=gnu23 $(CFLAGS) -O0 $(WARNINGS) -Iinclude $(C_FIXTURE_FLAGS) $< $(C_SUPPORT_OBJECTS) $(subst $(RELEASE),$(DEMO),$(LINK)) -lcmocka -o $@
 
 $(foreach build,c quick asan tsan,$(TARGET)/tests-$(build)/test_null): $(TARGET)/tests-c/null_calls.h
 $(TARGET)/tests-c/null_calls.h: tests/c/null-calls include/redlock.json
@@ -46,7 +46,7 @@ asan-library:
 
 $(TARGET)/tests-asan/%: tests/c/%.c $(C_SUPPORT) $(wildcard tests/c/support/*.h) asan-library
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) -fsanitize=address -fno-omit-frame-pointer $(WARNINGS) -Iinclude $< $(C_FIXTURE) \
+	$(CC) -std=gnu23 $(CFLAGS) -fsanitize=address -fno-omit-frame-pointer $(WARNINGS) -Iinclude $< $(C_FIXTURE) \
 		-L$(ASAN_LIBRARY) -lredlock -Wl,-rpath,$(ASAN_LIBRARY) -pthread -lcmocka -o $@
 
 # ThreadSanitizer must see the standard library's locks too, so that is compiled as well. The suite selects a toolchain with its sources.
@@ -69,12 +69,12 @@ tsan-rust:
 
 $(TARGET)/tests-tsan/%: tests/c/%.c tests/c/tsan/memory.c $(C_SUPPORT) $(wildcard tests/c/support/*.h) tsan-library
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) -fsanitize=thread -fno-omit-frame-pointer $(WARNINGS) -Iinclude $< $(C_FIXTURE) \
+	$(CC) -std=gnu23 $(CFLAGS) -fsanitize=thread -fno-omit-frame-pointer $(WARNINGS) -Iinclude $< $(C_FIXTURE) \
 		tests/c/tsan/memory.c -L$(TSAN_LIBRARY) -lredlock -Wl,-rpath,$(TSAN_LIBRARY) -pthread -lcmocka -o $@
 
 $(TARGET)/tests-interop/holder: tests/interop/holder.c $(RELEASE)/libredlock.so
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) $(WARNINGS) -Iinclude $< $(LINK) -o $@
+	$(CC) -std=gnu23 $(CFLAGS) $(WARNINGS) -Iinclude $< $(LINK) -o $@
 
 # Every system call fails once (tests/torture/).
 TORTURE := $(TARGET)/tests-torture
@@ -83,12 +83,12 @@ torture-programs: build $(TORTURE)/shim.so $(TORTURE)/torture
 
 $(TORTURE)/shim.so: tests/torture/shim.c tests/torture/shim.h
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) $(filter-out -pedantic -Wpedantic,$(WARNINGS)) -fPIC -shared $< -ldl -o $@
+	$(CC) -std=gnu23 $(CFLAGS) $(filter-out -pedantic -Wpedantic,$(WARNINGS)) -fPIC -shared $< -ldl -o $@
 
 TORTURE_SOURCES := $(addprefix tests/torture/,torture.c scenarios.c steps.c)
 $(TORTURE)/torture: $(TORTURE_SOURCES) tests/torture/steps.h tests/torture/shim.h $(C_SUPPORT) $(wildcard tests/c/support/*.h) $(RELEASE)/libredlock.so $(TORTURE)/shim.so
 	@mkdir -p $(@D)
-	$(CC) -std=gnu2x $(CFLAGS) $(filter-out -pedantic -Wpedantic,$(WARNINGS)) -Iinclude $(TORTURE_SOURCES) $(C_FIXTURE) $(LINK) -L$(TORTURE) -l:shim.so -Wl,-rpath,$(TORTURE) -lcmocka -o $@
+	$(CC) -std=gnu23 $(CFLAGS) $(filter-out -pedantic -Wpedantic,$(WARNINGS)) -Iinclude $(TORTURE_SOURCES) $(C_FIXTURE) $(LINK) -L$(TORTURE) -l:shim.so -Wl,-rpath,$(TORTURE) -lcmocka -o $@
 
 ##@ Search for rare errors
 

@@ -68,7 +68,7 @@ def run(*command: str | Path, within: Path = ROOT) -> str:
 
 
 def build_c(source: Path) -> list[str]:
-    compiler, standard = ("cc", "-std=gnu11") if source.suffix == ".c" else ("g++", "-std=c++17")
+    compiler, standard = ("cc", "-std=gnu23") if source.suffix == ".c" else ("g++", "-std=c++23")
     warnings = ["-Wall", "-Wextra", *run("tools/strictness", compiler).split()]
     library = run("pkg-config", "--cflags", "--libs", "redlock").split()
     run(compiler, standard, *warnings, source, *library, "-pthread", "-o", source.with_suffix(""))
