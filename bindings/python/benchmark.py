@@ -8,10 +8,11 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from importlib.metadata import version
-from typing import Any, Callable, Iterator, List, Tuple
+from typing import Any
 
 TTL = 10
 #: In seconds, or 0 if a peer keeps its default.
@@ -21,7 +22,7 @@ RETRY_DELAY = int(os.environ.get("BENCH_RETRY_MS") or 0) / 1000
 Locker = Callable[[str], Any]
 
 
-def contestant(name: str, is_async: bool) -> Tuple[str, Locker]:
+def contestant(name: str, is_async: bool) -> tuple[str, Locker]:
     """Returns the description of a contestant, and its locks. Each peer is installed only where it is used."""
     urls = os.environ["REDLOCK_NODES"].split(",")
     if name == "lock":
@@ -71,16 +72,16 @@ def contestant(name: str, is_async: bool) -> Tuple[str, Locker]:
     sys.exit(f"no contestant is named {name!r}")
 
 
-def requests() -> Iterator[Tuple[str, str, float, float]]:
+def requests() -> Iterator[tuple[str, str, float, float]]:
     for line in sys.stdin:
         kind, name, number, seconds = line.split()
         yield kind, name, float(number), float(seconds)
 
 
-def free_threads(locker: Locker, prefix: str, callers: float, seconds: float) -> List[float]:
+def free_threads(locker: Locker, prefix: str, callers: float, seconds: float) -> list[float]:
     """The first caller is the main thread, and the round begins when all threads run."""
     names = [f"{prefix}/{caller}" for caller in range(int(callers))]
-    begun: List[float] = []
+    begun: list[float] = []
     barrier = threading.Barrier(len(names), lambda: begun.append(time.perf_counter()))
 
     def repeat(name: str) -> int:
@@ -98,9 +99,9 @@ def free_threads(locker: Locker, prefix: str, callers: float, seconds: float) ->
         return [repeat(names[0]) + sum(others), time.perf_counter() - begun[0]]
 
 
-def contended_thread(locker: Locker, name: str, pause: float, seconds: float) -> List[float]:
+def contended_thread(locker: Locker, name: str, pause: float, seconds: float) -> list[float]:
     begun = time.perf_counter()
-    times: List[float] = []
+    times: list[float] = []
     while not times or time.perf_counter() < begun + seconds:
         times.append(time.perf_counter() - begun)
         with locker(name):
@@ -110,7 +111,7 @@ def contended_thread(locker: Locker, name: str, pause: float, seconds: float) ->
     return times
 
 
-async def free_tasks(locker: Locker, prefix: str, callers: float, seconds: float) -> List[float]:
+async def free_tasks(locker: Locker, prefix: str, callers: float, seconds: float) -> list[float]:
     begun = time.perf_counter()
 
     async def repeat(name: str) -> int:
@@ -125,9 +126,9 @@ async def free_tasks(locker: Locker, prefix: str, callers: float, seconds: float
     return [sum(locks), time.perf_counter() - begun]
 
 
-async def contended_task(locker: Locker, name: str, pause: float, seconds: float) -> List[float]:
+async def contended_task(locker: Locker, name: str, pause: float, seconds: float) -> list[float]:
     begun = time.perf_counter()
-    times: List[float] = []
+    times: list[float] = []
     while not times or time.perf_counter() < begun + seconds:
         times.append(time.perf_counter() - begun)
         async with locker(name):

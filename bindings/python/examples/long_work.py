@@ -1,11 +1,10 @@
 """Long work under a lock that is extended automatically. Each step checks whether the lock is still held, and each read
 and write carries a fencing token, so that the store can reject a holder that was paused for too long."""
 
-from typing import Dict
 
 from libredlock import Client, LockLostError
 
-store: Dict[str, int] = {"fence": 0, "batches": 0}
+store: dict[str, int] = {"fence": 0, "batches": 0}
 
 
 def admit(fence: int) -> None:

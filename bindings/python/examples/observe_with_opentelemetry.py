@@ -24,7 +24,7 @@ class Telemetry(Observer):
         self._lost.add(1, self._attributes(name))
 
     @staticmethod
-    def _attributes(name: str) -> "dict[str, str]":
+    def _attributes(name: str) -> dict[str, str]:
         # Each value is a time series: one for all orders, not one for each.
         return {"lock": name.split("/")[0]}
 

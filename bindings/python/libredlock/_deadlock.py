@@ -3,9 +3,6 @@
 The library cannot notice that, because it knows neither the threads and tasks nor the other clients of the process.
 """
 
-from __future__ import annotations
-
-from typing import Dict, List, Set, Tuple
 
 from . import _native as native
 from ._block import this_thread
@@ -36,19 +33,19 @@ def is_endless_wait(handle: Handle, wanted: Request, limit_ms: int) -> bool:
     return False
 
 
-def warn_of_deadlocks(handle: Handle) -> Set[bytes]:
+def warn_of_deadlocks(handle: Handle) -> set[bytes]:
     """Warns of the callers that wait for their own lock, through any client. Returns the names of those locks.
 
     Such a wait can still end, by a timeout, a cancellation or a release in another thread.
     """
     waits, place = handle.waits.copy(), handle.place
-    held: Dict[Tuple[object, bytes], List[Lease]] = {}
+    held: dict[tuple[object, bytes], list[Lease]] = {}
     for lease in (lease for one in all_handles() if one.place == place for lease in leases_of(one)):
         if lease.owner in waits and lease.is_held_by(lease.owner):
             for key in lease.request.keys:
                 held.setdefault((lease.owner, key), []).append(lease)
 
-    deadlocked: Set[bytes] = set()
+    deadlocked: set[bytes] = set()
     for (owner, key), leases in held.items():
         wanted, first = waits[owner][0], leases[0]
         if key not in wanted.keys or not _excludes(leases, wanted):
@@ -64,7 +61,7 @@ def _is_endless(lease: Lease) -> bool:
     return lease.request.terms.is_endless and not lease.is_over and not lease.is_pretended and lease.is_held
 
 
-def _excludes(leases: List[Lease], wanted: Request) -> bool:
+def _excludes(leases: list[Lease], wanted: Request) -> bool:
     """Returns whether these leases on one name are enough to keep a request out."""
     if not leases:
         return False

@@ -1,7 +1,5 @@
 """Passes a report of the library to the log."""
 
-from __future__ import annotations
-
 import logging
 
 from . import _native as native

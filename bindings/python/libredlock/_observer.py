@@ -1,8 +1,6 @@
 """Tells a program what happens to its locks, for metrics and traces."""
 
-from __future__ import annotations
-
-from typing import Callable, Optional
+from collections.abc import Callable
 
 from ._arguments import Names, as_keys, now
 from ._errors import ClosedError, InvalidError, log
@@ -29,7 +27,7 @@ class Observer:
         """A call ended without the lock after ``waited`` seconds: it was skipped, timed out, failed or was cancelled."""
 
 
-def report_failure(observer: Optional[Observer], name: Names, waited: float, failure: BaseException) -> None:
+def report_failure(observer: Observer | None, name: Names, waited: float, failure: BaseException) -> None:
     """Tells an observer that a call has ended without the lock, unless the call itself was a mistake."""
     if observer is not None and not isinstance(failure, (InvalidError, ClosedError, TypeError)):
         _tell(lambda: observer.not_acquired(_joined(name), waited, str(failure) or type(failure).__name__))
@@ -50,7 +48,7 @@ class Report:
     """What an observer is told about one lease."""
 
     def __init__(self, observer: Observer, name: Names, waited: float) -> None:
-        self._observer: Optional[Observer] = observer
+        self._observer: Observer | None = observer
         self._name = _joined(name)
         self._since = now()
         _tell(lambda: observer.acquired(self._name, waited))
@@ -68,7 +66,7 @@ class Report:
         if observer is not None:
             _tell(lambda: observer.lost(self._name, why))
 
-    def _end(self) -> Optional[Observer]:
+    def _end(self) -> Observer | None:
         """Several threads may notice the end. One of them tells it."""
-        observer: Optional[Observer] = vars(self).pop("_observer", None)
+        observer: Observer | None = vars(self).pop("_observer", None)
         return observer

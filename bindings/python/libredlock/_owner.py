@@ -4,13 +4,10 @@ Usually that is a thread. But a thread of a pool works for many jobs, and the jo
 thread. The next job of the first thread is not waiting for itself when it asks for the same lock.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from contextvars import ContextVar
 from types import FrameType
-from typing import Optional
 
 #: The modules whose threads run one job after the other in the same context.
 _POOLS = frozenset({"concurrent.futures.thread", "multiprocessing.pool"})
@@ -21,14 +18,14 @@ class Job:
 
     def __init__(self, thread: threading.Thread) -> None:
         self.thread = thread
-        frame: Optional[FrameType] = sys._getframe()
+        frame: FrameType | None = sys._getframe()
         while frame is not None and frame.f_globals.get("__name__") not in _POOLS:
             frame = frame.f_back
         #: Whether this object may stand for several jobs.
         self.is_pooled = frame is not None
 
 
-_job: ContextVar[Optional[Job]] = ContextVar("libredlock.job", default=None)
+_job: ContextVar[Job | None] = ContextVar("libredlock.job", default=None)
 
 
 def current_job() -> object:

@@ -4,8 +4,6 @@ A program that calls ``sigwait`` blocks its signals in all of its own threads. I
 the process at once.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from _thread import get_native_id

@@ -1,12 +1,11 @@
 """What differs between operating systems."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import time
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Callable
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop

@@ -1,16 +1,15 @@
 """What is different on Windows. ``_system`` describes the names that exist on every system."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import select
 import socket
 import threading
 import time
+from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Callable
+from typing import TYPE_CHECKING
 from weakref import finalize, ref
 
 if TYPE_CHECKING:

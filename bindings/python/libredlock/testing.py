@@ -10,13 +10,12 @@ In this mode, ``testing.lose("orders/42")`` ends a lock that is held.
 With real locks on ``memory://per-process``, call ``testing.reset_memory()`` between tests.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading
 import uuid
-from typing import Collection, Generator, List, Literal, Optional
+from collections.abc import Collection, Generator
+from typing import Literal
 from weakref import WeakValueDictionary
 
 from . import _native as native
@@ -27,7 +26,7 @@ from ._lease import Lease
 from ._reports import Inspection, LockHolder
 from ._request import Request
 
-_mode: Optional[str] = None
+_mode: str | None = None
 _fences = itertools.count(1)
 #: The leases that may be held, the newest one last.
 _leases: WeakValueDictionary[int, PretendedLease] = WeakValueDictionary()
@@ -35,7 +34,7 @@ _numbers = itertools.count()
 
 
 @contextlib.contextmanager
-def mode(kind: Literal["bypass", "fail"]) -> Generator[None, None, None]:
+def mode(kind: Literal["bypass", "fail"]) -> Generator[None]:
     """Lets all clients of this process ask no server while the block runs.
 
     :param kind: ``"bypass"``: everybody gets every lock at once. ``"fail"``: nobody gets one, without waiting.
@@ -67,7 +66,7 @@ def lose(name: Names) -> None:
         lease.on_lost()
 
 
-def reset_memory(url: Optional[str] = None) -> None:
+def reset_memory(url: str | None = None) -> None:
     """Deletes the locks in the memory of this process, including their minimum hold times. It never touches a server.
 
     A holder loses its lock as if the key had been deleted, and fencing tokens keep growing.
@@ -78,7 +77,7 @@ def reset_memory(url: Optional[str] = None) -> None:
     checked(native.lib.redlock_reset_memory, None if url is None else as_text("the URL", url))
 
 
-def _holders(keys: Collection[bytes]) -> List[PretendedLease]:
+def _holders(keys: Collection[bytes]) -> list[PretendedLease]:
     """Returns the leases on any of these names, the newest one last."""
     leases = sorted(_leases.items())
     return [lease for _, lease in leases if lease.is_held and not lease.keys.isdisjoint(keys)]

@@ -1,7 +1,5 @@
 """The cluster that the scenarios share. tests/conformance/README.md describes it."""
 
-from __future__ import annotations
-
 import os
 import socket
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Slow connections to the first server, for tests of the default timeouts. tests/conformance/README.md describes them."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

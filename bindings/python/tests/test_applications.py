@@ -1,7 +1,5 @@
 """What applications and their tools do with a client: pools, workers, frozen time, monitoring and packaging."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import graphlib

@@ -1,7 +1,5 @@
 """Existing clients of redis-py: the table in tests/conformance/clients.json, and the settings that only redis-py has."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -12,9 +10,10 @@ import shutil
 import ssl
 import subprocess
 import sys
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Iterator
+from typing import Any
 from unittest import mock
 
 import fakeredis

@@ -1,7 +1,5 @@
 """The layers read a URL with several members of a cluster. tests/compat uses such URLs on a real cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from libredlock.compat.redlock.nodes import Nodes

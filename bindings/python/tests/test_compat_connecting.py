@@ -1,8 +1,7 @@
 """The layers give a new connection as much time as their originals take to give up, up to two seconds."""
 
-from __future__ import annotations
-
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 import redis

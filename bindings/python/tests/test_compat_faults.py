@@ -1,13 +1,12 @@
 """What ends a layer's call in an outage. tests/compat compares the layers with their originals in short faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socketserver
 import threading
 import time
-from typing import Any, Iterator
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 import redis

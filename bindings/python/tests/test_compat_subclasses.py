@@ -1,7 +1,5 @@
 """What a subclass sees of the layers."""
 
-from __future__ import annotations
-
 from libredlock.compat.redlock_ng import Redlock
 from libredlock.compat.redlock_ng.lock import LockContext
 

@@ -1,7 +1,5 @@
 """Clients of redis-py whose ``connection_class`` is a function."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any
 

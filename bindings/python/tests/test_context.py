@@ -1,7 +1,5 @@
 """The context variables that observers and log handlers see."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

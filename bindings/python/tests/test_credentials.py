@@ -1,15 +1,14 @@
 """Passwords that expire, on a real server whose ACL changes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess
 import sys
 import threading
 import time
-from datetime import datetime, timedelta, timezone
-from typing import Any, Iterator
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from typing import Any
 
 import anyio
 import pytest
@@ -103,7 +102,7 @@ def test_an_asynchronous_provider_runs_in_the_loop_of_the_application(account: A
 @pytest.mark.parametrize("form", ["timedelta", "datetime", "unix time"])
 def test_the_provider_is_asked_again_before_the_expiry(account: Account, form: str) -> None:
     def provider() -> Credentials:
-        soon = {"timedelta": timedelta(seconds=1), "datetime": datetime.now(timezone.utc) + timedelta(seconds=1)}
+        soon = {"timedelta": timedelta(seconds=1), "datetime": datetime.now(UTC) + timedelta(seconds=1)}
         return Credentials(*account.login(), soon.get(form, time.time() + 1))
 
     with Client(account.url, credential_provider=provider):

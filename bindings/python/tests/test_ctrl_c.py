@@ -1,12 +1,10 @@
 """Ctrl-C ends every kind of wait, even if another thread receives it, as on Windows."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Callable
 
 import pytest
 

@@ -1,10 +1,8 @@
 """The real provider of redis-entraid, with made-up tokens. Azure's SDK may contact a metadata address, so each program runs with
 its server in a private network namespace."""
 
-from __future__ import annotations
-
 import subprocess
-from typing import Callable
+from collections.abc import Callable
 
 import pytest
 from conftest import ROOT, environment

@@ -1,7 +1,5 @@
 """The variables that set defaults: the table in tests/conformance/environment.json, and what only this package has."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Which locks are extended, and which waits are refused. The shared scenarios have the basic cases."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,15 +1,14 @@
 """An exception of a signal handler can arrive at any moment. These tests raise one at each moment in turn."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools
 import sys
 import threading
+from collections.abc import Callable, Iterator
 from contextlib import ContextDecorator
 from types import FrameType
-from typing import Any, Callable, Iterator
+from typing import Any
 
 import pytest
 import redis

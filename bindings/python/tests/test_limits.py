@@ -1,7 +1,5 @@
 """With the default timeouts, the caller's own limit ends a call although the library would wait longer for the server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

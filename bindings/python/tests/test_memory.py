@@ -1,7 +1,5 @@
 """Locks without a server. The shared scenarios also run in memory, in test_conformance.py."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,14 +1,13 @@
 """Nothing that the package or its layers print contains a password."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import pickle
 import pprint
 import socket
 import traceback
-from typing import Any, Callable, Iterator
+from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 import redis

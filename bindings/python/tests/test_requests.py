@@ -1,7 +1,5 @@
 """What a lock costs on the wire."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Any

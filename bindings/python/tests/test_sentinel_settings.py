@@ -1,7 +1,5 @@
 """The settings by which redis-py's Sentinel object guards against a wrong master."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

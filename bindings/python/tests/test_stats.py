@@ -1,7 +1,5 @@
 """The statistics in the test mode."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import fakeredis

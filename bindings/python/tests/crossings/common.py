@@ -1,7 +1,5 @@
 """What the adapters for tests/conformance/crossings share: the lines that they print."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

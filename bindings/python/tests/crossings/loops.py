@@ -1,7 +1,5 @@
 """The adapter of `AsyncClient` for tests/conformance/crossings: `loops.py asyncio|trio FORM NAME`."""
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -4,8 +4,6 @@ Python runs this file at the start of every program that has its directory in PY
 to the programs of the manual, which run as they are printed. It must not import the package, because gevent has to come first.
 """
 
-from __future__ import annotations
-
 import sys
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from typing import Any

@@ -1,8 +1,6 @@
 """``redlock.client``."""
 
-from __future__ import annotations
-
-from typing import Any, Dict, List, Tuple, Union
+from typing import Any
 
 from ..redlock.nodes import Nodes
 from .algorithm import get_quorum
@@ -20,7 +18,7 @@ class RedlockConfig:
     """
 
     def __init__(
-        self, *, masters: List[str], socket_timeout: float = _UNSET, socket_connect_timeout: float = _UNSET
+        self, *, masters: list[str], socket_timeout: float = _UNSET, socket_connect_timeout: float = _UNSET
     ) -> None:
         if isinstance(masters, str) or not all(isinstance(url, str) for url in masters):
             raise ValueError("masters must be a list of URLs")
@@ -36,7 +34,7 @@ class RedlockConfig:
         return f"<RedlockConfig of {len(self.masters)} masters>"
 
     @classmethod
-    def of(cls, config: Union[RedlockConfig, List[str]]) -> RedlockConfig:
+    def of(cls, config: RedlockConfig | list[str]) -> RedlockConfig:
         """Returns the argument itself if it is a configuration, or creates one from a list of URLs."""
         if isinstance(config, RedlockConfig):
             return config
@@ -44,7 +42,7 @@ class RedlockConfig:
             return cls(masters=config)
         raise ValueError("Config must be RedlockConfig or list of strings")
 
-    def arguments(self, retry_delay_min: float, retry_delay_max: float) -> Tuple[List[str], Dict[str, Any]]:
+    def arguments(self, retry_delay_min: float, retry_delay_max: float) -> tuple[list[str], dict[str, Any]]:
         """Returns the URLs and options for :class:`libredlock.Client`."""
         if not 0 <= retry_delay_min <= retry_delay_max:
             raise ValueError("retry_delay_min must be at least 0 and at most retry_delay_max")
@@ -65,7 +63,7 @@ class RedlockConfig:
 class RedlockClientBase:
     """The nodes of a lock manager."""
 
-    def __init__(self, config: Union[RedlockConfig, List[str]]) -> None:
+    def __init__(self, config: RedlockConfig | list[str]) -> None:
         self.config = RedlockConfig.of(config)
         self.quorum = get_quorum(len(self.config.masters))
 

@@ -1,11 +1,10 @@
 """``redlock.lock``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
-from typing import Any, Dict, Generator, List, Optional, Tuple, Type, Union
+from collections.abc import Generator
+from typing import Any
 
 from ..._aio import AsyncClient
 from ..._client import Client
@@ -19,7 +18,7 @@ from .client import AsyncRedlockClient, RedlockClientBase, RedlockConfig, SyncRe
 class Lock:
     """An acquired lock, or a failed acquisition if ``valid`` is False."""
 
-    def __init__(self, resource: str, val: str, validity: int, client: Union[Redlock, AsyncRedlock]) -> None:
+    def __init__(self, resource: str, val: str, validity: int, client: Redlock | AsyncRedlock) -> None:
         self.resource = resource
         self._owner_token = Token(val)
         #: How long the lock is certainly held, in milliseconds from its acquisition or last extension.
@@ -36,7 +35,7 @@ class Lock:
     def value(self, token: str) -> None:
         self._owner_token = Token(token)
 
-    def _own_lock(self, caller: Union[Redlock, AsyncRedlock]) -> Any:
+    def _own_lock(self, caller: Redlock | AsyncRedlock) -> Any:
         """Returns the lock object through which the caller extends and releases the lock, or None if it needs the token."""
         # A subclass or a mock that replaces `unlock` expects to be called.
         is_plain = getattr(caller.unlock, "__module__", None) == __name__
@@ -64,7 +63,7 @@ class Extension:
         self._begun = lease_time()
         return self
 
-    def __exit__(self, kind: object, error: Optional[BaseException], trace: object) -> bool:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
         lock, took = self._lock, lease_time() - self._begun
         if error is None:
             lock.validity = max(0, int(self._ttl - took * 1000 - self._ttl * 0.01 - 2))
@@ -75,7 +74,7 @@ class Extension:
 
 
 @contextlib.contextmanager
-def _best_effort() -> Generator[None, None, None]:
+def _best_effort() -> Generator[None]:
     """For a release. That of the original never fails, so programs call it in ``finally``, after their work has succeeded."""
     try:
         yield
@@ -85,13 +84,13 @@ def _best_effort() -> Generator[None, None, None]:
         log_unconfirmed(failure)
 
 
-def _acquired(resource: str, held: Any, client: Union[Redlock, AsyncRedlock]) -> Lock:
+def _acquired(resource: str, held: Any, client: Redlock | AsyncRedlock) -> Lock:
     lock = Lock(resource, "", round(held.remaining * 1000), client)
     lock._owner_token = Token(held.token.decode(), held)
     return lock
 
 
-def _invalid(resource: str, client: Union[Redlock, AsyncRedlock]) -> Lock:
+def _invalid(resource: str, client: Redlock | AsyncRedlock) -> Lock:
     lock = Lock(resource, "", 0, client)
     lock.valid = False
     return lock
@@ -107,11 +106,11 @@ class Retrying:
         takes at most ``retry_count`` times this.
     """
 
-    _kind: Type[RedlockClientBase]
+    _kind: type[RedlockClientBase]
 
     def __init__(
         self,
-        config: Union[RedlockConfig, List[str]],
+        config: RedlockConfig | list[str],
         retry_count: int = 3,
         retry_delay_min: float = 0.1,
         retry_delay_max: float = 0.3,
@@ -122,7 +121,7 @@ class Retrying:
         self.retry_delay_max = retry_delay_max
         self._connect(*self.client.config.arguments(retry_delay_min, retry_delay_max))
 
-    def _connect(self, urls: List[str], options: Dict[str, Any]) -> None:
+    def _connect(self, urls: list[str], options: dict[str, Any]) -> None:
         raise NotImplementedError
 
 
@@ -131,14 +130,14 @@ class Redlock(Retrying):
 
     _kind = SyncRedlockClient
 
-    def _connect(self, urls: List[str], options: Dict[str, Any]) -> None:
+    def _connect(self, urls: list[str], options: dict[str, Any]) -> None:
         self._client = Client(urls, **options)
 
     def lock(self, resource: str, ttl: int, blocking: bool = False) -> LockContext:
         """For ``with``; the body must check ``valid``. ``ttl``: milliseconds."""
         return LockContext(self, resource, ttl, blocking)
 
-    def acquire(self, resource: str, ttl: int, blocking: bool = False) -> Optional[Lock]:
+    def acquire(self, resource: str, ttl: int, blocking: bool = False) -> Lock | None:
         """Acquires a lock for ``ttl`` milliseconds. Returns None if another client held it at every attempt.
         ``blocking``: waits without limit.
 
@@ -151,7 +150,7 @@ class Redlock(Retrying):
             return None
         return _acquired(resource, held, self)
 
-    def release(self, lock: Union[Lock, Tuple[str, str]]) -> None:
+    def release(self, lock: Lock | tuple[str, str]) -> None:
         """Releases a lock, or a resource by its token. Has no effect if another client holds the lock by now."""
         if isinstance(lock, Lock):
             lock.valid = False
@@ -201,7 +200,7 @@ class Block:
         self.resource = resource
         self.ttl = ttl
         self.blocking = blocking
-        self.lock_obj: Optional[Lock] = None
+        self.lock_obj: Lock | None = None
 
 
 def _request(block: Block) -> Any:
@@ -209,7 +208,7 @@ def _request(block: Block) -> Any:
     return block.redlock.acquire(block.resource, block.ttl, blocking=block.blocking)
 
 
-def _begin(block: Block, granted: Optional[Lock]) -> Lock:
+def _begin(block: Block, granted: Lock | None) -> Lock:
     """Keeps the lock for the end of the block. The body gets a lock even if none was granted, to check ``valid``."""
     block.lock_obj = granted
     return block.lock_obj or _invalid(block.resource, block.redlock)
@@ -221,7 +220,7 @@ class LockContext(Block):
     def __enter__(self) -> Lock:
         return _begin(self, _request(self))
 
-    def __exit__(self, exc_type: object, exc_val: Optional[BaseException], exc_tb: object) -> None:
+    def __exit__(self, exc_type: object, exc_val: BaseException | None, exc_tb: object) -> None:
         lock, self.lock_obj = self.lock_obj, None
         if lock is None:
             return
@@ -234,10 +233,10 @@ class AsyncRedlock(Retrying):
 
     _kind = AsyncRedlockClient
 
-    def _connect(self, urls: List[str], options: Dict[str, Any]) -> None:
+    def _connect(self, urls: list[str], options: dict[str, Any]) -> None:
         self._create = functools.partial(AsyncClient, urls, **options)
         self._create()  # Raises an exception if a URL is malformed.
-        self._clients: Dict[asyncio.AbstractEventLoop, AsyncClient] = {}
+        self._clients: dict[asyncio.AbstractEventLoop, AsyncClient] = {}
 
     def _here(self) -> AsyncClient:
         """Returns the client for the running loop."""
@@ -255,7 +254,7 @@ class AsyncRedlock(Retrying):
         """For ``async with``; the body must check ``valid``. ``ttl``: milliseconds."""
         return AsyncLockContext(self, resource, ttl, blocking)
 
-    async def acquire(self, resource: str, ttl: int, blocking: bool = False) -> Optional[Lock]:
+    async def acquire(self, resource: str, ttl: int, blocking: bool = False) -> Lock | None:
         """Like :meth:`Redlock.acquire`. If it is cancelled, no key is left behind."""
         held = self._here().lock(key_of(resource), ttl=ttl / 1000, retries=None if blocking else self.retry_count)
         try:
@@ -265,7 +264,7 @@ class AsyncRedlock(Retrying):
             return None
         return _acquired(resource, held, self)
 
-    async def release(self, lock: Union[Lock, Tuple[str, str]]) -> None:
+    async def release(self, lock: Lock | tuple[str, str]) -> None:
         """Like :meth:`Redlock.release`."""
         if isinstance(lock, Lock):
             lock.valid = False
@@ -312,7 +311,7 @@ class AsyncLockContext(Block):
     async def __aenter__(self) -> Lock:
         return _begin(self, await _request(self))
 
-    async def __aexit__(self, exc_type: object, exc_val: Optional[BaseException], exc_tb: object) -> None:
+    async def __aexit__(self, exc_type: object, exc_val: BaseException | None, exc_tb: object) -> None:
         lock, self.lock_obj = self.lock_obj, None
         if lock is None:
             return
