@@ -113,8 +113,7 @@ def application(environ, start_response):
 @pytest.mark.thorough
 def test_the_master_of_uwsgi_keeps_no_thread_and_each_worker_starts_its_own(place, name):
     (place["cwd"] / "served.py").write_text(PRELOADED.format(name=name))
-    # This is uWSGI as an extension module. The package `uwsgi` links to libpython, which not every Python has.
-    uwsgi = Path(environment("uwsgi", "pyuwsgi==2.0.31")).with_name("pyuwsgi")
+    uwsgi = Path(environment("uwsgi", "uwsgi")).with_name("uwsgi")
     with socket.create_server(("127.0.0.1", 0)) as listener:
         fd, port = listener.fileno(), listener.getsockname()[1]
         command = [uwsgi, "--master", "--die-on-term", "--http-socket", f"fd://{fd}", "--module", "served"]
