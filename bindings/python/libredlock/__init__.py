@@ -8,6 +8,11 @@ This waits for the lock, extends it while the block runs, and releases it at the
 as ``timedelta``. One :class:`Client` per process is enough for any number of locks and threads.
 """
 
+# ruff: noqa: E402
+from ._imports import keep_eager as _keep_eager
+
+_keep_eager()
+
 from ._aio import AsyncClient, AsyncLock
 from ._client import Client
 from ._credentials import Credentials

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import pickle
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -22,7 +23,7 @@ LANGUAGE = json.loads((ROOT / "tests/conformance/scenarios.json").read_text())["
 def without_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     for variable in ("REDLOCK_MIN_REPLICAS", "REDLOCK_TTL", "REDLOCK_RESTART_GUARD", "REDLOCK_SERVERS"):
         monkeypatch.delenv(variable, raising=False)
-    _defaults._parse.cache_clear()
+    _defaults._parse_ttl.cache_clear()
 
 
 def in_seconds(options: dict[str, Any]) -> dict[str, Any]:
@@ -145,3 +146,17 @@ def test_existing_clients_and_the_layers_follow_min_replicas_and_only_that(urls:
         for result in [pool.submit(call) for call in calls]:
             with pytest.raises((NoQuorumError, UnreachableError), match="replica"):
                 result.result()
+
+
+def test_a_pickled_client_keeps_what_it_has_read(urls: list[str], name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    first = {"REDIS_URL": urls[0], "REDLOCK_TTL": "90s", "REDLOCK_MIN_REPLICAS": "0", "REDLOCK_RESTART_GUARD": "off"}
+    for variable, value in first.items():
+        monkeypatch.setenv(variable, value)
+    client = Client()
+    with client.lock(name):
+        for variable in first:
+            monkeypatch.setenv(variable, urls[1] if variable == "REDIS_URL" else "malformed")
+        copy = pickle.loads(pickle.dumps(client))
+        assert not copy.lock(name).acquire(blocking=False)
+    with copy.lock(name) as lock:
+        assert lock.remaining > 45

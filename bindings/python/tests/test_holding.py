@@ -8,9 +8,9 @@ import time
 from typing import Any
 
 import pytest
-from conftest import in_thread
+from conftest import ask, in_thread
 
-from libredlock import AsyncClient, Client, InvalidError, LockLostError, RedlockError
+from libredlock import AsyncClient, Client, ConfigError, InvalidError, LockLostError, RedlockError
 from libredlock.compat import redis_py
 
 
@@ -178,3 +178,18 @@ def test_a_block_whose_key_was_just_deleted_does_not_refuse_a_wait(urls: list[st
     take_over()
     assert in_thread(take_over) is None
     assert taken == [True, True]
+
+
+def test_a_forced_unlock_removes_a_foreign_value_only_with_any_token(urls, name):
+    async def force(**options):
+        async with AsyncClient(urls[0]) as client:
+            return await client.force_unlock(name, **options)
+
+    client = Client(urls[0])
+    for call in (lambda **options: client.force_unlock(name, **options), lambda **options: asyncio.run(force(**options))):
+        ask(urls[0], "set", name, '{"total": 120}')
+        with pytest.raises(ConfigError, match="any_token"):
+            call()
+        with pytest.raises(TypeError, match="any_token must be True or False"):
+            call(any_token="false")
+        assert call(any_token=True) == 1

@@ -1,11 +1,13 @@
 """Several names at once, shared locks, at most K holders, and at most once per interval."""
 
 import asyncio
+import contextvars
 import itertools
 import threading
 import time
 
 import pytest
+from conftest import ask, until
 
 from libredlock import AsyncClient, Client, InvalidError
 
@@ -137,3 +139,28 @@ def test_event_loops_have_all_kinds(urls, name):
             assert not await client.lock(name, ttl=30, limit=2).acquire(timeout=0)
 
     asyncio.run(main())
+
+
+def test_only_the_work_of_an_outer_read_block_passes_a_waiting_writer(urls, name):
+    client = Client(urls[0], node_timeout=2)
+    writer = threading.Thread(target=client.locked(name)(lambda: None))
+
+    def can_read():
+        lock = client.lock(name, shared=True)
+        return lock.acquire(blocking=False) and lock.release() is None
+
+    async def read_in_task():
+        async with AsyncClient(urls[0], node_timeout=2) as other, other.lock(name, shared=True, wait=0):
+            return contextvars.copy_context()
+
+    with client.lock(name, shared=True):
+        writer.start()
+        until(lambda: ask(urls[0], "exists", f"{name}:redlock-queue:a-writer-waiting") == "1")
+        assert can_read() and not contextvars.Context().run(can_read)
+        of_task = asyncio.run(read_in_task())
+        assert of_task.run(can_read)
+        inner = client.lock(name, shared=True, wait=0).__enter__()
+    # The nested lock has outlived the outer one, and lets nobody pass.
+    assert not can_read() and not of_task.run(can_read)
+    inner.__exit__(None, None, None)
+    writer.join()

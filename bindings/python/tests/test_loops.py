@@ -252,34 +252,43 @@ def test_a_client_serves_one_loop_after_the_other_with_the_same_connections(urls
 
 
 @pytest.mark.parametrize(("backend", "options"), [loop.values[0] for loop in LOOPS], ids=["asyncio", "uvloop", "trio"])
-def test_a_lock_extends_itself_while_its_loop_is_busy_but_not_when_that_has_ended(urls, name, backend, options):
+def test_a_lock_extends_itself_while_its_loop_is_busy_and_after_its_end(urls, name, backend, options, caplog):
     client = AsyncClient(urls, node_timeout=2)
     lock = client.lock(name, ttl=3, auto_extend=True)
 
     async def work():
         assert await lock.acquire()
         until(lambda: client.stats()["extended"])
-        assert lock.locked()
 
     anyio.run(work, backend=backend, backend_options=options)
-    until(lambda: not lock.locked())
+    extended = client.stats()["extended"]
+    until(lambda: client.stats()["extended"] > extended + 3)
+    anyio.run(lock.release, backend=backend, backend_options=options)
+    assert not caplog.messages
 
 
-@pytest.mark.parametrize(("backend", "options"), [loop.values[0] for loop in LOOPS], ids=["asyncio", "uvloop", "trio"])
-def test_a_lock_that_outlives_its_loop_is_logged_and_its_loss_is_explained(urls, name, backend, options, caplog):
-    client = AsyncClient(urls, node_timeout=2)
-    left, fixed = client.lock(name, ttl=3, auto_extend=True), client.lock(f"{name}-fixed", ttl=30)
+def test_a_closed_loop_ends_its_blocks_and_waits_but_no_other_lock(urls, client, name, caplog):
+    closing, loop = AsyncClient(urls, node_timeout=2, default_ttl=3), asyncio.new_event_loop()
+    bare, stranded, tasks = closing.lock(f"{name}-bare"), closing.lock(name), []
 
-    async def take():
-        async with client.lock(f"{name}-released"):
-            assert await left.acquire() and await fixed.acquire()
+    async def never_end():
+        async with stranded:
+            await asyncio.Event().wait()
 
-    anyio.run(take, backend=backend, backend_options=options)
+    async def job():
+        assert await bare.acquire()
+        tasks.append(asyncio.create_task(never_end()))
+        await eventually(stranded.locked)
+        tasks.append(asyncio.create_task(closing.lock(name).acquire()))
+        await asyncio.sleep(0)
+
+    loop.run_until_complete(job())
+    loop.close()
     (warning,) = [message for message in caplog.messages if "event loop was closed" in message]
     assert repr(name) in warning
-    until(lambda: not left.locked())
-    with pytest.raises(LockLostError, match="because its event loop had ended"):
-        anyio.run(left.release, backend=backend, backend_options=options)
+    with client.lock(name, wait=120):
+        assert bare.locked()
+    asyncio.run(bare.release())
 
 
 def test_loops_that_run_at_the_same_time_share_a_client(urls, name):

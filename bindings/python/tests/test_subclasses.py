@@ -1,0 +1,69 @@
+"""Subclasses of redis-py's clients, which may change the keys of their commands."""
+
+from typing import Any
+
+import pytest
+import redis
+import redis.asyncio
+from conftest import ask
+
+from libredlock import AsyncClient, Client, ConfigError
+from libredlock.compat.redis_py import Lock
+
+
+class Prefixed(redis.Redis):
+    def execute_command(self, command: str, key: str, *words: Any, **options: Any) -> Any:
+        return redis.Redis.execute_command(self, command, f"shop:{key}", *words, **options)
+
+
+class PrefixedInSet(redis.Redis):
+    def set(self, name: str, *arguments: Any, **options: Any) -> Any:
+        return super().set(f"shop:{name}", *arguments, **options)
+
+
+class AsyncPrefixed(redis.asyncio.Redis):
+    async def execute_command(self, command: str, key: str, *words: Any, **options: Any) -> Any:
+        return await super().execute_command(command, f"shop:{key}", *words, **options)
+
+
+class Traced(redis.Redis):
+    def execute_command(self, *words: Any, **options: Any) -> Any:
+        self.last_host = self.connection_pool.connection_kwargs["host"]
+        return super().execute_command(*words, **options)
+
+
+class AsyncTraced(redis.asyncio.Redis):
+    async def execute_command(self, *words: Any, **options: Any) -> Any:
+        return await super().execute_command(*words, **options)
+
+
+class OnlyInRequests(redis.Redis):
+    def execute_command(self, *words: Any, **options: Any) -> Any:
+        raise LookupError("there is no tenant")
+
+
+@pytest.mark.parametrize("kind", [Prefixed, PrefixedInSet, AsyncPrefixed])
+def test_a_subclass_that_changes_keys_needs_a_key_prefix(urls: list[str], name: str, kind: Any) -> None:
+    with pytest.raises(ConfigError, match=f"{kind.__name__} changes the keys"):
+        Client(kind.from_url(urls[0]))
+    with Client(kind.from_url(urls[0]), key_prefix="shop:") as client, client.lock(name):
+        assert ask(urls[0], "exists", f"shop:{name}") == "1"
+
+
+def test_the_layer_refuses_such_a_subclass_even_on_a_pool_that_it_knows(urls: list[str], name: str) -> None:
+    plain = redis.Redis.from_url(urls[0])
+    with Lock(plain, name), pytest.raises(ConfigError, match="Prefixed changes the keys"):
+        Lock(Prefixed(connection_pool=plain.connection_pool), name).acquire(blocking=False)
+
+
+def test_a_subclass_that_only_traces_is_accepted_without_a_command(urls: list[str], caplog: Any) -> None:
+    traced = Traced.from_url(urls[0])
+    Client(traced).close()
+    AsyncClient(AsyncTraced.from_url(urls[0]))
+    assert not caplog.messages and not hasattr(traced, "last_host") and traced.connection_pool._created_connections == 0
+    assert traced.ping()
+
+
+def test_a_subclass_that_cannot_be_tried_is_logged(urls: list[str], caplog: Any) -> None:
+    Client(OnlyInRequests.from_url(urls[0])).close()
+    assert "locks do not go through the methods of OnlyInRequests" in caplog.text
