@@ -192,7 +192,7 @@ RSpec.describe Redlock::Client do
 
     it "escapes control characters in the name that its error shows" do
       manager.lock("#{name}\n\e", 30_000)
-      expect { other.lock!("#{name}\n\e", 30_000) { raise "held" } }.to raise_error("failed to acquire lock on '#{name}\\n\\e'")
+      expect { other.lock!("#{name}\n\e", 30_000) { raise "held" } }.to raise_error("failed to acquire lock on '#{name}\\n\\u{1b}'")
     end
   end
 

@@ -109,4 +109,13 @@ RSpec.describe "REDLOCK_MIN_REPLICAS and REDLOCK_TTL" do
     expect { connect(ttl: 30) }.to raise_error(ArgumentError, /did you mean default_ttl/)
     expect { connect.lock(name, limit: 65) }.to raise_error(Redlock::FFI::InvalidError, "limit is out of range: 65; it must be 1 to 64")
   end
+
+  it "a forked child keeps the servers that its parent has read" do
+    ENV["REDLOCK_SERVERS"] = PATIENT_URLS.first
+    client = Redlock::FFI::Client.new
+    client.synchronize(name) do
+      ENV["REDLOCK_SERVERS"] = PATIENT_URLS.last
+      in_child { client.try_lock(name) { :second_holder }.nil? }
+    end
+  end
 end

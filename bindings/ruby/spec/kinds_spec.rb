@@ -48,4 +48,32 @@ RSpec.describe "Kinds of locks" do
   ensure
     Redlock::FFI.testing_mode = nil
   end
+
+  it "a read lock passes a waiting writer only inside a block that reads all its names" do
+    single = connect(URLS.first)
+    writer = single.synchronize(name, shared: true) do
+      waiting = Thread.new { single.synchronize(name) { :written } }
+      eventually { keys("#{name}:redlock-queue:a-writer-waiting").positive? }
+      expect(single.try_lock(name, shared: true) { :nested }).to eq :nested
+      expect(single.try_lock([name, fresh], shared: true) { :wider }).to be_nil
+      expect(Thread.new { single.try_lock(name, shared: true) { :stranger } }.value).to be_nil
+      waiting
+    end
+    expect(writer.value).to eq :written
+  end
+
+  it "a forced unlock removes a foreign value only with any_token" do
+    single = connect(URLS.first)
+    Helpers.ask(URLS.first, "SET", name, '{"total": 120}')
+    expect { single.force_unlock(name) }.to raise_error(Redlock::FFI::ConfigError, /any_token/)
+    expect { single.force_unlock(name, any_token: "false") }.to raise_error(ArgumentError, /true or false/)
+    expect(single.force_unlock(name, any_token: true)).to eq 1
+  end
+
+  it "a name cannot disturb the log" do
+    log = capture_log
+    client.lead("#{name}\u202E\u2028\u0085\u009B\x7F") { nil }
+    expect(log.string).to include("leading \"#{name}").and be_ascii_only
+    expect(log.string).not_to include("\x7F")
+  end
 end

@@ -73,6 +73,15 @@ module Redlock
         text.frozen? ? text : text.dup.freeze
       end
 
+      # Returns a name as the library's messages show it: in quotes, and without characters that could disturb a log.
+      def self.quote(name)
+        quoted = ::FFI::MemoryPointer.new(C::QUOTED_NAME_SIZE)
+        C.quote_name(*pointer_and_size(name), quoted, quoted.size)
+        quoted.read_string.force_encoding(Encoding::UTF_8)
+      end
+
+      def self.quote_all(names) = [*names].map { |name| quote(name) }.join(", ")
+
       def self.pointer_and_size(text)
         text = frozen_string(text)
         pointer = ::FFI::MemoryPointer.new(:char, [text.bytesize, 1].max)

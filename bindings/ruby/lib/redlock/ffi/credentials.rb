@@ -55,6 +55,11 @@ module Redlock
         @thread ||= Background.start("redlock credentials") { serve_requests }
       end
 
+      # Waits for the thread, which ends with the C handle unless a provider is still running.
+      def join
+        @thread&.join(Watcher::PAUSE_MS / 1000.0) unless Thread.current.equal?(@thread)
+      end
+
       # The finalizer of the handle.
       def stop(_id)
         @stopped = true

@@ -17,6 +17,13 @@ module Redlock
           owner.thread_variable_get(KEY) || owner.thread_variable_set(KEY, {}.compare_by_identity)
         end
 
+        # Whether the caller's blocks read all names of the read lock +wanted+. A waiting writer then waits for those blocks, so the
+        # read lock must pass it.
+        def reading?(wanted)
+          held = wanted.own_blocks.keys.select { |block| block.owner.equal?(wanted.owner) && block.shared? }
+          (wanted.resources.map(&:b) - held.flat_map(&:resources).map(&:b)).empty?
+        end
+
         # Raises an error if an unlimited wait for the lock +wanted+ could never end.
         def refuse(wanted)
           # Some frameworks copy the variables of a thread to another one.

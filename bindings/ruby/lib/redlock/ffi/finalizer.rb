@@ -42,7 +42,7 @@ module Redlock
         Finalizer.failed_servers << @urls_hash if status == C::E_UNKNOWN && !Thread.main.alive?
         Watcher.log_reports(pointer) if wait_ms.positive?
       ensure
-        C.free(pointer)
+        C.free(pointer) if Owned.may_free?
       end
 
       private
