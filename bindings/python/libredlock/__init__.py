@@ -13,7 +13,8 @@ from ._imports import keep_eager as _keep_eager
 
 _keep_eager()
 
-from ._aio import AsyncClient, AsyncLock
+from ._aio import AsyncClient
+from ._aio_lock import AsyncLock
 from ._client import Client
 from ._credentials import Credentials
 from ._errors import (
