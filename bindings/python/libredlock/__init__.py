@@ -30,13 +30,15 @@ from ._errors import (
     NotAcquiredError,
     Outcome,
     RedlockError,
+    RunFailedError,
+    RunMissedError,
     UnknownOutcomeError,
 )
 from ._lead import Term
 from ._lock import Lock, RLock
 from ._native import version
 from ._observer import Observer
-from ._reports import Inspection, LockHolder, NodeInspection, NodeStats
+from ._reports import Inspection, LastRun, LockHolder, NodeInspection, NodeStats
 
 #: The version of this package; :func:`version` returns that of the C library.
 __version__ = "0.20.0"
@@ -53,6 +55,7 @@ __all__ = [
     "Inspection",
     "InternalError",
     "InvalidError",
+    "LastRun",
     "Lock",
     "LockHolder",
     "LockLostError",
@@ -65,6 +68,8 @@ __all__ = [
     "Outcome",
     "RLock",
     "RedlockError",
+    "RunFailedError",
+    "RunMissedError",
     "Term",
     "UnknownOutcomeError",
     "version",

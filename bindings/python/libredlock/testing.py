@@ -7,7 +7,8 @@
 
 In this mode, ``testing.lose("orders/42")`` ends a lock that is held.
 
-With real locks on ``memory://per-process``, call ``testing.reset_memory()`` between tests.
+With real locks on ``memory://per-process``, call ``testing.reset_memory()`` between tests, and
+``testing.advance_memory()`` to let time pass.
 """
 
 import contextlib
@@ -19,7 +20,7 @@ from typing import Literal
 from weakref import WeakValueDictionary
 
 from . import _native as native
-from ._arguments import Names, as_keys, as_text
+from ._arguments import Names, Seconds, as_keys, as_text, milliseconds
 from ._errors import LockLostError, NotAcquiredError, checked
 from ._handle import Handle
 from ._lease import Lease
@@ -67,7 +68,8 @@ def lose(name: Names) -> None:
 
 
 def reset_memory(url: str | None = None) -> None:
-    """Deletes the locks in the memory of this process, including their minimum hold times. It never touches a server.
+    """Deletes the locks in the memory of this process, including their minimum hold times and the runs of scheduled jobs.
+    It never touches a server.
 
     A holder loses its lock as if the key had been deleted, and fencing tokens keep growing.
 
@@ -75,6 +77,17 @@ def reset_memory(url: str | None = None) -> None:
     :raises InvalidError: for any other URL.
     """
     checked(native.lib.redlock_reset_memory, None if url is None else as_text("the URL", url))
+
+
+def advance_memory(seconds: Seconds, url: str | None = None) -> None:
+    """Lets time pass for the locks in the memory of this process, so that the next call of ``once`` gets a new run.
+
+    Minimum hold times pass too, and a holder loses its lock if its TTL passes. The waits of clients are not shortened.
+
+    :param seconds: at most ten years.
+    :param url: as for :func:`reset_memory`.
+    """
+    checked(native.lib.redlock_advance_memory, None if url is None else as_text("the URL", url), milliseconds(seconds))
 
 
 def _holders(keys: Collection[bytes]) -> list[PretendedLease]:

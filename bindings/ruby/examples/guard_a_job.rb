@@ -1,11 +1,11 @@
 # frozen_string_literal: true
 
-# A job that several machines start at the same time. The first one runs it, and the others skip it.
+# A job that several machines start at the same time. One runs it, and the others stand by in case that one dies.
 require "redlock/ffi"
 
 # The client finds its servers in REDLOCK_SERVERS or REDIS_URL.
 client = Redlock::FFI::Client.new
-ran = client.lock("jobs/nightly", wait: 5, min_hold: 50, max_hold: 3600) do |lease|
+ran = client.once("jobs/nightly", every: 86_400) do |lease|
   puts "job runs with token #{lease.token[0, 8]}..."
   true
 end

@@ -6,12 +6,28 @@ module Redlock
     InspectedNode = Struct.new(:url, :outcome, :text, :token, :remaining, keyword_init: true)
 
     # One of those who hold a lock, which {Client#unlock_token} can release. label: that of its client, if it has one;
-    # remaining: in seconds, or nil if its key never expires; own: whether the client that asks holds it.
-    LockHolder = Struct.new(:token, :label, :remaining, :node_count, :own, keyword_init: true)
+    # remaining: in seconds, or nil if its key never expires; own: whether the client that asks holds it; age: how long it has held the
+    # lock, in seconds, or nil if its token does not say.
+    LockHolder = Struct.new(:token, :label, :remaining, :node_count, :own, :age, keyword_init: true)
+
+    # The latest run of a scheduled job. state: :running, :done, :failed, :stopped, or :lost if its holder has disappeared;
+    # holder: the label of that client; last_success: the end of the latest run that has succeeded, which may be an earlier one.
+    # The times are those of the servers, and nil if they are unknown.
+    LastRun = Struct.new(:state, :holder, :began, :ended, :last_success, keyword_init: true) do
+      # @api private
+      def self.read(pointer)
+        states = { C::RUN_RUNNING => :running, C::RUN_DONE => :done, C::RUN_FAILED => :failed, C::RUN_STOPPED => :stopped, C::RUN_LOST => :lost }
+        state = states[C.inspection_run_state(pointer)] or return
+        time = ->(unix_ms) { Time.at(unix_ms.quo(1000)) unless unix_ms.zero? }
+        new(state: state, holder: C.inspection_run_holder(pointer), began: time.call(C.inspection_run_began_ms(pointer)),
+            ended: time.call(C.inspection_run_ended_ms(pointer)), last_success: time.call(C.inspection_last_success_ms(pointer)))
+      end
+    end
 
     # The nodes' replies about one lock. token: the token that most nodes have; remaining: in seconds, nil without
-    # expiry; holder: the label in the token, if there is one; holders: all who hold it, such as those who share it.
-    Inspection = Struct.new(:held, :token, :remaining, :node_count_held, :nodes, :holder, :holders, keyword_init: true) do
+    # expiry; holder: the label in the token, if there is one; holders: all who hold it, such as those who share it;
+    # age: as for a {LockHolder}; last_run: a {LastRun} if the name is that of a scheduled job.
+    Inspection = Struct.new(:held, :token, :remaining, :node_count_held, :nodes, :holder, :holders, :age, :last_run, keyword_init: true) do
       # @return [Boolean] whether a quorum of nodes has the same token
       def held?
         held
@@ -31,11 +47,13 @@ module Redlock
           LockHolder.new(token: C.bytes(:inspection_holder_token, pointer, holder), label: C.inspection_holder_label(pointer, holder),
                          remaining: seconds.call(C.inspection_holder_remaining_ms(pointer, holder)),
                          node_count: C.inspection_holder_node_count(pointer, holder),
-                         own: C.inspection_holder_is_own(pointer, holder) == 1)
+                         own: C.inspection_holder_is_own(pointer, holder) == 1,
+                         age: seconds.call(C.inspection_holder_age_ms(pointer, holder)))
         end
         new(holders: holders, held: C.inspection_is_held(pointer) == 1, token: C.bytes(:inspection_token, pointer),
             remaining: seconds.call(C.inspection_remaining_ms(pointer)),
-            node_count_held: C.inspection_node_count_held(pointer), nodes: nodes, holder: C.inspection_holder(pointer))
+            node_count_held: C.inspection_node_count_held(pointer), nodes: nodes, holder: C.inspection_holder(pointer),
+            age: seconds.call(C.inspection_age_ms(pointer)), last_run: LastRun.read(pointer))
       ensure
         C.inspection_free(pointer)
       end
