@@ -1,4 +1,4 @@
-/* Kinds of locks (docs/kinds-of-locks.md): several names at once, shared by readers, at most K at once, once per interval. */
+/* Kinds of locks (docs/kinds-of-locks.md): several names at once, shared by readers, at most K at once, a minimum hold time. */
 #include "example.h"
 
 /* Acquires what is requested, does the work and unlocks. Prints the reason if it gets no lock. Returns whether the lock

@@ -253,7 +253,7 @@ def test_the_crontab_stops_a_job_that_hangs(site: Site) -> None:
 
 
 def test_the_next_run_starts_beside_a_job_that_exceeds_its_maximum_hold_time(site: Site) -> None:
-    recipe = first_block("kinds-of-locks.md", "Once per interval").replace("min_hold=50, max_hold=3600", "min_hold=1, max_hold=8")
+    recipe = first_block("kinds-of-locks.md", "Minimum hold time").replace("min_hold=50, max_hold=3600", "min_hold=1, max_hold=8")
     site.write("app.py", PYTHON_JOB + recipe.replace('print("reported")', "work()"))
     working(site, [site.start(sys.executable, "app.py")])
     site.wait_for(lambda: not site.server.exists("report") and "maximum hold time" in site.errors())

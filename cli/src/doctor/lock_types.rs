@@ -67,7 +67,7 @@ fn command_permission_cure(exam: &Exam, features: &[Feature]) -> Cure {
 fn acl_rules(feature: Feature) -> &'static str {
     match feature {
         Feature::Plain | Feature::Multi | Feature::Waiting => "+eval +get +pttl +pexpire +del",
-        Feature::Fenced | Feature::MinHold => "+time",
+        Feature::Fenced | Feature::MinHold | Feature::Scheduled => "+time",
         Feature::Read => "+time +exists +pexpireat +zadd +zrange +zrem +zremrangebyscore +zrevrange +zscore",
         Feature::Semaphore => "+exists",
     }
@@ -81,6 +81,7 @@ fn plural_name(feature: Feature) -> &'static str {
         Feature::Multi => "multi-locks",
         Feature::Read => "read locks",
         Feature::Semaphore => "semaphores",
+        Feature::Scheduled => "scheduled jobs",
         Feature::Waiting => "calls that wait",
     }
 }

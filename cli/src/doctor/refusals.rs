@@ -287,7 +287,7 @@ fn refusal_cure(exam: &Exam, command: &str, message: &str) -> &'static str {
         }
         "READONLY" => "use the master's URL",
         _ if command == TIME_IN_SCRIPTS => {
-            "use another server if you need fencing tokens, minimum hold times or read locks"
+            "use another server if you need fencing tokens, minimum hold times, read locks or scheduled jobs"
         }
         _ => "permit the command in the server's configuration, or use another server",
     }

@@ -14,8 +14,8 @@ const TEXT_WIDTH_MIN: usize = 9;
 pub struct Screen {
     pub nodes: Vec<NodeRow>,
     pub notes: Vec<String>,
-    /// The name, the number of holders, the number of waiters, and a holder.
-    pub locks: Vec<[String; 4]>,
+    /// The name, the number of holders, the number of waiters, a lock's age, and its holder.
+    pub locks: Vec<[String; 5]>,
 }
 
 pub struct NodeRow {
@@ -54,8 +54,8 @@ impl Screen {
         }
 
         writeln!(out)?;
-        for [name, held, waiting, holder] in self.lock_rows() {
-            writeln!(out, "{name:<50} {held:>8} {waiting:>8}  {holder}")?;
+        for [name, held, waiting, age, holder] in self.lock_rows() {
+            writeln!(out, "{name:<50} {held:>8} {waiting:>8} {age:>8}  {holder}")?;
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ impl Screen {
     pub fn fit(&self, width: usize) -> String {
         let mut parts = vec![self.fit_nodes(width)];
         parts.extend(self.notes.iter().map(|note| wrap(note.split(' '), 0, width)));
-        let columns = [Column::Text, Column::Figure, Column::Figure, Column::Text];
+        let columns = [Column::Text, Column::Figure, Column::Figure, Column::Figure, Column::Text];
         parts.push(fit_table(columns, &self.lock_rows(), width).join("\n"));
 
         parts.join("\n\n").lines().map(|line| cut_end(line, width) + "\n").collect()
@@ -93,8 +93,8 @@ impl Screen {
         lines.join("\n")
     }
 
-    fn lock_rows(&self) -> Vec<[String; 4]> {
-        let heading = ["LOCKS", "HELD", "WAITING", "HOLDER"].map(str::to_owned);
+    fn lock_rows(&self) -> Vec<[String; 5]> {
+        let heading = ["LOCKS", "HELD", "WAITING", "AGE", "HOLDER"].map(str::to_owned);
         [heading].into_iter().chain(self.locks.iter().cloned()).collect()
     }
 }
@@ -144,8 +144,8 @@ mod tests {
             ],
             notes: vec!["The list may be incomplete, because each update searches only some of the keys.".to_owned()],
             locks: vec![
-                ["orders/42", "1", "1", "web-3:26653"].map(str::to_owned),
-                ["注文/東京都千代田区丸の内一丁目/42", "1", "0", "web-3:7"].map(str::to_owned),
+                ["orders/42", "1", "1", "9 s", "web-3:26653"].map(str::to_owned),
+                ["注文/東京都千代田区丸の内一丁目/42", "1", "0", "3 h", "web-3:7"].map(str::to_owned),
             ],
         }
     }
@@ -161,9 +161,9 @@ NODE  URL                RTT  CLIENTS  WATCHED  KEYS
 The list may be incomplete, because each update
   searches only some of the keys.
 
-LOCKS                     HELD  WAITING  HOLDER
-orders/42                    1        1  web-3:26653
-注文/東京都…内一丁目/42      1        0  web-3:7
+LOCKS                HELD  WAITING  AGE  HOLDER
+orders/42               1        1  9 s  web-3:26653
+注文/東京…一丁目/42     1        0  3 h  web-3:7
 ";
         assert_eq!(screen().fit(52), expected);
     }
@@ -184,7 +184,7 @@ orders/42                    1        1  web-3:26653
         for line in [
             "1    redis://10.0.0.1:6379    0.07 ms        4        1        2+",
             "2    redis://10.0.0.2:6379 no connection within 500 ms (see connect_timeout)",
-            "orders/42                                                 1        1  web-3:26653",
+            "orders/42                                                 1        1      9 s  web-3:26653",
         ] {
             assert!(text.lines().any(|printed| printed == line), "{text}");
         }

@@ -78,7 +78,7 @@ fn a_lock_that_is_split_between_owners_is_shown_as_blocked() {
     assert!(!text.contains("held"), "{text}");
     let table = succeed(&cluster, "status");
     let row: Vec<&str> = table.lines().nth(1).unwrap().split_whitespace().collect();
-    assert_eq!((row[0], row[2], row[3]), ("split", "s", "blocked"), "{table}");
+    assert_eq!((row[0], row[2], row[3], row[4]), ("split", "s", "-", "blocked"), "{table}");
     assert!(row[1].parse::<f64>().unwrap() <= 60.0, "the first expiry frees a quorum: {table}");
     let lock = &json(&status(&["--json"]))["locks"][0];
     assert_eq!((&lock["state"], &lock["held"], &lock["blocked"]), (&"free".into(), &false.into(), &true.into()));

@@ -11,6 +11,7 @@ mod kinds;
 mod list;
 mod losses;
 mod manual;
+mod once;
 mod restarts;
 mod run;
 mod running;

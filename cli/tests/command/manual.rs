@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use clap::Parser as _;
-use redlock_cli::args::{Arguments, Command, STATUSES};
+use redlock_cli::args::{Arguments, Command, Once, STATUSES};
 
 use crate::{Running, code, redlock, stdout};
 use support::{Cluster, TempDir};
@@ -33,14 +33,19 @@ fn every_job_in_the_manual_gets_its_lock() {
     assert_eq!(cluster[0].cli(&["ACL", "SETUSER", "locker", "on", "nopass", "~*", "+@all"]), "OK");
     let lines = code_blocks().flat_map(str::lines).map(|line| line.replace([',', '"', '[', ']'], ""));
     let mut count = 0;
-    for line in lines.filter_map(|line| Some(line.split_once("redlock run ")?.1.to_owned())) {
+    let call_in = |line: String| {
+        let find = |verb| Some((verb, line.split_once(&format!("redlock {verb} "))?.1.to_owned()));
+        // A call that only resumes starts no job.
+        find("run").or_else(|| find("once")).filter(|_| !line.contains("--resume"))
+    };
+    for (verb, line) in lines.filter_map(call_in) {
         let line = line.split_once(" -c ").map_or(line.clone(), |(before, _)| format!("{before} job"));
         // Files go into the temporary directory.
         let mut words: Vec<&str> = line.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
-        let parsed = Arguments::try_parse_from([&["redlock", "run"], &words[..]].concat()).expect(&line);
-        let Command::Run(run) = parsed.command else { panic!("{line}") };
+        let parsed = Arguments::try_parse_from([&["redlock", verb], &words[..]].concat()).expect(&line);
+        let (Command::Run(run) | Command::Once(Once { run, .. })) = parsed.command else { panic!("{line}") };
         words.truncate(words.len() - run.job.len());
-        let mut command = redlock(&cluster, &["--user", "locker", "--prefix", &count.to_string(), "run"]);
+        let mut command = redlock(&cluster, &["--user", "locker", "--prefix", &count.to_string(), verb]);
         let output = command.args(words).args(["echo", "ran"]).current_dir(directory.path()).output().unwrap();
         assert_eq!((code(&output), &output.stdout[..]), (0, &b"ran\n"[..]), "{line}: {output:?}");
         count += 1;

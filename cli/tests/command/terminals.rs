@@ -144,7 +144,7 @@ fn status_aligns_wide_names_and_cuts_none() {
         row[..row.find("held by").expect("a state")].width()
     };
     assert_eq!(state_column("orders/42 "), state_column("注文/42 "), "{shown}");
-    assert!(state_column("orders/42 ") < 24 && state_column(WIDE_NAME) > WIDE_NAME.width(), "{shown}");
+    assert!(state_column("orders/42 ") < 32 && state_column(WIDE_NAME) > WIDE_NAME.width(), "{shown}");
 }
 
 #[test]

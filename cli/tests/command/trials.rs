@@ -68,7 +68,7 @@ fn time_is_needed_only_in_scripts_and_by_the_strict_guard() {
     // No script may call SAVE.
     let output = doctor_with_rewrite("'TIME'", "'SAVE'", &[]);
     assert_finding(&output, 78, &["error: node 1: refuses TIME in scripts", "not allowed"]);
-    for name in ["fencing token", "minimum hold time", "read locks"] {
+    for name in ["fencing token", "minimum hold time", "read locks", "scheduled jobs"] {
         assert_finding(&output, 78, &["note: ", name, "do not work", "not allowed"]);
     }
 }

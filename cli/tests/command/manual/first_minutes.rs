@@ -14,7 +14,13 @@ use support::{Node, SOON, TempDir, wait_for};
 /// The words of a line of `redlock top`, without those that change from run to run.
 fn fixed_words(line: &str) -> Vec<&str> {
     let words = line.split_whitespace();
-    if line.contains("://") { words.take(1).collect() } else { words.filter(|word| !word.contains(':')).collect() }
+    if line.contains("://") {
+        words.take(1).collect()
+    } else if line.contains(':') {
+        words.take(3).collect()
+    } else {
+        words.collect()
+    }
 }
 
 /// The port is a free one, the server is no daemon, and each `sleep` is replaced by a wait for what it allows time for.

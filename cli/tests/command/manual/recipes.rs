@@ -46,7 +46,7 @@ impl Site {
 
     /// Replaces the page's servers and paths, and shortens its wait.
     fn adapted(&self, text: &str) -> String {
-        let text = text.replace(SERVERS, &self.cluster.urls().join(" ")).replace("-w 30s", "-w 500ms");
+        let text = text.replace(SERVERS, &self.cluster.urls().join(" ")).replace("-w 30m", "-w 500ms");
         assert!(!text.contains("://10."), "a server of the page is left: {text}");
         text.replace("/usr/local/bin", self.path("").trim_end_matches('/'))
     }
@@ -82,7 +82,7 @@ fn prepared(script: &str) -> String {
 fn script_of_crontab(crontab: &str) -> String {
     let convert = |line: &str| match line.starts_with(char::is_alphabetic) {
         true => format!("export {line}\n"),
-        false => format!("{}\n", line.splitn(6, ' ').last().unwrap()),
+        false => format!("{}\n", line.splitn(if line.starts_with('@') { 2 } else { 6 }, ' ').last().unwrap()),
     };
     assert!(!crontab.contains('%'), "cron turns a percent sign into a line break");
     crontab.lines().map(convert).collect()
