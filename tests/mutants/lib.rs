@@ -5,6 +5,7 @@ pub mod faults;
 pub mod fleet_faults;
 #[path = "../../src/redis/scripts/fold.rs"]
 mod fold;
+pub mod once_faults;
 pub mod replica_faults;
 pub mod seeding;
 pub mod unit_faults;
@@ -18,7 +19,7 @@ pub fn root() -> &'static Path {
 
 /// All faults that a unit test must find.
 pub fn faults_for_unit_tests() -> Vec<seeding::Fault> {
-    [unit_faults::UNIT_FAULTS, replica_faults::REPLICA_FAULTS].concat()
+    [unit_faults::UNIT_FAULTS, once_faults::ONCE_FAULTS, replica_faults::REPLICA_FAULTS].concat()
 }
 
 /// Fails immediately if a change to the sources removes what a fault replaces.

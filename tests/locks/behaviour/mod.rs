@@ -22,6 +22,7 @@ mod holders;
 pub mod kinds;
 pub mod loss;
 pub mod node_faults;
+mod once;
 mod permits;
 pub mod pushes;
 mod queue;
