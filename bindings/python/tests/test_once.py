@@ -114,6 +114,34 @@ def test_an_error_after_a_stop_is_no_failure(client: Client, name: str) -> None:
     assert client.once(name, lambda: "again", every=HOUR, resume=True) == "again"
 
 
+def test_an_exit_is_a_stop_even_if_the_clean_up_fails(client: Client, name: str) -> None:
+    def job() -> None:
+        try:
+            sys.exit()
+        finally:
+            raise OSError("the database is closed")
+
+    with pytest.raises(OSError):
+        client.once(name, job, every=HOUR)
+    try:
+        sys.exit()
+    except SystemExit:
+        # This exit has begun before the job.
+        with pytest.raises(ZeroDivisionError):
+            client.once(name, lambda: 1 / 0, every=HOUR, resume=True)
+    assert state(client, name) == "failed"
+
+
+def test_a_timeout_in_a_coroutine_is_a_failure(urls: list[str], client: Client, name: str) -> None:
+    async def job() -> None:
+        async with asyncio.timeout(0.01):
+            await asyncio.Event().wait()
+
+    with pytest.raises(TimeoutError):
+        asyncio.run(AsyncClient(urls, node_timeout=2).once(name, job, every=HOUR))
+    assert state(client, name) == "failed"
+
+
 def test_signals_reach_a_standby_in_the_main_thread(client: Client, name: str) -> None:
     received: list[int] = []
 
@@ -143,7 +171,10 @@ def test_a_cancelled_task_leaves_its_run_to_a_standby(urls: list[str], name: str
             async def job() -> str:
                 if not begun.is_set():
                     begun.set()
-                    await asyncio.Event().wait()
+                    try:
+                        await asyncio.Event().wait()
+                    finally:
+                        raise OSError("the clean-up has failed")
                 return "done"
 
             first = asyncio.create_task(client.once(name, job, every=HOUR, ttl=600))
@@ -151,6 +182,8 @@ def test_a_cancelled_task_leaves_its_run_to_a_standby(urls: list[str], name: str
             standby = asyncio.create_task(client.once(name, job, every=HOUR))
             first.cancel()
             assert await asyncio.wait_for(standby, 120) == "done"
+            with pytest.raises(OSError):
+                await first
 
     asyncio.run(main())
 

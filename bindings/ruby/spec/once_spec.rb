@@ -39,6 +39,21 @@ RSpec.describe "A scheduled job" do
     eventually { %w[break error exit kill].map { |ending| state("#{name}-#{ending}") } == %i[done failed stopped stopped] }
   end
 
+  it "is stopped even if its clean-up fails, but not by an exit that has begun before it" do
+    job = proc do
+      exit
+    ensure
+      raise IOError
+    end
+    expect { run_once(&job) }.to raise_error(IOError)
+    begin
+      exit
+    rescue SystemExit
+      expect { run_once(resume: true) { raise IOError } }.to raise_error(IOError)
+    end
+    expect(state).to eq :failed
+  end
+
   it "goes on after a stop, which ends its standby" do
     stopping = false
     value = run_once(stop: -> { stopping }) do |lease|
