@@ -1,7 +1,5 @@
 """Runs the contestants of benches/languages against each other, and puts their servers at a distance."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import math

@@ -1,7 +1,5 @@
 """Measures how well a crowd of callers fills a semaphore, for benches/languages --crowd."""
 
-from __future__ import annotations
-
 import contextlib
 import statistics
 import sys

@@ -1,7 +1,5 @@
 """Prints the results of benches/languages as tables in Markdown."""
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Plays each situation of situations.toml to each compatibility layer and to its original, on a server or cluster of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -1,7 +1,5 @@
 """A server, and the copies of an application that compete on it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -5,8 +5,6 @@ Each job prints `begins PID`, works for as long as the file `busy` exists, and p
 then fails with the message `no database`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

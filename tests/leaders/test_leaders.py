@@ -1,7 +1,5 @@
 """Holds every language's leader to the section "What the recipes do" in docs/leader-election.md."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable

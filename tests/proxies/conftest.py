@@ -1,7 +1,5 @@
 """The deployments on which the tests run."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

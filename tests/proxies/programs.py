@@ -1,7 +1,5 @@
 """Starts servers and proxies on loopback."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

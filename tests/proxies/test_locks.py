@@ -1,7 +1,5 @@
 """What must work on every deployment."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from concurrent.futures import ThreadPoolExecutor, wait

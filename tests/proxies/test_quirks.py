@@ -1,7 +1,5 @@
 """What goes wrong only with one proxy."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 

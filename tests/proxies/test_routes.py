@@ -1,7 +1,5 @@
 """An Envoy that routes by key prefix. It answers commands without a key only if it also has a catch-all route."""
 
-from __future__ import annotations
-
 import pytest
 from libredlock import Client, NoQuorumError
 

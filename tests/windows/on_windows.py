@@ -1,7 +1,5 @@
 """A plug-in for pytest with which the Python package's own tests run on Windows, except for those that need Unix."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import inspect

@@ -1,7 +1,5 @@
 """What the Python package does differently on Windows: the event loops, Ctrl-C, file names and the certificate store."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os
@@ -12,12 +10,12 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Callable
-
-import pytest
+from typing import Any
 
 import libredlock
+import pytest
 from libredlock import AsyncClient, Client, RedlockError
 
 ROOT = Path(__file__).parents[2]

@@ -1,7 +1,5 @@
 """Makes the calls of situations.toml with a Python library or its layer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """The process of an adapter, which runs one cell. ../README.md describes the lines that it reads and prints."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

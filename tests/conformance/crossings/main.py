@@ -1,7 +1,5 @@
 """Runs the tables of endings and of dead connections with one adapter. ../README.md describes them."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

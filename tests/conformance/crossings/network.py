@@ -1,7 +1,5 @@
 """The servers of the cells, and the proxies through which an adapter reaches them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Runs one cell: causes its faults, plays the rival, and compares what the adapter reports with the rules."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal
