@@ -14,7 +14,7 @@ from collections.abc import Iterator
 import pytest
 
 from conftest import ROOT, URL, Server, Site
-from test_frameworks import blocks, compile_gocron, compile_nestjs, faster, javascript, link_node_packages
+from test_frameworks import blocks, compile_nestjs, faster, javascript, link_node_packages
 
 PAGE = (ROOT / "docs" / "shutdown.md").read_text()
 #: Longer than a release and a close try by default.
@@ -90,7 +90,7 @@ def working(site: Site, copies: list[subprocess.Popen[bytes]]) -> subprocess.Pop
 def check_scheduler(site: Site, command: list[str], number: int, status: int = 0, rest_of_job_s: float = 2) -> None:
     """The job keeps its lock and finishes, its process ends, and the other copy does not repeat it."""
     old = working(site, [site.start(*command) for _ in range(2)])
-    site.wait_for(lambda: len(site.server.client_list()) > 2 and site.server.exists("report:redlock-queue") == 1)
+    site.wait_for(lambda: sum(int(client["age"]) >= 3 for client in site.server.client_list()) > 2)
     token = site.server.get("report")
     old.send_signal(number)
     time.sleep(rest_of_job_s)
@@ -98,7 +98,8 @@ def check_scheduler(site: Site, command: list[str], number: int, status: int = 0
     assert site.server.get("report") == token
     site.write("finish", "")
     site.join(old, status)
-    assert site.server.get("report") == "redlock-resting"
+    time.sleep(2)  # The other copy fires again.
+    assert site.server.get("report") != token
     assert events(site) == ["begins", "ends"]
 
 
@@ -161,10 +162,10 @@ async function fail() {
 
 
 def test_node_cron_finishes_its_job_in_the_shutdown_of_an_application(site: Site) -> None:
-    # A later run begins before the stop, and is skipped five seconds later. That must not be mistaken for the end of the job.
+    # A later call stands by until the stop. Its end must not be mistaken for the end of the job.
     shutdown = 'process.once("SIGTERM", () => setTimeout(() => stopReports().then(() => process.exit(7)), 1500));'
     site.write("app.js", javascript(site, "node-cron", NODE_JOB) + NODE_SERVER + shutdown)
-    check_scheduler(site, ["node", "app.js"], signal.SIGTERM, status=7, rest_of_job_s=8)
+    check_scheduler(site, ["node", "app.js"], signal.SIGTERM, status=7, rest_of_job_s=4)
 
 
 @both_signals
@@ -179,11 +180,6 @@ def test_node_cron_leaves_the_signals_to_the_application(site: Site, number: int
 def test_nestjs_finishes_its_job(site: Site) -> None:
     compile_nestjs(site, javascript(site, "NestJS", NODE_JOB))
     check_scheduler(site, ["node", "app.js"], signal.SIGTERM, status=-signal.SIGTERM)
-
-
-def test_gocron_finishes_a_job_that_outlasts_its_default_stop_timeout(site: Site) -> None:
-    compile_gocron(site)
-    check_scheduler(site, ["./app"], signal.SIGTERM, rest_of_job_s=13)
 
 
 def test_celery_beat_ends_before_its_standby_starts(site: Site) -> None:

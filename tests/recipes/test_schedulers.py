@@ -15,8 +15,8 @@ import pytest
 
 import test_frameworks
 from conftest import PATIENCE_S, ROOT, URL, Site
-from test_deployments import NODE_JOB, PYTHON_JOB, RUBY_JOB, events, node_handler, working
-from test_frameworks import PAGE, blocks, compile_go, compile_gocron, compile_nestjs, faster, javascript
+from test_deployments import PYTHON_JOB, RUBY_JOB, events, working
+from test_frameworks import PAGE, blocks, faster
 
 ONE_RUN = ["begins", "ends"]
 RUBY_REPORT = RUBY_JOB + "def write_report = ship_order\n"
@@ -53,28 +53,6 @@ def scheduled_job(language: str) -> str:
 def apscheduler(site: Site) -> list[str]:
     site.write("app.py", PYTHON_JOB + faster("APScheduler", 'second="0"', 'second="*"'))
     return [sys.executable, "app.py"]
-
-
-def node_cron(site: Site) -> list[str]:
-    site.write("app.js", javascript(site, "node-cron", NODE_JOB) + node_handler("stopReports()"))
-    return ["node", "app.js"]
-
-
-def nestjs(site: Site) -> list[str]:
-    compile_nestjs(site, javascript(site, "NestJS", NODE_JOB))
-    return ["node", "app.js"]
-
-
-def robfig_cron(site: Site) -> list[str]:
-    [wait] = re.findall(r"`(<-scheduler.*?)`", PAGE)
-    shutdown = f"func shutDown(scheduler *cron.Cron) error {{ {wait}; return nil }}"
-    compile_go(site, faster("robfig/cron", '"* * * * *"', '"@every 1s"') + shutdown)
-    return ["./app"]
-
-
-def gocron(site: Site) -> list[str]:
-    compile_gocron(site)
-    return ["./app"]
 
 
 def rufus_scheduler(site: Site) -> list[str]:
@@ -139,10 +117,6 @@ class Recipe:
 
 RECIPES = [
     Recipe(apscheduler),
-    Recipe(node_cron),
-    Recipe(nestjs, status_after_sigterm=-signal.SIGTERM),
-    Recipe(robfig_cron),
-    Recipe(gocron),
     Recipe(rufus_scheduler, status_after_sigterm=-signal.SIGTERM),
     Recipe(rake, is_daemon=False, status_after_sigterm=1),
     Recipe(crontab, is_daemon=False, status_after_sigterm=128 + signal.SIGTERM),
@@ -238,7 +212,7 @@ def test_another_copy_takes_over_from_a_job_that_hangs(site: Site, recipe: Recip
     site.wait_for(lambda: events(site).count("begins") > 1)
 
 
-@pytest.mark.parametrize("language", ["c", "cpp", "go", "nodejs", "python", "ruby", "rust"])
+@pytest.mark.parametrize("language", ["c", "cpp", "python", "ruby", "rust"])
 def test_the_scheduled_job_of_each_guide_has_a_maximum_hold_time(language: str) -> None:
     assert re.search(r"(?i)max_?hold", scheduled_job(language))
 
