@@ -94,7 +94,7 @@ static void an_inspection_has_the_last_run_and_the_age(void **state)
     uint64_t success_ms;
 
     OK(run_daily(*state, 0, 1));
-    OK(redlock_inspect(*state, "report", 6, &seen, NULL));
+    OK(redlock_inspect(*state, "report", &seen, NULL));
     success_ms = redlock_inspection_last_success_ms(seen);
     assert_int_equal(redlock_inspection_run_state(seen), REDLOCK_RUN_DONE);
     assert_int_equal(redlock_inspection_run_ended_ms(seen), success_ms);
@@ -103,7 +103,7 @@ static void an_inspection_has_the_last_run_and_the_age(void **state)
 
     OK(redlock_advance_memory(NULL, DAY_MS, NULL));
     OK(call(*state, DAY_MS, 0, &lease));
-    OK(redlock_inspect(*state, "report", 6, &seen, NULL));
+    OK(redlock_inspect(*state, "report", &seen, NULL));
     assert_int_equal(redlock_inspection_run_state(seen), REDLOCK_RUN_RUNNING);
     assert_non_null(redlock_inspection_run_holder(seen));
     assert_int_equal(redlock_inspection_run_ended_ms(seen), 0);
