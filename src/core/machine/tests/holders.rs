@@ -139,3 +139,42 @@ fn a_lock_whose_permits_cannot_be_read_at_the_moment_is_not_called_free() {
         assert_eq!(script.result(op).expect("it has ended").is_ok(), is_answered);
     }
 }
+
+/// Begins a single attempt whose refusal names the holder. Returns it, and how many requests the first node has got.
+fn try_and_explain(script: &mut Scripted) -> (OpId, usize) {
+    let op = script.submit(Operation::Lock(LockParams { explain: true, ..one_attempt(TTL_MS) }));
+    (op, script.asked[0].len())
+}
+
+#[test]
+fn after_a_refusal_the_only_node_is_asked_for_the_holder_with_the_attempt() {
+    let remaining = Reply::Remaining(Remaining::Ms(LEFT_MS));
+    for (node_count, expected) in [(1, 3), (3, 1)] {
+        let mut script = Scripted::connected(Config::new(node_count));
+        let (first, sent) = try_and_explain(&mut script);
+        assert_eq!(sent, 1, "a new handle asks for no holder");
+        answer_as_held(&mut script, &remaining);
+
+        let (second, sent) = try_and_explain(&mut script);
+        assert_eq!(sent, expected);
+        script.reply(0, Reply::Not);
+        assert!(script.asked[0].len() <= 2, "the holder is asked for twice");
+        answer_as_held(&mut script, &remaining);
+        assert_eq!(outcomes(script.failure(second)), outcomes(script.failure(first)));
+    }
+}
+
+#[test]
+fn a_grant_ends_the_queries_that_go_with_an_attempt() {
+    let mut script = Scripted::connected(Config::new(1));
+    try_and_explain(&mut script);
+    answer_as_held(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
+
+    let (op, _) = try_and_explain(&mut script);
+    script.reply(0, Reply::Done);
+    let lease = script.lease(op);
+    script.submit(Operation::Unlock { lease });
+    answer_as_held(&mut script, &Reply::Remaining(Remaining::Ms(LEFT_MS)));
+
+    assert_eq!(try_and_explain(&mut script).1, 1);
+}
