@@ -89,7 +89,9 @@ pub fn with_choices(mut text: String, mut places: Vec<Place<'_>>) -> String {
         let choices: String =
             same.iter().map(|(_, name, to)| format!("{CHOICE_BEGINS}{name:?}) {{ {to} }} else ")).collect();
         let replacement = format!("{{ {choices}{{ {} }} }}", &text[place.clone()]);
-        text.replace_range(place, &replacement);
+        // At the start of a statement, a block would end the expression before its operator.
+        let is_operand = ["&&", "||"].iter().any(|operator| text[place.end..].trim_start().starts_with(operator));
+        text.replace_range(place, &if is_operand { format!("({replacement})") } else { replacement });
     }
     text
 }
