@@ -5,8 +5,8 @@ use crate::core::operation::{LeaseId, OpId};
 /// Whether the application's event loop is running, and the work that depends on it.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct ProgramLoop {
-    /// The wait-clock time of the earliest automatic extension among newly acquired leases. The engine takes this value
-    /// to schedule the driver thread, which leaves `None` until another lease starts auto-extending.
+    /// The wait-clock time of the earliest automatic extension among newly acquired leases, or the end of one with a
+    /// fixed TTL. The engine takes this value to schedule the driver thread, which leaves `None` until the next lease.
     pub first_extension_mono_ns: Option<u64>,
     /// The lock operations that are suspended because the event loop is blocked. `None`: the loop runs.
     pub waiting: Option<Vec<OpId>>,

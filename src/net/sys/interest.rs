@@ -10,6 +10,8 @@ pub struct Interest {
 }
 
 impl Interest {
+    /// Only the end of the stream, whatever data precedes it. macOS does not report it.
+    pub const HANGUP: Interest = Interest { read: false, write: false };
     /// Reading only.
     pub const READ: Interest = Interest { read: true, write: false };
     /// Writing only.

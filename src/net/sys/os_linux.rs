@@ -14,6 +14,9 @@ pub(super) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
 /// The `getaddrinfo` error for a host without addresses, from `netdb.h` of glibc and musl.
 pub(super) const EAI_NODATA: libc::c_int = -5;
 
+/// The event of `poll` for a peer that has closed its end of a connection (poll(2)).
+pub(super) const POLL_HANGUP: libc::c_short = libc::POLLRDHUP;
+
 /// The flags for `recv`: do not block.
 pub(super) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 

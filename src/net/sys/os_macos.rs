@@ -15,6 +15,9 @@ pub(super) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC_RAW;
 
 pub(super) const EAI_NODATA: libc::c_int = libc::EAI_NODATA;
 
+/// `poll` has no event for a peer that has closed its end of a connection.
+pub(super) const POLL_HANGUP: libc::c_short = 0;
+
 /// The flags for `recv`: do not block.
 pub(super) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 

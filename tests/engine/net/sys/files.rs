@@ -45,6 +45,16 @@ pub(super) struct Member {
 }
 
 impl File {
+    /// What `poll` reports to a thread that waits for `interest`.
+    fn events(&self, interest: Interest) -> Interest {
+        match self {
+            File::Socket(connection) if interest == Interest::HANGUP => {
+                Interest { read: servers::has_ended(*connection), write: false }
+            }
+            _ => self.readiness().and(interest),
+        }
+    }
+
     /// Which operations would not block.
     fn readiness(&self) -> Interest {
         match self {
@@ -138,7 +148,7 @@ pub(super) fn happened(is_meant: impl Fn(&File) -> bool) {
             }
         }
         let ends_wait = |(file, interest): &(Rc<File>, Interest)| {
-            (is_meant(file) || matches!(**file, File::Epoll(_))) && file.readiness().and(*interest).is_any()
+            (is_meant(file) || matches!(**file, File::Epoll(_))) && file.events(*interest).is_any()
         };
         table
             .polling_threads
@@ -233,7 +243,7 @@ fn files_of(fds: &[PollFd]) -> Vec<Option<Rc<File>>> {
 fn check(fds: &mut [PollFd], files: &[Option<Rc<File>>]) -> usize {
     for (entry, file) in fds.iter_mut().zip(files) {
         // A number that refers to nothing is reported as ready, and using it fails.
-        entry.ready = file.as_ref().map_or(Interest::BOTH, |file| file.readiness().and(entry.interest));
+        entry.ready = file.as_ref().map_or(Interest::BOTH, |file| file.events(entry.interest));
     }
     fds.iter().filter(|entry| entry.ready.is_any()).count()
 }
