@@ -1,0 +1,82 @@
+//! What waiting calls do, and report, while their only server refuses writes or has just restarted.
+
+use super::guard::server_info;
+use super::scripted::{Scripted, one_attempt};
+use crate::core::claim::{Claim, ClaimSpec};
+use crate::core::config::Config;
+use crate::core::event::MachineEvent;
+use crate::core::operation::{LockParams, OpId, Operation};
+use crate::core::report::Status;
+use crate::core::request::{Cause, Fault, FaultKind, Push, Remaining, Reply, Request, ServerInfo};
+
+const HELD: Remaining = Remaining::Ms(60_000);
+
+fn waiter(claim: Claim, wait_ms: u64) -> (Scripted, OpId) {
+    let mut script = Scripted::new(Config::new(1));
+    script.up_with(0, ServerInfo { can_track: true, uptime_s: 86_400, ..server_info("a process") });
+    let op = script.submit(Operation::Lock(LockParams { claim, wait_ms: Some(wait_ms), ..one_attempt(60_000) }));
+    (script, op)
+}
+
+/// Answers as a server on which the lock has this much time left, and which refuses to change its queue. Returns how
+/// many requests it has refused.
+fn refuse_queue(script: &mut Scripted, left: Remaining) -> usize {
+    let mut refused = 0;
+    while let Some(request) = script.asked[0].front() {
+        let reply = match request {
+            Request::Enqueue { .. } | Request::Leave { .. } => {
+                refused += 1;
+                Reply::Refused(Fault::new(FaultKind::Refused, "OOM").because(Cause::Busy))
+            }
+            Request::Remaining { .. } => Reply::Remaining(left),
+            Request::Track => Reply::Done,
+            _ => Reply::Not,
+        };
+        script.reply(0, reply);
+    }
+    refused
+}
+
+#[test]
+fn a_waiter_without_a_place_rejoins_the_queue_when_the_lock_changes_hands() {
+    let (mut script, _) = waiter(b"r"[..].into(), 60_000);
+    refuse_queue(&mut script, HELD);
+    let mut has_rejoined = false;
+    for _ in 0..150 {
+        script.pass_ms(10);
+        script.push(0, Push::Key(b"r".to_vec()));
+        while let Some(request @ (Request::Track | Request::Remaining { .. })) = script.asked[0].front() {
+            let reply = if *request == Request::Track { Reply::Done } else { Reply::Remaining(HELD) };
+            script.reply(0, reply);
+        }
+        has_rejoined |= script.asked[0].iter().any(|request| matches!(request, Request::Enqueue { .. }));
+        refuse_queue(&mut script, HELD);
+    }
+    assert!(has_rejoined);
+}
+
+#[test]
+fn a_refused_request_to_leave_a_queue_is_repeated_less_and_less_often() {
+    let (mut script, op) = waiter(b"r"[..].into(), 60_000);
+    script.reply(0, Reply::Not);
+    assert!(matches!(script.reply(0, Reply::Count(1)), Request::Enqueue { .. }));
+    script.handle(MachineEvent::Cancel { op, status: Status::Cancelled });
+
+    let mut refused = 0;
+    script.run_for_ms(5_000, |script| refused += refuse_queue(script, HELD));
+    assert!((3..=8).contains(&refused), "{refused}");
+}
+
+#[test]
+fn a_call_that_saw_a_minimum_hold_time_is_told_busy_if_the_guard_prevents_its_last_attempt() {
+    for (min_hold_ms, expected) in [(60_000, Status::NotAcquired), (0, Status::NoQuorum)] {
+        let spec = ClaimSpec { names: vec![b"r"[..].into()], min_hold_ms, ..ClaimSpec::default() };
+        let (mut script, op) = waiter(spec.claim().expect("a valid claim"), 3_000);
+        script.run_for_ms(2_800, |script| _ = refuse_queue(script, HELD));
+
+        script.down(0);
+        script.up_with(0, ServerInfo { can_track: true, ..server_info("another process") });
+        script.run_for_ms(1_000, |script| _ = refuse_queue(script, Remaining::Absent));
+        assert_eq!(script.failure(op).status, expected);
+    }
+}
