@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use super::RestartGuardState;
 use super::old_master::old_master_time_left_ns;
 use crate::core::claim::Claim;
-use crate::core::config::RestartGuard;
 use crate::core::request::{Bytes, NodeId};
 use crate::core::state::node::Node;
 use crate::core::time::Now;
@@ -57,12 +56,7 @@ impl OwnTokens {
 impl RestartGuardState {
     /// Records that a quorum keeps the keys of `claim` with `token` until this time on the lease clock.
     pub fn record_own_token(&mut self, now: Now, claim: &Claim, token: &Bytes, valid_until_ns: u64) {
-        let can_exclude_nodes = match self.config.restart_guard {
-            RestartGuard::Off => false,
-            RestartGuard::Auto => self.config.node_count > 1,
-            RestartGuard::Seen | RestartGuard::Strict => true,
-        };
-        if can_exclude_nodes {
+        if self.config.guards_votes() {
             for name in claim.names() {
                 self.own_tokens.record(now, name, token, valid_until_ns);
             }

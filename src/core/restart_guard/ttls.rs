@@ -11,7 +11,7 @@ use std::hash::BuildHasher;
 use foldhash::quality::FixedState;
 
 use crate::core::claim::Claim;
-use crate::core::config::{Config, RestartGuard};
+use crate::core::config::Config;
 
 /// A TTL, extension or minimum hold time above this limit counts as long. After a node restarts, the restart guard
 /// applies such a duration only to the lock names that were used with it, and not to all locks.
@@ -53,11 +53,7 @@ impl Ttls {
     /// restart guard is not in use or `max_ttl_ms` is configured, TTLs per name are not needed, and none are stored.
     #[must_use]
     pub fn new(config: &Config, ordinary_max_ms: u64) -> Ttls {
-        let is_guarded = match config.restart_guard {
-            RestartGuard::Off => false,
-            RestartGuard::Auto => config.node_count > 1,
-            RestartGuard::Seen | RestartGuard::Strict => true,
-        };
+        let is_guarded = config.guards_votes();
         let ordinary_max_ms = if is_guarded && config.max_ttl_ms.is_none() { ordinary_max_ms } else { u64::MAX };
         Ttls { ordinary_max_ms, of_all_ms: 0, of_names: BTreeMap::new(), uses: 0 }
     }
@@ -133,6 +129,7 @@ fn hash_name(name: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::config::RestartGuard;
 
     const DAY_MS: u64 = 86_400_000;
 

@@ -35,7 +35,8 @@ impl Calls {
         }
 
         // An error or a late grant is newer than the last sign of a holder, also for the calls behind this one.
-        let has_error = tally.failure_status(runtime.nodes.len(), runtime.quorum).is_some() && !lock.has_no_news();
+        let has_error =
+            tally.failure_status(runtime.nodes.len(), runtime.quorum).is_some() && !lock.has_no_news(&runtime.config);
         if has_error || tally.done >= runtime.quorum {
             runtime.resources.forget_seen_held(&lock.params.claim);
             self.lines.forget_seen_full(&lock.params.claim);

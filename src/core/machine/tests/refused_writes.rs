@@ -3,7 +3,7 @@
 use super::guard::server_info;
 use super::scripted::{Scripted, one_attempt};
 use crate::core::claim::{Claim, ClaimSpec};
-use crate::core::config::Config;
+use crate::core::config::{Config, RestartGuard};
 use crate::core::event::MachineEvent;
 use crate::core::operation::{LockParams, OpId, Operation};
 use crate::core::report::Status;
@@ -11,8 +11,8 @@ use crate::core::request::{Cause, Fault, FaultKind, Push, Remaining, Reply, Requ
 
 const HELD: Remaining = Remaining::Ms(60_000);
 
-fn waiter(claim: Claim, wait_ms: u64) -> (Scripted, OpId) {
-    let mut script = Scripted::new(Config::new(1));
+fn waiter(restart_guard: RestartGuard, claim: Claim, wait_ms: u64) -> (Scripted, OpId) {
+    let mut script = Scripted::new(Config { restart_guard, ..Config::new(1) });
     script.up_with(0, ServerInfo { can_track: true, uptime_s: 86_400, ..server_info("a process") });
     let op = script.submit(Operation::Lock(LockParams { claim, wait_ms: Some(wait_ms), ..one_attempt(60_000) }));
     (script, op)
@@ -39,7 +39,7 @@ fn refuse_queue(script: &mut Scripted, left: Remaining) -> usize {
 
 #[test]
 fn a_waiter_without_a_place_rejoins_the_queue_when_the_lock_changes_hands() {
-    let (mut script, _) = waiter(b"r"[..].into(), 60_000);
+    let (mut script, _) = waiter(RestartGuard::Auto, b"r"[..].into(), 60_000);
     refuse_queue(&mut script, HELD);
     let mut has_rejoined = false;
     for _ in 0..150 {
@@ -57,7 +57,7 @@ fn a_waiter_without_a_place_rejoins_the_queue_when_the_lock_changes_hands() {
 
 #[test]
 fn a_refused_request_to_leave_a_queue_is_repeated_less_and_less_often() {
-    let (mut script, op) = waiter(b"r"[..].into(), 60_000);
+    let (mut script, op) = waiter(RestartGuard::Auto, b"r"[..].into(), 60_000);
     script.reply(0, Reply::Not);
     assert!(matches!(script.reply(0, Reply::Count(1)), Request::Enqueue { .. }));
     script.handle(MachineEvent::Cancel { op, status: Status::Cancelled });
@@ -69,9 +69,14 @@ fn a_refused_request_to_leave_a_queue_is_repeated_less_and_less_often() {
 
 #[test]
 fn a_call_that_saw_a_minimum_hold_time_is_told_busy_if_the_guard_prevents_its_last_attempt() {
-    for (min_hold_ms, expected) in [(60_000, Status::NotAcquired), (0, Status::NoQuorum)] {
+    for (guard, min_hold_ms, expected) in [
+        (RestartGuard::Auto, 60_000, Status::NotAcquired),
+        (RestartGuard::Auto, 0, Status::NoQuorum),
+        // What the call saw may have been an attempt whose vote did not count.
+        (RestartGuard::Seen, 60_000, Status::NoQuorum),
+    ] {
         let spec = ClaimSpec { names: vec![b"r"[..].into()], min_hold_ms, ..ClaimSpec::default() };
-        let (mut script, op) = waiter(spec.claim().expect("a valid claim"), 3_000);
+        let (mut script, op) = waiter(guard, spec.claim().expect("a valid claim"), 3_000);
         script.run_for_ms(2_800, |script| _ = refuse_queue(script, HELD));
 
         script.down(0);
