@@ -7,6 +7,7 @@ pub mod fleet_faults;
 mod fold;
 pub mod once_faults;
 pub mod replica_faults;
+pub mod restart_faults;
 pub mod seeding;
 pub mod unit_faults;
 pub mod waiter_faults;
@@ -20,8 +21,14 @@ pub fn root() -> &'static Path {
 
 /// All faults that a unit test must find.
 pub fn faults_for_unit_tests() -> Vec<seeding::Fault> {
-    [unit_faults::UNIT_FAULTS, once_faults::ONCE_FAULTS, replica_faults::REPLICA_FAULTS, waiter_faults::WAITER_FAULTS]
-        .concat()
+    [
+        unit_faults::UNIT_FAULTS,
+        once_faults::ONCE_FAULTS,
+        replica_faults::REPLICA_FAULTS,
+        restart_faults::RESTART_FAULTS,
+        waiter_faults::WAITER_FAULTS,
+    ]
+    .concat()
 }
 
 /// Fails immediately if a change to the sources removes what a fault replaces.

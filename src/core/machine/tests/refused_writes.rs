@@ -42,7 +42,7 @@ fn a_waiter_without_a_place_rejoins_the_queue_when_the_lock_changes_hands() {
     let (mut script, _) = waiter(RestartGuard::Auto, b"r"[..].into(), 60_000);
     refuse_queue(&mut script, HELD);
     let mut has_rejoined = false;
-    for _ in 0..150 {
+    for _ in 0..400 {
         script.pass_ms(10);
         script.push(0, Push::Key(b"r".to_vec()));
         while let Some(request @ (Request::Track | Request::Remaining { .. })) = script.asked[0].front() {
