@@ -22,6 +22,7 @@ mod leaks;
 mod locking;
 mod masters;
 mod memory;
+mod model;
 mod permissions;
 mod persistence;
 mod processes;

@@ -52,18 +52,15 @@ pub fn check_unknown_user(ask: impl Ask) {
 pub fn check_copying(ask: impl Ask) {
     let info = ask(&["INFO", "replication"]);
     assert_eq!(field(&info, "connected_slaves"), "1");
-    assert!(field(&info, "slave0").ends_with(",state=wait_bgsave,offset=0,lag=0"), "{info}");
+    assert!(field(&info, "slave0").contains(",state=wait_bgsave,offset=0,lag=0"), "{info}");
 }
 
 /// The master's only replica has reconnected, and its old connection has been silent for at least two seconds.
 pub fn check_dead_link(ask: impl Ask) {
     let info = ask(&["INFO", "replication"]);
-    let [(dead, dead_lag), (live, _)] = ["slave0", "slave1"].map(|name| {
-        let (start, rest) = field(&info, name).split_once(",offset=").expect("an offset");
-        (start, rest.split_once(",lag=").and_then(|(_, lag)| lag.parse::<u64>().ok()))
-    });
+    let [dead, live] = ["slave0", "slave1"].map(|name| field(&info, name).split_once(",offset=").expect("an offset").0);
     assert_eq!(dead, live);
-    assert!(dead.ends_with(",state=online") && dead_lag >= Some(2), "{info}");
+    assert!(dead.ends_with(",state=online") && lag_s(field(&info, "slave0")) >= 2, "{info}");
 }
 
 /// The master's only replica has been promoted, and the master lives on.
@@ -80,6 +77,11 @@ pub fn check_snapshot(ask: impl Ask) {
     assert!(field(&info, "master_replid2").bytes().any(|digit| digit != b'0'), "{info}");
     assert_eq!(field(&info, "second_repl_offset"), field(&info, "repl_backlog_first_byte_offset"));
     assert_eq!(field(&ask(&["INFO", "stats", "commandstats"]), "total_net_repl_input_bytes"), "0");
+}
+
+/// For how many seconds the replica in this line of `INFO` has acknowledged nothing.
+pub fn lag_s(line: &str) -> u64 {
+    line.split(',').find_map(|part| part.strip_prefix("lag=")?.parse().ok()).expect("a lag")
 }
 
 fn field<'a>(info: &'a str, name: &str) -> &'a str {

@@ -5,7 +5,7 @@ mod answers;
 use std::fs;
 
 use answers::Ask;
-use support::{Node, Proxy, SOON, cluster_mode, server_version, skipped, wait_for};
+use support::{Node, SOON, cluster_mode, server_version, skipped, wait_for};
 
 fn asking(node: &Node) -> impl Ask {
     |command: &[&str]| node.cli(command)
@@ -17,13 +17,13 @@ fn open_server(arguments: &[&str]) -> Node {
     node
 }
 
-fn replica_at(port: u16) -> Node {
-    Node::start(&["--replicaof", "127.0.0.1", &port.to_string()])
+fn replica_of(master: &Node) -> Node {
+    Node::start(&["--replicaof", "127.0.0.1", &master.port().to_string()])
 }
 
 fn master_with_replica() -> (Node, Node) {
     let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
-    let replica = replica_at(master.port());
+    let replica = replica_of(&master);
     master.await_replica();
     (master, replica)
 }
@@ -96,7 +96,7 @@ fn a_deleted_user_loses_its_connections_and_cannot_log_in() {
 #[ignore = "tests the servers, and not the library"]
 fn a_master_lists_a_replica_that_copies() {
     let master = Node::start(&["--repl-diskless-sync", "yes", "--repl-diskless-sync-delay", "1000"]);
-    let _replica = replica_at(master.port());
+    let _replica = replica_of(&master);
     await_info(&master, "replication", "connected_slaves:1");
     answers::check_copying(asking(&master));
     assert_eq!(master.cli(&["WAIT", "1", "10"]), "0");
@@ -105,16 +105,14 @@ fn a_master_lists_a_replica_that_copies() {
 #[test]
 #[ignore = "tests the servers, and not the library"]
 fn a_master_lists_a_dead_connection_beside_the_new_one() {
-    let master = Node::start(&["--repl-diskless-sync-delay", "0"]);
-    let way = Proxy::to(master.port());
-    let replica = replica_at(way.port());
-    master.await_replica();
+    let (master, replica) = master_with_replica();
 
-    way.hold_to_server();
-    way.hold_to_client();
-    replica.cli(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]);
+    // The master cannot tell this from a host that has rebooted.
+    replica.stop();
+    let [master_port, port] = [&master, &replica].map(|node| node.port().to_string());
+    let _rebooted = Node::start(&["--replicaof", "127.0.0.1", &master_port, "--replica-announce-port", &port]);
     master.await_replica();
-    let is_silent = |line: &str| line.starts_with("slave0") && !line.ends_with("lag=0") && !line.ends_with("lag=1");
+    let is_silent = |line: &str| line.starts_with("slave0") && answers::lag_s(line) >= 2;
     assert!(wait_for(SOON, || master.cli(&["INFO", "replication"]).lines().any(is_silent)));
     answers::check_dead_link(asking(&master));
 }
@@ -135,7 +133,8 @@ fn a_master_inherits_a_history_from_its_snapshot() {
         return skipped("older masters forget their history");
     }
     let (master, _) = master_with_replica();
-    master.cli(&["SAVE"]);
+    // It refuses until it has noticed the end of the process that copied its data.
+    assert!(wait_for(SOON, || master.cli(&["SAVE"]) == "OK"));
     master.restart();
     await_info(&master, "persistence", "\nloading:0");
     answers::check_snapshot(asking(&master));
