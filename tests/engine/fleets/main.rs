@@ -5,7 +5,6 @@
 //! with a seed, which determines everything that happens. `docs/internals/testing.md` lists the variables of
 //! `make fleets`.
 
-mod advice;
 mod causes;
 mod clock;
 mod combination;
