@@ -107,7 +107,7 @@ def check_scheduler(site: Site, command: list[str], number: int, status: int = 0
 def test_apscheduler_finishes_its_job(site: Site, number: int) -> None:
     # The job uses its scheduler after the signal, which would deadlock with scheduler.shutdown().
     job = PYTHON_JOB + "def write_report(): work(); scheduler.get_jobs()\n"
-    site.write("app.py", job + faster("APScheduler", 'second="0"', 'second="*"'))
+    site.write("app.py", job + faster("APScheduler", 'second="0"', 'second="*"').replace("every=60", "every=3600"))
     check_scheduler(site, [sys.executable, "app.py"], number)
 
 
