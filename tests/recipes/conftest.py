@@ -1,7 +1,5 @@
 """The servers and the processes of one test."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

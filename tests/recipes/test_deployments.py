@@ -1,7 +1,5 @@
 """Stops each scheduler, job runner and server of the manual in the middle of a job, while a second copy is running."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

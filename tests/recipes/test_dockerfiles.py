@@ -1,7 +1,5 @@
 """Follows the Dockerfiles of packaging/README.md without Docker. This machine stands for the base images and their Debian packages."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Runs the fencing recipe of docs/lost-locks.md in two processes, one of which is paused for longer than its lease."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal

@@ -1,7 +1,5 @@
 """Runs the manual's installation steps in an application. For npm, an empty package stands for libredlock, so that nothing is built."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Runs the manual's leaders in Django, Gunicorn, Rails and Puma. tests/leaders runs them without a framework."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

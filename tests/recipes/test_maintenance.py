@@ -1,7 +1,5 @@
 """Follows the manual's steps for failovers and restarts, with their variables and commands as they are printed."""
 
-from __future__ import annotations
-
 import re
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Runs the workers that the guides for C, C++, Go and Ruby show under "Shutting down", as real processes."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal
