@@ -4,12 +4,13 @@ import os
 import signal
 import socket
 import subprocess
+import tarfile
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from conftest import environment, gunicorn, until
+from conftest import CACHE, alone, environment, gunicorn, pip, until
 
 #: Adds 1 to a number in a file; without the lock, additions are lost.
 COUNT = """
@@ -110,10 +111,23 @@ def application(environ, start_response):
 """
 
 
+@pytest.fixture
+def uwsgi():
+    """uWSGI as an extension module, from its makers' sources. The usual build needs libpython, which not every Python has."""
+    sources = CACHE / "uwsgi-sources"
+    with alone("uwsgi-sources"):
+        if not sources.exists():
+            pip("download", "--no-deps", "--dest", str(sources), "uwsgi")
+            with tarfile.open(next(sources.glob("*.tar.gz"))) as archive:
+                archive.extractall(sources)
+        (script,) = sources.glob("*/setup.pyuwsgi.py")
+        script.copy(script.with_name("setup.py"))
+    return Path(environment("uwsgi", str(script.parent))).with_name("pyuwsgi")
+
+
 @pytest.mark.thorough
-def test_the_master_of_uwsgi_keeps_no_thread_and_each_worker_starts_its_own(place, name):
+def test_the_master_of_uwsgi_keeps_no_thread_and_each_worker_starts_its_own(uwsgi, place, name):
     (place["cwd"] / "served.py").write_text(PRELOADED.format(name=name))
-    uwsgi = Path(environment("uwsgi", "uwsgi")).with_name("uwsgi")
     with socket.create_server(("127.0.0.1", 0)) as listener:
         fd, port = listener.fileno(), listener.getsockname()[1]
         command = [uwsgi, "--master", "--die-on-term", "--http-socket", f"fd://{fd}", "--module", "served"]
