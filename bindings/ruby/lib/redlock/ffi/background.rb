@@ -4,6 +4,9 @@ module Redlock
   module FFI
     # Starts the threads of this gem. Not part of the public interface.
     module Background
+      # How often {await_end} looks at its thread.
+      CHECK_SECONDS = 0.002
+
       # A thread inherits its creator's Thread.handle_interrupt, which could keep it, and thereby the process, from ending.
       def self.start(name, &work)
         thread = Thread.new { Thread.handle_interrupt(Object => :immediate) { work.call } }
@@ -18,6 +21,15 @@ module Redlock
         start(name) do
           Fiber.current.storage&.each_key { |key| Fiber[key] = nil } if Fiber.respond_to?(:[]=)
           work.call
+        end
+      end
+
+      # Waits until a thread has ended, and yields before each pause. Under a fiber scheduler, Thread#join of Ruby 3.1 ignores its limit.
+      def self.await_end(thread, limit_ms)
+        end_ms = Seconds.now_ms + limit_ms
+        while thread&.alive? && !thread.equal?(Thread.current) && Seconds.now_ms < end_ms
+          yield thread if block_given?
+          sleep CHECK_SECONDS
         end
       end
     end

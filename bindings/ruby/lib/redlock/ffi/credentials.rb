@@ -56,9 +56,7 @@ module Redlock
       end
 
       # Waits for the thread, which ends with the C handle unless a provider is still running.
-      def join
-        @thread&.join(Watcher::PAUSE_MS / 1000.0) unless Thread.current.equal?(@thread)
-      end
+      def join = Background.await_end(@thread, Watcher::PAUSE_MS)
 
       # The finalizer of the handle.
       def stop(_id)
