@@ -52,6 +52,16 @@ func TestPrintedCredentialsShowNoPassword(t *testing.T) {
 	}
 }
 
+func TestCredentialsCanBeReadFromJSON(t *testing.T) {
+	var login redlock.Credentials
+	if err := json.Unmarshal([]byte(`{"username": "app", "password": "open-sesame"}`), &login); err != nil {
+		t.Fatal(err)
+	}
+	if login.Username != "app" || login.Password.Reveal() != printedPassword {
+		t.Error(login)
+	}
+}
+
 func TestAPrintedClientShowsNoPassword(t *testing.T) {
 	url := newServer(t, "--requirepass", printedPassword).url()
 	provide := func(context.Context) (redlock.Credentials, error) {
