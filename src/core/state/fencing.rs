@@ -1,5 +1,5 @@
 //! The fencing counters that the nodes report in an attempt, from which the fencing token is chosen.
-//! `machine/calls/fence.rs` explains why each holder gets a larger fencing token than the one before.
+//! `machine/leases/fence.rs` explains why each holder gets a larger fencing token than the one before.
 
 use crate::core::quorum::NodeSet;
 use crate::core::request::{MAX_NODES, NodeId};
