@@ -41,7 +41,7 @@ from ._observer import Observer
 from ._reports import Inspection, LastRun, LockHolder, NodeInspection, NodeStats
 
 #: The version of this package; :func:`version` returns that of the C library.
-__version__ = "0.20.0"
+__version__ = "0.21.0"
 
 __all__ = [
     "AsyncClient",
