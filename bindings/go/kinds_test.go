@@ -76,6 +76,19 @@ func TestAReadLockInsideAReaderPassesAWaitingWriter(t *testing.T) {
 	is(t, <-written, nil)
 }
 
+func TestAReadLockInsideSeveralReadersOfItsNamesPassesAWaitingWriter(t *testing.T) {
+	c, shared, other := client(t), redlock.WithShared(), t.Name()+"/other"
+	outer := lock(t, c, t.Name(), shared)
+	inner, err := c.Lock(outer.Context(), other, shared)
+	is(t, err, nil)
+
+	written := letWriterWait(t)
+	is(t, c.Do(inner.Context(), t.Name(), doNothing, shared, redlock.WithAlso(other), redlock.WithWait(20*time.Second)), nil)
+	is(t, inner.Unlock(), nil)
+	is(t, outer.Unlock(), nil)
+	is(t, <-written, nil)
+}
+
 func TestANestedReaderThatOutlivesItsOuterOneLetsNobodyPass(t *testing.T) {
 	c, shared := client(t), redlock.WithShared()
 	outer := lock(t, c, t.Name(), shared)

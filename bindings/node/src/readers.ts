@@ -13,7 +13,8 @@ interface Reader {
 const outer = new AsyncLocalStorage<readonly Reader[]>();
 
 export function isInsideReader(names: Names): boolean {
-  return outer.getStore()?.some(({ hold, keys }) => !hold.hasEnded && keys.isSupersetOf(keysOf(names))) ?? false;
+  const held = heldReaders();
+  return [...keysOf(names)].every((key) => held.some(({ keys }) => keys.has(key)));
 }
 
 /** Runs the function of a read lock. A nested lock lets no other one pass, or a chain of tasks could keep the writer out for ever. */
@@ -21,8 +22,11 @@ export function asReader<T>(hold: Hold, names: Names, work: () => T): T {
   if (isInsideReader(names)) {
     return work();
   }
-  const held = outer.getStore()?.filter((reader) => !reader.hold.hasEnded) ?? [];
-  return outer.run([...held, { hold, keys: keysOf(names) }], work);
+  return outer.run([...heldReaders(), { hold, keys: keysOf(names) }], work);
+}
+
+function heldReaders(): Reader[] {
+  return outer.getStore()?.filter((reader) => !reader.hold.hasEnded) ?? [];
 }
 
 /** A text and its bytes name the same lock. */

@@ -110,6 +110,21 @@ test(
 );
 
 test(
+  "a_read_lock_inside_several_readers_of_its_names_passes_a_waiting_writer",
+  withClient(async (client, name) => {
+    const [outside, options, other] = [AsyncLocalStorage.snapshot(), { shared: true, wait: 20_000 }, `${name}-other`];
+    const { written } = await client.using(name, options, () =>
+      client.using(other, options, async () => {
+        const writer = await outside(letWriterWait, client, name);
+        assert.equal(await client.using([name, other], options, () => "read"), "read");
+        return writer;
+      }),
+    );
+    assert.equal(await written, "written");
+  }),
+);
+
+test(
   "a_nested_reader_that_outlives_its_outer_one_lets_nobody_pass",
   withClient(async (client, name) => {
     const [outside, entered, outerEnded] = [AsyncLocalStorage.snapshot(), Promise.withResolvers(), Promise.withResolvers()];
