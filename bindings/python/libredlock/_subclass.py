@@ -8,7 +8,7 @@ import contextlib
 import inspect
 import sys
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakValueDictionary
 
 from ._errors import ConfigError, log
 from ._redis_py import PACKAGES, is_double, packages_of
@@ -17,7 +17,8 @@ from ._redis_py import PACKAGES, is_double, packages_of
 _METHODS = frozenset({"set", "execute_command"})
 _KEY = "libredlock-trial"
 
-_accepted: WeakSet[Any] = WeakSet()
+#: By identity, because a subclass need not be hashable.
+_accepted: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
 
 class _Arrived(BaseException):
@@ -42,7 +43,7 @@ def refuse_changed_keys(client: Any) -> None:
     kind = type(client)
     bases = zip(kind.__mro__, packages_of(kind), strict=True)
     is_overridden = any(package not in PACKAGES and not _METHODS.isdisjoint(vars(base)) for base, package in bases)
-    if not is_overridden or client in _accepted or is_double(client):
+    if not is_overridden or id(client) in _accepted or is_double(client):
         return
 
     words = _words_of_trial(client)
@@ -58,7 +59,7 @@ def refuse_changed_keys(client: Any) -> None:
             'its prefix as key_prefix, or "" to lock without it. A compatibility layer needs a plain client or a URL, and the '
             "prefix in the name of the lock"
         )
-    _accepted.add(client)
+    _accepted[id(client)] = client
 
 
 def _words_of_trial(client: Any) -> tuple[object, ...] | None:

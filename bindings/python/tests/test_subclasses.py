@@ -64,6 +64,12 @@ def test_a_subclass_that_only_traces_is_accepted_without_a_command(urls: list[st
     assert traced.ping()
 
 
+def test_a_subclass_need_not_be_hashable(urls: list[str], name: str) -> None:
+    unhashable = type("Unhashable", (Traced,), {"__hash__": None})
+    with Client(unhashable.from_url(urls[0])) as client, client.lock(name) as lock:
+        assert lock.token
+
+
 def test_a_subclass_that_cannot_be_tried_is_logged(urls: list[str], caplog: Any) -> None:
     Client(OnlyInRequests.from_url(urls[0])).close()
     assert "locks do not go through the methods of OnlyInRequests" in caplog.text
