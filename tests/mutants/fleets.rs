@@ -6,7 +6,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use mutants::copy::Copy;
-use mutants::fleet_faults::FLEET_FAULTS;
+use mutants::fleet_faults::fleet_faults;
 use mutants::root;
 use mutants::seeding::{CHOICE, SWITCH, seed};
 
@@ -16,7 +16,7 @@ const MODELLED: &str = "tests/engine/lib.rs";
 #[test]
 fn every_rejected_rule_makes_a_score_worse() {
     let only = env::var(CHOICE).unwrap_or_default();
-    let chosen = Vec::from_iter(FLEET_FAULTS.iter().filter(|fault| only.is_empty() || only == fault.name));
+    let chosen = Vec::from_iter(fleet_faults().into_iter().filter(|fault| only.is_empty() || only == fault.name));
     if chosen.is_empty() {
         return println!("the fleet simulator has no injected bug named {only}");
     }
@@ -54,7 +54,7 @@ fn worse_scores(program: &Path, combinations: &str, name: &str) -> Vec<String> {
 
 /// Builds the fleet simulator with all faults, and returns its path.
 fn build() -> PathBuf {
-    let mut changed = seed(root(), FLEET_FAULTS).unwrap_or_else(|errors| panic!("{}", errors.join("\n")));
+    let mut changed = seed(root(), &fleet_faults()).unwrap_or_else(|errors| panic!("{}", errors.join("\n")));
     changed.insert(MODELLED, fs::read_to_string(root().join(MODELLED)).expect("the crate has a root") + SWITCH);
 
     let copy = Copy::new("mutants-fleets");
