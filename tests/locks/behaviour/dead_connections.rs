@@ -8,7 +8,7 @@ use crate::locking::*;
 use crate::test;
 use redlock::core::claim::RESTING;
 use redlock::core::report::Status;
-use redlock::engine::{Error, Lease, LockRequest, Redlock};
+use redlock::engine::{Error, Force, Lease, LockRequest, Redlock};
 use support::{Cluster, IS_TIME_VIRTUAL, Proxy, wait_for};
 
 const SOON: Duration = Duration::from_secs(20);
@@ -130,7 +130,10 @@ fn a_lock_of_every_type_is_inspected_and_removed() {
             let _lease = take(&setup.other, &wanted);
             let seen = setup.losing_requests(|| setup.handle.inspect(b"job")).expect("an inspection");
             assert_eq!(seen.holders.len(), 1, "{wanted:?}");
-            assert_eq!(setup.losing_requests(|| setup.handle.force_unlock(b"job")), Ok(1), "{wanted:?}");
+            // A token that the caller has chosen could be the application's data.
+            let how = Force { any_token: wanted.token.is_some(), ..Force::default() };
+            let removed = setup.losing_requests(|| setup.handle.force_unlock_with(b"job", how));
+            assert_eq!(removed.map(|tokens| tokens.len()), Ok(1), "{wanted:?}");
             assert_eq!(setup.holder_count(), 0, "{wanted:?}");
         }
     }
