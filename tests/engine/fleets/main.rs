@@ -70,7 +70,7 @@ fn obey_variables() -> Result<(), String> {
     // A wrong path should fail before the runs, which can take minutes.
     write_dump(&[])?;
 
-    let samples = Sample::take(combinations.iter().map(|&it| (it, first..first + times * it.workload.runs)).collect());
+    let samples = Sample::take(combinations.iter().map(|&it| (it, first..first + times * it.runs())).collect());
     table::print_scores(&samples, &record);
     table::print_causes(&samples);
     println!("\n{} runs", samples.iter().map(|sample| sample.outcomes.len()).sum::<usize>());
