@@ -105,9 +105,33 @@ pub const RESTART_FAULTS: &[Fault] = &[
         "restorations_wait_for_no_batch_once_the_server_has_opened",
     ),
     fault(
+        "BacklogHidesRival",
+        "A slow server gets as many restorations as a fast one, and executes them after a rival's attempt.",
+        &[edit(RENEW, ".min(timely_max)", "")],
+        "no_backlog_of_restorations_outlasts_the_head_start",
+    ),
+    fault(
+        "BacklogHasNoReserve",
+        "Restorations are executed after the head start if other holders slow the server down.",
+        &[edit(RENEWALS, "period_ns / 2", "period_ns")],
+        "no_backlog_of_restorations_outlasts_the_head_start",
+    ),
+    fault(
+        "SmallBacklogReplacesBatch",
+        "A distant holder restores less than a batch in each round trip.",
+        &[edit(RENEW, "urgent_max > batch_max", "true")],
+        "a_distant_holder_restores_a_whole_batch_in_each_round_trip",
+    ),
+    fault(
+        "OneAnswerSetsRate",
+        "One quick answer makes a holder send thousands of restorations.",
+        &[edit(RENEWALS, ".max(RATE_PERIOD_MIN_NS)", ".max(1)")],
+        "restorations_wait_for_no_batch_once_the_server_has_opened",
+    ),
+    fault(
         "ClosedServerIsFlooded",
         "A server that refuses writes gets thousands of restorations in each try.",
-        &[edit(PROCESS, "!self.may_be_unopened() && now.mono_ns < self.end_mono_ns", "now.mono_ns < self.end_mono_ns")],
+        &[edit(RENEW, "matches!(reply, Reply::Done)", "true")],
         "restorations_wait_for_no_batch_once_the_server_has_opened",
     ),
     fault(
