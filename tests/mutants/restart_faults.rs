@@ -279,6 +279,18 @@ pub const RESTART_FAULTS: &[Fault] = &[
         "holders_count_after_a_wait_has_given_up_until_they_release",
     ),
     fault(
+        "ExtensionHidesPermitHolder",
+        "A waiting call forgets a holder that extends its permit, and takes that permit after a restart.",
+        &[edit(SINGLE_NODE, "self.sightings.contains(key) && has_calls_in_line(key, lines)", "false")],
+        "holders_that_extend_during_a_second_wait_still_count",
+    ),
+    fault(
+        "ChangedPermitStaysAvoided",
+        "A waiting call avoids a permit that its holder has restored and released.",
+        &[edit(SINGLE_NODE, "self.sightings.missing_permits(key)", "0")],
+        "a_waiting_call_stops_avoiding_keys_that_change_on_the_new_server",
+    ),
+    fault(
         "NewWaitRevivesOldHolders",
         "After a restart, a new wait avoids a lock whose holder was seen long ago.",
         &[edit(SINGLE_NODE, "self.sightings.on_first_wait(now, key);", "")],

@@ -63,10 +63,23 @@ impl Client {
         is_granted
     }
 
+    /// Reports a change of each key that the client has read with tracking.
+    fn change_tracked_keys(&mut self) {
+        for permit in 0..self.tracked {
+            let invalidation = Invalidation { push: Push::Key(b"r".to_vec()), permit: Some(permit) };
+            self.script.handle(MachineEvent::Invalidated { node: 0, invalidation });
+        }
+    }
+
     /// Whether a call that is waiting when the client meets a restarted, empty server gets the lock soon.
     fn is_granted_after_restart(&mut self) -> bool {
         self.script.down(0);
         self.ask(5_000);
+        self.is_granted_by_new_server()
+    }
+
+    /// The same for a client that has lost its connection, and whose call already waits.
+    fn is_granted_by_new_server(&mut self) -> bool {
         self.connect_to("another process", 0);
         self.is_free = true;
         self.serve_for_ms(5_000)
@@ -99,13 +112,38 @@ fn holders_count_after_a_wait_has_given_up_until_they_release() {
         for_each_lock_type(|client| {
             client.ask(1_000);
             client.serve_for_ms(2_000);
-            for permit in (0..client.tracked).filter(|_| have_released) {
-                let invalidation = Invalidation { push: Push::Key(b"r".to_vec()), permit: Some(permit) };
-                client.script.handle(MachineEvent::Invalidated { node: 0, invalidation });
+            if have_released {
+                client.change_tracked_keys();
             }
             assert_eq!(client.is_granted_after_restart(), have_released, "{:?}", client.claim);
         });
     }
+}
+
+#[test]
+fn holders_that_extend_during_a_second_wait_still_count() {
+    for_each_lock_type(|client| {
+        client.ask(1_000);
+        client.serve_for_ms(2_000);
+        client.ask(20_000);
+        client.serve_for_ms(450);
+        client.change_tracked_keys();
+        client.serve_for_ms(20);
+        client.script.down(0);
+        assert!(!client.is_granted_by_new_server(), "{:?}", client.claim);
+    });
+}
+
+#[test]
+fn a_waiting_call_stops_avoiding_keys_that_change_on_the_new_server() {
+    for_each_lock_type(|client| {
+        client.ask(20_000);
+        client.serve_for_ms(1_000);
+        client.script.down(0);
+        assert!(!client.is_granted_by_new_server(), "{:?}", client.claim);
+        client.change_tracked_keys();
+        assert!(client.serve_for_ms(5_000), "{:?}", client.claim);
+    });
 }
 
 #[test]
