@@ -72,6 +72,8 @@ pub struct Conn {
     pub lineage: Lineage,
     /// The number of requests whose answers the client has not read.
     pub unanswered: usize,
+    /// How many of them are requests to leave a queue.
+    pub unanswered_leaves: usize,
     /// The client has read that a database was flushed.
     pub was_flushed: bool,
     /// It has changed data that no replica has confirmed to it yet.
@@ -117,6 +119,7 @@ impl Conn {
             waited_ns: 0,
             lineage: Lineage::default(),
             unanswered: 0,
+            unanswered_leaves: 0,
             was_flushed: false,
             has_written: false,
             proof: Proof::default(),
