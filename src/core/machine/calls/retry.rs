@@ -30,6 +30,7 @@ impl Calls {
         let Some(Op::Lock(lock)) = runtime.ops.get_mut(op) else { return };
         let is_first_attempt = !lock.has_failed_attempt();
         lock.last_votes = votes;
+        lock.remember_running_job(&runtime.nodes);
         if lock.is_run_over(&runtime.nodes) {
             return self.fail_lock_operation(runtime, leases, cx, op);
         }
