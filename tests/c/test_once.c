@@ -1,7 +1,7 @@
 /* Scheduled jobs, on memory://per-process, whose clock the tests advance. */
 #include "support/fixture.h"
 
-#define HOUR_MS 3600000
+#define HOUR_MS UINT64_C(3600000)
 #define DAY_MS (24 * HOUR_MS)
 #define URL "memory://per-process"
 
