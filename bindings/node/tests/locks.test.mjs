@@ -398,6 +398,7 @@ test("in_the_test_mode_no_server_is_asked", async (t) => {
   assert.equal(await client.tryLock("a"), undefined);
   await assert.rejects(client.lead("a", () => assert.fail()), NOT_ACQUIRED);
   assert.equal((await client.inspect("a")).held, true);
+  await one.release();
   await client.close();
 });
 
