@@ -105,8 +105,9 @@ impl SystemEntropy {
 impl Entropy for SystemEntropy {
     fn token(&mut self) -> Bytes {
         let random = self.take_random_bytes();
-        let [_, _, _, _, _, _, tail @ ..] = random;
-        let uuid = Builder::from_unix_timestamp_millis(self.fetched_unix_ms, &tail);
+        // The time takes the first 48 bits. `Builder::from_unix_timestamp_millis` is slower.
+        let bits = u128::from(self.fetched_unix_ms) << 80 | u128::from_be_bytes(random) >> 48;
+        let uuid = Builder::from_u128(bits).with_version(uuid::Version::SortRand).with_variant(uuid::Variant::RFC4122);
         match &mut self.format {
             TokenFormat::Hex => encode_hex(uuid, &mut Uuid::encode_buffer()).into(),
             TokenFormat::Labelled(token) => {
