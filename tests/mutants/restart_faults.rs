@@ -87,7 +87,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
         "A holder stays on time while it restores keys, and misses a rival after the head start.",
         &[edit(
             NODES_REPLIES,
-            "pending.reply_to.is_probe()",
+            "!matches!(reply, Reply::Done)",
             "self.nodes[from].process.settling.iter_mut().for_each(|it| it.record_closed_at(now.mono_ns)); false",
         )],
         "a_restoration_after_the_head_start_sets_no_key_although_earlier_ones_were_on_time",
@@ -201,7 +201,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "FixedTtlOfLoopIsUnwatched",
         "Nobody restores a lock with a fixed TTL while its event loop is blocked.",
-        &[edit(PROGRAM_LOOP, "self.fixed_of_loop.insert(lease_id);", "")],
+        &[edit(PROGRAM_LOOP, "self.fixed_of_loop.push(lease_id);", "")],
         "the_driver_is_needed_from_the_loss_of_a_quorum",
     ),
     fault(

@@ -19,15 +19,19 @@ impl Provisional {
     }
 
     /// Records that a call has been granted a lease.
+    #[inline(always)]
     pub(super) fn record_grant(&mut self, call: CallId, lease: RoutedLeaseId) {
-        if self.calls.remove(call).is_some() {
+        if !self.calls.is_empty() && self.calls.remove(call).is_some() {
             self.leases.insert(lease, ());
         }
     }
 
     /// Records that the program has got the lease, or has freed it.
+    #[inline(always)]
     pub(crate) fn remove(&mut self, lease: RoutedLeaseId) {
-        self.leases.remove(lease);
+        if !self.leases.is_empty() {
+            self.leases.remove(lease);
+        }
     }
 
     /// Takes the leases that have not been accepted.
