@@ -201,7 +201,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "FixedTtlOfLoopIsUnwatched",
         "Nobody restores a lock with a fixed TTL while its event loop is blocked.",
-        &[edit(PROGRAM_LOOP, "self.fixed_of_loop.push(lease_id);", "")],
+        &[edit(PROGRAM_LOOP, "self.fixed_of_loop.add(&self.table, lease_id);", "")],
         "the_driver_is_needed_from_the_loss_of_a_quorum",
     ),
     fault(
