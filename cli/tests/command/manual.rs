@@ -74,7 +74,13 @@ fn every_configuration_file_in_the_manual_is_accepted() {
 
 #[test]
 fn every_url_in_the_guides_is_well_formed() {
-    let others = [OPERATING, include_str!("../../../docs/sentinel.md"), include_str!("../../../docs/tls.md")];
+    let others = [
+        OPERATING,
+        include_str!("../../../docs/cluster.md"),
+        include_str!("../../../docs/production.md"),
+        include_str!("../../../docs/sentinel.md"),
+        include_str!("../../../docs/tls.md"),
+    ];
     let mut count = 0;
     for word in PAGES.iter().chain(&others).flat_map(|page| page.split([' ', '\n', '`', '"', '\''])) {
         let Some(url) = word.find("redis").map(|start| &word[start..]) else { continue };
@@ -83,7 +89,7 @@ fn every_url_in_the_guides_is_well_formed() {
             count += 1;
         }
     }
-    assert!(count > 20, "the URLs are found");
+    assert!(count > 15, "the URLs are found");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Runs the crontabs, systemd units and scripts of docs/recipes.md, with local servers and small jobs.
+//! Runs the crontabs, systemd units and scripts of docs/recipes.md, with a local server and small jobs.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -8,8 +8,8 @@ use crate::{Running, await_waiter, code, is_held, stderr};
 use support::{Cluster, TempDir};
 
 const PAGE: &str = include_str!("../../../../docs/recipes.md");
-/// The servers that the page names.
-const SERVERS: &str = "redis://10.0.0.1 redis://10.0.0.2 redis://10.0.0.3";
+/// The server that the page names.
+const SERVER: &str = "redis://10.0.0.1";
 /// The jobs that the page starts.
 const JOBS: [&str; 6] = ["report.sh", "import.sh", "upload.sh", "roll-out.sh", "report", "scheduler"];
 
@@ -20,7 +20,7 @@ fn blocks(heading: &str, language: &str) -> Vec<&'static str> {
     blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
 }
 
-/// Three servers, and a directory that stands for `/usr/local/bin` and for the working directory.
+/// A server, and a directory that stands for `/usr/local/bin` and for the working directory.
 struct Site {
     cluster: Cluster,
     directory: TempDir,
@@ -28,7 +28,7 @@ struct Site {
 
 impl Site {
     fn new() -> Site {
-        let site = Site { cluster: Cluster::start(3), directory: TempDir::new() };
+        let site = Site { cluster: Cluster::start(1), directory: TempDir::new() };
         symlink(env!("CARGO_BIN_EXE_redlock"), site.path("redlock")).unwrap();
         // A busy machine must not look like an outage.
         fs::write(site.path("redlock.toml"), "node-timeout = \"5s\"\n").unwrap();
@@ -44,9 +44,9 @@ impl Site {
         self.directory.path().join(name).to_str().expect("UTF-8").to_owned()
     }
 
-    /// Replaces the page's servers and paths, and shortens its wait.
+    /// Replaces the page's server and paths, and shortens its wait.
     fn adapted(&self, text: &str) -> String {
-        let text = text.replace(SERVERS, &self.cluster.urls().join(" ")).replace("-w 30m", "-w 500ms");
+        let text = text.replace(SERVER, &self.cluster[0].url()).replace("-w 30m", "-w 500ms");
         assert!(!text.contains("://10."), "a server of the page is left: {text}");
         text.replace("/usr/local/bin", self.path("").trim_end_matches('/'))
     }
@@ -63,7 +63,7 @@ impl Site {
         self.command(script).output().unwrap()
     }
 
-    /// Runs a script of a user who has installed the CLI and named the servers.
+    /// Runs a script of a user who has installed the CLI and named the server.
     fn prepared_shell(&self, script: &str) -> Output {
         self.shell(&prepared(script))
     }
@@ -75,7 +75,7 @@ impl Site {
 }
 
 fn prepared(script: &str) -> String {
-    format!("export PATH=/usr/local/bin:$PATH REDLOCK_SERVERS='{SERVERS}'\n{script}")
+    format!("export PATH=/usr/local/bin:$PATH REDIS_URL={SERVER}\n{script}")
 }
 
 /// Converts a crontab to the script that cron runs.
@@ -131,7 +131,7 @@ fn the_fallback_runs_the_job_without_a_lock_only_during_an_outage() {
     let (site, script) = (Site::new(), blocks("Run even if Redis is down", "sh")[0]);
     (0..2).for_each(|_| assert_silent_success(&site.prepared_shell(script)));
     assert_eq!(site.runs(), ["report.sh:report"]);
-    site.cluster.iter().for_each(support::Node::kill);
+    site.cluster[0].kill();
     assert_success(&site.prepared_shell(script));
     assert_eq!(site.runs(), ["report.sh:report", "report.sh:"]);
 }
