@@ -89,7 +89,7 @@ func ExampleLease_Context() {
 	}
 	defer client.Close()
 
-	lease, err := client.Lock(context.Background(), "example/migration", redlock.WithFence())
+	lease, err := client.Lock(context.Background(), "example/export", redlock.WithFence())
 	if err != nil {
 		log.Fatal(err)
 	}

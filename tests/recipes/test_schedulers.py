@@ -79,7 +79,7 @@ def cpp(site: Site, is_due: bool) -> list[str]:
     program = "due" if is_due else "resuming"
     if not (site.directory / program).exists():
         schedule = f"{EVERY_S}s" if is_due else f"redlock::schedule({EVERY_S}s).resume()"
-        recipe = replaced(first_block("cpp.md", "a scheduled job only once"), "1min", schedule)
+        recipe = replaced(first_block("cpp.md", "# Scheduled jobs\n"), "24h", schedule)
         site.write("app.cpp", CPP_JOB + f'int main() {{ const redlock::client client(getenv("REDLOCK_SERVERS"));\n{recipe}}}')
         site.run("ln", "-sf", os.environ["REDLOCK_LIBRARY"], "libredlock.so.0")
         site.run("g++", "-std=c++23", f"-I{ROOT}/include", "app.cpp", "libredlock.so.0", "-pthread", "-Wl,-rpath,$ORIGIN", "-o", program)

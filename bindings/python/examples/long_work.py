@@ -25,7 +25,7 @@ def write(batches: int, fence: int) -> None:
 
 
 with Client() as client:
-    with client.lock("examples/migration", ttl=30, fence=True) as lock:
+    with client.lock("examples/export", ttl=30, fence=True) as lock:
         assert lock.fence is not None
         for _ in range(3):
             lock.ensure_held()
@@ -34,8 +34,8 @@ with Client() as client:
 
     # Simulates an operator who deletes the lock.
     try:
-        with client.lock("examples/migration", ttl=30) as lock:
-            client.unlock("examples/migration", lock.token)
+        with client.lock("examples/export", ttl=30) as lock:
+            client.unlock("examples/export", lock.token)
             lock.wait_lost(timeout=20)
             lock.ensure_held()
             print("never printed")

@@ -7,11 +7,11 @@ from libredlock import AsyncClient, LockLostError
 
 async def main() -> None:
     async with AsyncClient() as client:
-        async with client.lock("examples/migration-2", ttl=30, wait=5) as lock:
+        async with client.lock("examples/export-2", ttl=30, wait=5) as lock:
             print("held for", round(lock.remaining), "s")
         try:
-            async with client.lock("examples/migration-2", ttl=30) as lock:
-                await client.unlock("examples/migration-2", lock.token)
+            async with client.lock("examples/export-2", ttl=30) as lock:
+                await client.unlock("examples/export-2", lock.token)
                 await asyncio.sleep(60)
                 print("never printed")
         except LockLostError as error:

@@ -77,7 +77,7 @@ async fn skip(locks: Client) -> Outcome {
 }
 
 async fn once(locks: Client) -> Outcome {
-    locks.lock("report").once(Duration::from_mins(1), write_report()).await??;
+    locks.lock("report").once(Duration::from_hours(24), write_report()).await??;
     Ok(())
 }
 
