@@ -3,12 +3,14 @@
 import contextlib
 import json
 import os
+import runpy
 import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+FIXTURE = runpy.run_path(str(Path(__file__).parents[1] / "conformance/client-servers"))
 HOST = "127.0.0.1"
 PATIENCE_S = 60
 ENVOY_FILTER = "envoy.filters.network.redis_proxy"
@@ -65,13 +67,6 @@ class Program:
         wait_for(self.is_serving)
 
 
-def plain_cluster_bus() -> str:
-    """Returns the line without which Redis 8.12 and later start no cluster member that lacks TLS."""
-    text = subprocess.check_output([os.environ.get("REDIS_SERVER", "redis-server"), "--version"], text=True)
-    version = [int(number) for number in text.partition("v=")[2].split(".")[:2]]
-    return "cluster-bus-port-protected-mode no" if "Valkey" not in text and version >= [8, 12] else ""
-
-
 class Programs(contextlib.ExitStack):
     """Starts programs with their files in one directory, and kills them at the end of its `with` statement."""
 
@@ -86,7 +81,7 @@ class Programs(contextlib.ExitStack):
 
     def cluster(self) -> list[Program]:
         """Three masters, each of which serves its slots even while another is down."""
-        settings = ["cluster-enabled yes", "cluster-require-full-coverage no", plain_cluster_bus()]
+        settings = ["cluster-enabled yes", "cluster-require-full-coverage no", FIXTURE["plain_cluster_bus"]()]
         buses = [next(PORTS) for _ in range(3)]
         masters = [self.redis(*settings, f"cluster-port {bus}", f"cluster-config-file {bus}.nodes") for bus in buses]
 
