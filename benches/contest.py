@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 ROOT = Path(__file__).resolve().parents[1]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
@@ -40,8 +40,7 @@ OVERTIME = 10
 # A peer is left out of a measurement when this many of its rounds have overrun.
 MOST_OVERRUNS = 3
 
-Result = TypeVar("Result")
-Command = tuple["str | Path", ...]
+type Command = tuple[str | Path, ...]
 
 
 class Entry(NamedTuple):
@@ -109,7 +108,7 @@ class Contention(NamedTuple):
 
 
 # The rounds of each entry in one measurement.
-Results = dict[Entry, list[Result]]
+type Results[Result] = dict[Entry, list[Result]]
 
 
 def cpu_seconds(pid: int) -> float:
@@ -181,7 +180,9 @@ class Contest:
         self.libraries[entry] = contestant.library
         return contestant
 
-    def take_turns(self, entries: list[Entry], play: Callable[[Entry], Result], rounds: int, warm_up: int = 0) -> Results[Result]:
+    def take_turns[Result](
+        self, entries: list[Entry], play: Callable[[Entry], Result], rounds: int, warm_up: int = 0
+    ) -> Results[Result]:
         """A peer repeats a round that overruns, and has no result if it keeps doing so. libredlock gets no second try."""
         results: Results[Result] = {entry: [] for entry in entries}
         overruns: list[Entry] = []
@@ -198,7 +199,7 @@ class Contest:
         self.overruns += overruns
         return {entry: played[warm_up:] for entry, played in results.items() if len(played) == warm_up + rounds}
 
-    def measure_free(
+    def measure_free[Result](
         self, servers: Servers, play: Callable[[Contestant, int, float], Result], counts: tuple[int, ...], rounds: int, seconds: float
     ) -> dict[int, Results[Result]]:
         """Returns the results for each count of callers."""

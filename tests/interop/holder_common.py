@@ -35,7 +35,7 @@ def serve(lock, unlock):
             unlock()
             answer = "released"
         elif words[0] == "contend":
-            answer = "done %d %d" % contend(lock, unlock, words[1], int(words[2]), words[3])
+            answer = "done {:d} {:d}".format(*contend(lock, unlock, words[1], int(words[2]), words[3]))
         else:
             answer = "unknown command"
         print(answer, flush=True)
