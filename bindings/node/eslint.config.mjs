@@ -1,5 +1,6 @@
 import eslint from "@eslint/js";
 import { defineConfig } from "eslint/config";
+// This does not work with TypeScript 7 yet, so package.json has version 6 beside that compiler.
 import tseslint from "typescript-eslint";
 
 export default defineConfig(

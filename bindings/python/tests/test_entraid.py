@@ -42,6 +42,7 @@ def replace_token():
 """
 
 
+# The locks must follow the provider of an older redis-py too.
 @pytest.fixture(params=["redis==8.1.0", "redis"])
 def run(request: pytest.FixtureRequest) -> Callable[[str], str]:
     if subprocess.run([*ISOLATED, "true"], capture_output=True).returncode != 0:
