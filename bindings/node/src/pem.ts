@@ -7,7 +7,8 @@ export type Pem = string | Uint8Array | readonly (string | Uint8Array)[];
 export function pemOf(name: string, value: unknown): string {
   const parts = [value].flat().map((part) => (typeof part === "string" || types.isUint8Array(part) ? textOf(part) : ""));
   if (parts.length === 0 || !parts.every((part) => part.includes("-----BEGIN "))) {
-    const fault = encodingFault(parts.join()) ?? "pass the contents of a file, not its path";
+    const isEmpty = [value].flat().some((part) => (typeof part === "string" || types.isUint8Array(part)) && part.length === 0);
+    const fault = isEmpty ? "it is empty" : (encodingFault(parts.join()) ?? "pass the contents of a file, not its path");
     throw new TypeError(`${name} must be text in PEM format, as a string or a Buffer; ${fault}`);
   }
   return parts.join("\n");

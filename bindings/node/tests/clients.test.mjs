@@ -287,6 +287,7 @@ test("only_real_booleans_weaken_tls", async () => {
     await assert.rejects(lockOnce(lazy({ ...secure, tls: { rejectUnauthorized } })), { code: "CONFIG", message: /trusted CA/ });
   }
   assert.throws(() => new Client(`rediss://127.0.0.1:${secure.port}`, { tlsCa: values.ca_file }), /contents of a file, not its path/);
+  assert.throws(() => new Client(`rediss://127.0.0.1:${secure.port}`, { tlsCa: Buffer.alloc(0) }), /it is empty/);
 });
 
 test("the_extra_cas_of_node_apply_to_an_existing_client", async () => {
