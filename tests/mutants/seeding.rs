@@ -74,6 +74,18 @@ pub mod mutant {
 }
 "#;
 
+/// Code that is added to the end of these files, for the faults that the core's floors would keep from compiling.
+const TRAPDOORS: [(&str, &str); 2] = [
+    (
+        "src/core/nodes/mod.rs",
+        "impl Nodes { pub fn trapdoor(&mut self, at: NodeId) -> &mut Node { &mut self.nodes[at] } }",
+    ),
+    (
+        "src/core/machine/leases/mod.rs",
+        "impl Leases { pub fn remove_by_trapdoor(&mut self, lease: LeaseId) { self.remove_lease(lease); } }",
+    ),
+];
+
 /// How a choice begins, before the name in quotes.
 pub const CHOICE_BEGINS: &str = "if redlock::mutant::is(";
 
@@ -131,8 +143,10 @@ pub fn seed(root: &Path, faults: &[Fault]) -> Result<BTreeMap<&'static str, Stri
         }
         seeded.insert(file, with_choices(text, places));
     }
-    let library = fs::read_to_string(root.join("src/lib.rs")).expect("the library has a root");
-    seeded.insert("src/lib.rs", library + SWITCH);
+    for (file, code) in TRAPDOORS.into_iter().chain([("src/lib.rs", SWITCH)]) {
+        let original = || fs::read_to_string(root.join(file)).expect("the library has this file");
+        seeded.entry(file).or_insert_with(original).push_str(code);
+    }
     if errors.is_empty() { Ok(seeded) } else { Err(errors) }
 }
 
