@@ -113,8 +113,14 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "BacklogHasNoReserve",
         "Restorations are executed after the head start if other holders slow the server down.",
-        &[edit(RENEWALS, "period_ns / 2", "period_ns")],
+        &[edit(RENEWALS, "NS_PER_S / 2", "NS_PER_S")],
         "no_backlog_of_restorations_outlasts_the_head_start",
+    ),
+    fault(
+        "RoundTripLimitsBacklog",
+        "A holder takes a distant server for a slow one, and loses locks that it could have restored.",
+        &[edit(RENEWALS, "backlog as u64", "backlog.min(256) as u64")],
+        "a_distant_holder_restores_thousands_of_locks_in_the_head_start",
     ),
     fault(
         "SmallBacklogReplacesBatch",
