@@ -1,5 +1,5 @@
-// A job that exits if another run of it is still at work. A scheduled job needs a wait and a minimum hold time instead, so that
-// a slow server cannot make every machine skip it: see docs/cpp.md.
+// A job that exits if another run of it is still at work. A scheduled job needs client::once() instead, because a machine
+// with a late clock would find the lock free again: see docs/cpp.md.
 //
 //     c++ -std=c++11 -pthread guard_job.cpp -o guard_job $(pkg-config --cflags --libs redlock)
 //     REDIS_URL=redis://127.0.0.1:7001 ./guard_job     (or pass the URLs as arguments)

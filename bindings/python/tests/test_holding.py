@@ -41,7 +41,7 @@ def test_a_minimum_hold_time_without_a_wait_is_refused_on_every_route(urls: list
     lock, rlock = client.lock(name, min_hold=5), client.rlock(name, min_hold=5)
     calls = [lock.acquire, lock.__enter__, rlock.acquire, rlock.__enter__, lambda: client.locked(name, min_hold=5)]
     for call in [*calls, lambda: asyncio.run(enter())]:
-        with pytest.raises(InvalidError, match="wait=0 .* once per interval.* wait=None"):
+        with pytest.raises(InvalidError, match=r"wait=0 .* wait=None .* once per interval, use once\(\)"):
             call()
     assert not client.inspect(name).held
 
