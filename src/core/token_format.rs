@@ -8,11 +8,11 @@ pub fn is_generated(token: &[u8]) -> bool {
     is_uuid_with_optional_label(token) || is_of_redsync(token)
 }
 
-/// Whether the token is a UUID of version 4 or 7 without dashes, perhaps followed by a label.
+/// Whether the token is a version 4 UUID without dashes, perhaps followed by a label.
 fn is_uuid_with_optional_label(token: &[u8]) -> bool {
     let Some((digits, rest)) = token.split_at_checked(32) else { return false };
     digits.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
-        && b"47".contains(&digits[12])
+        && digits[12] == b'4'
         && b"89ab".contains(&digits[16])
         && (rest.is_empty() || label_of(token).is_some())
 }

@@ -20,13 +20,17 @@ const TOKENS_PER_CALL: usize = 16;
 /// both copies would make the same owner tokens from the bytes that are left in memory.
 const KEPT_NS: u64 = NS_PER_MS;
 
+/// The four digits that follow the time in a token. The first is the version of a random UUID, by which the CLI of every
+/// release recognises a lock. The others tell the time from the random digits of such a UUID.
+const TIME_MARK: u128 = 0x4a9e;
+
 /// A token whose time is further from now only looks like one of this library's.
 const PLAUSIBLE_AGE_MS: u64 = 10 * 365 * 86_400_000;
 
 /// How the random bytes of an owner token are written.
 #[derive(Debug)]
 pub enum TokenFormat {
-    /// The 32 hexadecimal digits of a version 7 UUID, whose time is that of the acquisition.
+    /// The 32 hexadecimal digits of a UUID that begins with the time of the acquisition, and ends with 62 random bits.
     Hex,
     /// The digits of a UUID, followed by `@` and the client's label (its readable name). Each token is written over the
     /// digits of this one, which saves an allocation.
@@ -105,9 +109,8 @@ impl SystemEntropy {
 impl Entropy for SystemEntropy {
     fn token(&mut self) -> Bytes {
         let random = self.take_random_bytes();
-        // The time takes the first 48 bits. `Builder::from_unix_timestamp_millis` is slower.
-        let bits = u128::from(self.fetched_unix_ms) << 80 | u128::from_be_bytes(random) >> 48;
-        let uuid = Builder::from_u128(bits).with_version(uuid::Version::SortRand).with_variant(uuid::Variant::RFC4122);
+        let bits = u128::from(self.fetched_unix_ms) << 80 | TIME_MARK << 64 | u128::from_be_bytes(random) >> 64;
+        let uuid = Builder::from_u128(bits).with_variant(uuid::Variant::RFC4122);
         match &mut self.format {
             TokenFormat::Hex => encode_hex(uuid, &mut Uuid::encode_buffer()).into(),
             TokenFormat::Labelled(token) => {
@@ -139,18 +142,20 @@ fn encode_hex(uuid: Builder, text: &mut [u8]) -> &[u8] {
 /// Returns how long ago this library has made a token, by this machine's clock. `None` if it has no time.
 pub(crate) fn token_age_ms(token: &[u8]) -> Option<u64> {
     let (digits, rest) = token.split_at_checked(Simple::LENGTH)?;
-    let uuid = Uuid::try_parse_ascii(digits).ok()?;
-    if uuid.get_version_num() != 7 || uuid.get_variant() != uuid::Variant::RFC4122 || !matches!(rest, [] | [b'@', ..]) {
+    let bits = Uuid::try_parse_ascii(digits).ok()?.as_u128();
+    if bits >> 64 & 0xffff != TIME_MARK || !matches!(rest, [] | [b'@', ..]) {
         return None;
     }
 
-    let made_ms = (uuid.as_u128() >> 80) as u64;
+    let made_ms = (bits >> 80) as u64;
     let now_ms = sys::realtime_ns() / NS_PER_MS;
     (made_ms.abs_diff(now_ms) < PLAUSIBLE_AGE_MS).then(|| now_ms.saturating_sub(made_ms))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -162,11 +167,19 @@ mod tests {
         let an_hour_ago_ms = sys::realtime_ns() / NS_PER_MS - 3_600_000;
         let age_min =
             |rest: &str| token_age_ms(format!("{an_hour_ago_ms:012x}{rest}").as_bytes()).map(|ms| ms / 600_000 * 10);
-        assert_eq!(age_min("7def8123456789abcdef@web-3"), Some(60));
-        assert_eq!(age_min("4def8123456789abcdef@web-3"), None, "version 4 has no time");
-        assert_eq!(age_min("7def8123456789abcdef0"), None);
-        assert_eq!(token_age_ms(b"f123456789ab7def8123456789abcdef"), None);
+        assert_eq!(age_min("4a9e8123456789abcdef@web-3"), Some(60));
+        assert_eq!(age_min("4def8123456789abcdef@web-3"), None, "a random UUID has no time");
+        assert_eq!(age_min("4a9e8123456789abcdef0"), None);
+        assert_eq!(token_age_ms(b"f123456789ab4a9e8123456789abcdef"), None);
         assert_eq!(token_age_ms(&SystemEntropy::new(TokenFormat::Base64).token()), None);
+    }
+
+    #[test]
+    fn a_token_has_the_form_of_a_version_4_uuid_and_is_new_each_time() {
+        let mut entropy = SystemEntropy::new(TokenFormat::Hex);
+        let uuids: BTreeSet<Uuid> = (0..1_000).map(|_| Uuid::try_parse_ascii(&entropy.token()).unwrap()).collect();
+        assert_eq!(uuids.len(), 1_000);
+        assert!(uuids.iter().all(|uuid| uuid.get_version_num() == 4 && uuid.get_variant() == uuid::Variant::RFC4122));
     }
 
     #[test]

@@ -119,6 +119,11 @@ fn a_key_that_may_be_data_is_spared() {
         set_everywhere(&cluster, value);
         assert_spared();
     }
+    // No release makes version 7 UUIDs, so they are data even if they expire.
+    for node in cluster.iter() {
+        assert_eq!(node.cli(&["SET", "job", "019b7c1c0e6c7f0f9a3d7e52b8a4c611", "PX", "600000"]), "OK");
+    }
+    assert_spared();
     let _chosen = take(&handle, &LockRequest { token: Some(vec![b'x'; 256]), ..job() }, 1);
     assert!(wait_for(SOON, || cluster.holding("job") == 3));
     assert_spared();
