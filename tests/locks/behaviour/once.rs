@@ -231,6 +231,36 @@ fn a_success_without_the_lock_counts_but_a_failure_does_not() {
     }
 }
 
+#[test(without_moves)]
+fn a_success_counts_after_a_release_by_token_or_by_force_from_any_client() {
+    for (is_own_client, is_forced) in [(true, false), (true, true), (false, false), (false, true)] {
+        let cluster = Cluster::start(1);
+        let (holder, other) = (connect(&cluster), connect(&cluster));
+        let lease = begin(&holder, &call(HOUR_MS));
+        let (result, _) = stand_by(&other, &call(HOUR_MS), || {
+            let client = if is_own_client { &holder } else { &other };
+            if is_forced {
+                assert_eq!(client.force_unlock(b"job"), Ok(1));
+            } else {
+                client.unlock_token(b"job", lease.token()).expect("it is held");
+            }
+            sleep_ms(500);
+            assert_eq!(end(&lease, true).expect_err("it was released").status, Status::Lost);
+        });
+        assert_skipped(result, Status::NotAcquired, "succeeded");
+    }
+}
+
+#[test(without_moves)]
+fn a_forced_unlock_by_the_holders_client_does_not_take_the_start_back() {
+    let cluster = Cluster::start(1);
+    let holder = connect(&cluster);
+    let lease = begin(&holder, &call_with(HOUR_MS, |once| once.no_takeover = true));
+    assert_eq!(holder.force_unlock(b"job"), Ok(1));
+    assert_eq!(lease.unlock().expect_err("it was released").status, Status::Lost);
+    assert_skipped(connect(&cluster).lock(&resume()), Status::Missed, "may not start again");
+}
+
 #[test]
 fn a_failure_after_a_close_is_a_stop() {
     let cluster = Cluster::given_or_start(1);
