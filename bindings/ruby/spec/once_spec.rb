@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "async"
+require "timeout"
 require_relative "spec_helper"
 
 # The shared scenarios have the rules for runs, and these examples what only Ruby has.
@@ -37,6 +38,15 @@ RSpec.describe "A scheduled job" do
     expect { run_once("#{name}-exit") { exit } }.to raise_error(SystemExit)
     Thread.new { run_once("#{name}-kill") { Thread.current.kill } }.join
     eventually { %w[break error exit kill].map { |ending| state("#{name}-#{ending}") } == %i[done failed stopped stopped] }
+  end
+
+  it "fails by a Timeout around it, but not by one that it has rescued or that is another thread's" do
+    expect { Timeout.timeout(2) { run_once { sleep } } }.to raise_error(Timeout::Error)
+    time_out = -> { expect { Timeout.timeout(0.01) { sleep } }.to raise_error(Timeout::Error) }
+    run_once("#{name}-inner") { time_out.call && break }
+    run_once("#{name}-other") { Thread.new(&time_out).join && break }
+    Timeout.timeout(600) { run_once("#{name}-in-time") { Timeout.timeout(600) { nil } || break } }
+    expect([state, *%w[inner other in-time].map { |ending| state("#{name}-#{ending}") }]).to eq %i[failed done done done]
   end
 
   it "is stopped even if its clean-up fails, but not by an exit that has begun before it" do

@@ -24,7 +24,15 @@ module Redlock
         end
       end
 
-      # Waits until a thread has ended, and yields before each pause. Under a fiber scheduler, Thread#join of Ruby 3.1 ignores its limit.
+      # Like Thread#join, which in Ruby 3.1 ignores its limit under a fiber scheduler.
+      def self.join(thread, limit_ms)
+        return thread.join(limit_ms && (limit_ms / 1000.0)) unless limit_ms && Fiber.current_scheduler
+
+        await_end(thread, limit_ms)
+        thread.join unless thread.alive?
+      end
+
+      # Waits until a thread has ended, and yields before each pause.
       def self.await_end(thread, limit_ms)
         end_ms = Seconds.now_ms + limit_ms
         while thread&.alive? && !thread.equal?(Thread.current) && Seconds.now_ms < end_ms
