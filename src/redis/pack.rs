@@ -4,7 +4,7 @@
 
 use std::ops::Deref;
 
-/// Appends one command of fewer than 100 words to `out`. The first word is its name.
+/// Appends one command to `out`. The first word is its name.
 // Not inlined into each kind of request: that would take 25 kB.
 #[inline(never)]
 pub(crate) fn pack(words: &[&[u8]], out: &mut Vec<u8>) {
@@ -12,7 +12,10 @@ pub(crate) fn pack(words: &[&[u8]], out: &mut Vec<u8>) {
     out.reserve(lengths + HEADER_BYTES_MAX * (words.len() + 1));
     match words.len() {
         count @ 0..10 => out.extend_from_slice(&[b'*', last_digit(count)]),
-        count => out.extend_from_slice(&[b'*', last_digit(count / 10), last_digit(count)]),
+        count => {
+            out.push(b'*');
+            out.extend_from_slice(&Digits::of(count as u64));
+        }
     }
 
     for word in words {
@@ -128,7 +131,16 @@ mod tests {
     #[test]
     fn commands_come_out_as_the_redis_crate_writes_them() {
         let long = vec![b'x'; 12_345];
-        let commands: [&[&[u8]]; 4] = [&[b"PING"], &[b"GET", b""], &[b"SET", b"\r\n$1", b"\0"], &[b"ECHO", &long]];
+        let many = [&b"word"[..]; 516];
+        let commands: [&[&[u8]]; 7] = [
+            &many[..10],
+            &many[..100],
+            &many,
+            &[b"PING"],
+            &[b"GET", b""],
+            &[b"SET", b"\r\n$1", b"\0"],
+            &[b"ECHO", &long],
+        ];
         for words in commands {
             let mut ours = b"before".to_vec();
             let mut theirs = b"before".to_vec();
