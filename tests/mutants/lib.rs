@@ -6,6 +6,7 @@ pub mod fleet_faults;
 #[path = "../../src/redis/scripts/fold.rs"]
 mod fold;
 pub mod once_faults;
+pub mod permit_faults;
 pub mod replica_faults;
 pub mod restart_faults;
 pub mod seeding;
@@ -24,6 +25,7 @@ pub fn faults_for_unit_tests() -> Vec<seeding::Fault> {
     [
         unit_faults::UNIT_FAULTS,
         once_faults::ONCE_FAULTS,
+        permit_faults::PERMIT_FAULTS,
         replica_faults::REPLICA_FAULTS,
         restart_faults::RESTART_FAULTS,
         waiter_faults::WAITER_FAULTS,

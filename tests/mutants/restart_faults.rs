@@ -293,7 +293,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "ChangedPermitStaysAvoided",
         "A waiting call avoids a permit that its holder has restored and released.",
-        &[edit(SINGLE_NODE, "self.sightings.missing_permits(key)", "0")],
+        &[edit(SINGLE_NODE, "self.sightings.missing_permits(key)", "PermitSet::EMPTY")],
         "a_waiting_call_stops_avoiding_keys_that_change_on_the_new_server",
     ),
     fault(

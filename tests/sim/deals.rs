@@ -1,6 +1,7 @@
 //! What a deal must leave in the places of a semaphore's queue.
 
 use keyspace::Value;
+use redlock::core::permit_set::PermitSet;
 use redlock::core::request::{Reply, Request, TICKET_BYTES};
 
 use crate::world::World;
@@ -22,8 +23,8 @@ impl Place {
         self.numbers.len() >= 3
     }
 
-    fn permits(&self) -> u64 {
-        self.numbers.iter().skip(3).map(|permit| 1 << permit).sum()
+    fn permits(&self) -> PermitSet {
+        self.numbers.iter().skip(3).map(|permit| u8::try_from(*permit).expect("a permit")).collect()
     }
 }
 
@@ -50,22 +51,22 @@ impl World {
         let after = self.places_of_deal(node, request);
         let Some(front) = after.first() else { return };
         let is_other = |place: &Place| place.ticket != **ticket;
-        let listed = after.iter().fold(0, |listed, place| listed | place.permits());
+        let listed = after.iter().fold(PermitSet::EMPTY, |listed, place| listed | place.permits());
 
         let has_moved = before.first().is_some_and(|old| old.ticket != front.ticket);
         let is_told = front.numbers.first() == Some(&1);
         let lacks_permit = front.is_of_line()
             && front.numbers[1] > 0
             && front.numbers[2] == u64::from(claim.limit())
-            && front.permits() == 0;
+            && front.permits().is_empty();
         // Faults can leave reservations in a part of the queue that a deal does not read.
-        let is_dealt_twice =
-            self.knobs.is_peaceful && after.iter().any(|place| is_other(place) && place.permits() & dealt.permits != 0);
+        let is_dealt_twice = self.knobs.is_peaceful
+            && after.iter().any(|place| is_other(place) && !(place.permits() & dealt.permits).is_empty());
 
         let broken = [
             (LIFE, front.numbers.is_empty()),
             (NEWS, is_other(front) && has_moved && !is_told),
-            (SERVICE, lacks_permit && u32::from(dealt.free) > listed.count_ones()),
+            (SERVICE, lacks_permit && usize::from(dealt.free) > listed.len()),
             (RESERVATION, is_dealt_twice),
         ];
         if let Some((check, _)) = broken.into_iter().find(|(_, is_broken)| *is_broken) {

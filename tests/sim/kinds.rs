@@ -20,7 +20,7 @@ pub enum Kinds {
         has_rivals: bool,
     },
     /// At most so many holders.
-    Limited(u8),
+    Limited(u16),
     /// One semaphore, and no plain locks. The first client has one or three threads for each permit, which ask again at
     /// once.
     Permits(u8),
@@ -35,7 +35,7 @@ pub struct Wanted {
     pub names: u8,
     pub is_shared: bool,
     /// The number of holders that it admits.
-    pub limit: u8,
+    pub limit: u16,
     pub min_hold_ms: u64,
 }
 
@@ -48,7 +48,7 @@ impl Wanted {
         let one = 1 << rng.between(u64::from(first), u64::from(resources) - 1);
         let plain = Wanted { names: one, ..Wanted::PLAIN };
         if let Kinds::Permits(limit) = kinds {
-            return Wanted { limit, ..plain };
+            return Wanted { limit: limit.into(), ..plain };
         }
         if kinds == Kinds::Plain || rng.one_in(4) {
             return plain;

@@ -212,7 +212,7 @@ fn what_does_not_fit_together_is_wrong_usage() {
     for (arguments, reason) in [
         (&["run", "--shared", "--limit", "2", "x", "true"][..], "shared"),
         (&["lock", "-t", "30s", "--fence", "--shared", "x"], "fencing token"),
-        (&["lock", "-t", "30s", "--limit", "0", "x"], "1 to 64"),
+        (&["lock", "-t", "30s", "--limit", "0", "x"], "1 to 256"),
         (
             &["--max-ttl", "40s", "run", "--min-hold", "50s", "x", "true"],
             "a minimum hold time of 50.0 s is longer than --max-ttl or max-ttl, 40.0 s",

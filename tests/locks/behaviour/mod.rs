@@ -20,6 +20,7 @@ mod forced_unlock;
 pub mod guard;
 mod holders;
 pub mod kinds;
+mod large_semaphores;
 pub mod loss;
 pub mod node_faults;
 mod once;

@@ -68,7 +68,6 @@ impl Calls {
         }
 
         let Some(Op::Lock(lock)) = runtime.ops.get_mut(op) else { return };
-        lock.tried_permits |= 1 << lock.permit;
         let avoided = runtime.restart_guard.avoided_permits(cx.now, &lock.params.claim);
         if let Some(permit) = lock.choose_next_permit(cx, runtime.nodes.len() - runtime.quorum, avoided) {
             lock.allow_extra_attempt();
@@ -76,7 +75,6 @@ impl Calls {
             return self.start_attempt(runtime, leases, cx, op);
         }
 
-        lock.tried_permits = 0;
         if tally.not > 0 {
             runtime.stats.contended += 1;
         }

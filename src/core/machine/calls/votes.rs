@@ -32,7 +32,7 @@ impl Calls {
                     holder.run = None;
                 }
                 Reply::Run(ref news) => lock.record_run_news(cx.now, from, news),
-                Reply::Free(permits) => lock.free_permits.set(from, Some(permits)),
+                Reply::Free(ref permits) => lock.permit_search.get_or_insert_default().free.set(from, Some(**permits)),
                 _ => {}
             }
         }

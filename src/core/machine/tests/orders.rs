@@ -5,6 +5,7 @@ use crate::core::claim::ClaimSpec;
 use crate::core::config::{Config, Patience};
 use crate::core::event::MachineEvent;
 use crate::core::operation::{LockParams, Operation};
+use crate::core::permit_set::PermitSet;
 use crate::core::report::Outcome;
 use crate::core::request::{GrantMode, Push, Reply, Request, ServerInfo};
 
@@ -26,7 +27,7 @@ fn a_repeated_request_precedes_the_attempt_that_a_failure_starts() {
     script.submit(Operation::Lock(LockParams { claim: semaphore.claim().unwrap(), ..one_attempt(TTL_MS) }));
     script.submit(Operation::Extend { lease, ttl_ms: TTL_MS });
     script.reply(0, Reply::Done);
-    script.reply(1, Reply::Free(0b10));
+    script.reply(1, Reply::Free(PermitSet::from_bits(0b10).into()));
 
     script.down(2);
     script.up(2, "process 2", 86_400, 0);

@@ -7,6 +7,7 @@ use crate::core::config::Config;
 use crate::core::event::MachineEvent;
 use crate::core::invalidation::Invalidation;
 use crate::core::operation::{LockParams, Operation};
+use crate::core::permit_set::PermitSet;
 use crate::core::request::{Dealt, GrantMode, Push, Remaining, Reply, Request, ServerInfo, Step};
 
 const TTL_MS: u64 = 30_000;
@@ -16,16 +17,16 @@ struct Client {
     script: Scripted,
     claim: Claim,
     is_free: bool,
-    /// The number of permits whose keys the client has read with tracking.
-    tracked: u8,
+    /// The permits whose keys the client has read with tracking.
+    tracked: PermitSet,
 }
 
 fn for_each_lock_type(test: impl Fn(&mut Client)) {
-    for limit in [None, Some(3)] {
+    for limit in [None, Some(3), Some(256)] {
         let spec = ClaimSpec { names: vec![b"r"[..].into()], limit, ..ClaimSpec::default() };
         let claim = spec.claim().expect("a valid claim");
         let script = Scripted::new(Config { queue: false, ..Config::new(1) });
-        let mut client = Client { script, claim, is_free: false, tracked: 0 };
+        let mut client = Client { script, claim, is_free: false, tracked: PermitSet::EMPTY };
         client.connect_to("a process", 86_400);
         test(&mut client);
     }
@@ -50,7 +51,7 @@ impl Client {
         script.run_for_ms(period_ms, |script| {
             while let Some(request) = script.asked[0].front() {
                 if let (Request::Remaining { claim, .. }, true) = (request, is_tracking) {
-                    *tracked = claim.limit().max(1);
+                    *tracked = claim.permits();
                 }
                 is_tracking = *request == Request::Track;
                 is_granted |= *is_free && matches!(request, Request::Grant { how: GrantMode::Lock, .. });
@@ -65,7 +66,7 @@ impl Client {
 
     /// Reports a change of each key that the client has read with tracking.
     fn change_tracked_keys(&mut self) {
-        for permit in 0..self.tracked {
+        for permit in self.tracked.iter() {
             let invalidation = Invalidation { push: Push::Key(b"r".to_vec()), permit: Some(permit) };
             self.script.handle(MachineEvent::Invalidated { node: 0, invalidation });
         }
@@ -88,9 +89,9 @@ impl Client {
 
 fn answer_if_held(request: &Request) -> Reply {
     match request {
-        Request::Grant { claim, .. } if claim.limit() > 0 => Reply::Free(0),
+        Request::Grant { claim, .. } if claim.limit() > 0 => Reply::Free(Box::default()),
         Request::Grant { .. } | Request::Turn { .. } => Reply::Not,
-        Request::Deal { .. } => Reply::Dealt(Dealt { clients: 1, ..Dealt::default() }),
+        Request::Deal { .. } => Reply::Dealt(Dealt { clients: 1, ..Dealt::default() }.into()),
         Request::Remaining { .. } => Reply::Remaining(Remaining::Ms(TTL_MS)),
         _ => Reply::Done,
     }
@@ -99,8 +100,11 @@ fn answer_if_held(request: &Request) -> Reply {
 fn answer_if_free(request: &Request) -> Reply {
     match request {
         Request::Turn { .. } => Reply::Not,
-        Request::Deal { step: Step::Leave, .. } => Reply::Dealt(Dealt::default()),
-        Request::Deal { .. } => Reply::Dealt(Dealt { permits: 1, free: 3, maybe_free: 0b111, ..Dealt::default() }),
+        Request::Deal { step: Step::Leave, .. } => Reply::Dealt(Box::default()),
+        Request::Deal { claim, .. } => Reply::Dealt(
+            Dealt { permits: PermitSet::of(0), free: claim.limit(), maybe_free: claim.permits(), ..Dealt::default() }
+                .into(),
+        ),
         Request::Remaining { .. } => Reply::Remaining(Remaining::Absent),
         _ => Reply::Done,
     }
