@@ -39,4 +39,10 @@ pub const WAITER_FAULTS: &[Fault] = &[
         &[edit(INSPECT, "self.others.expects_refusal = false;", "")],
         "a_grant_ends_the_queries_that_go_with_an_attempt",
     ),
+    fault(
+        "NestedReaderQueues",
+        "A nested reader whose attempt has failed waits behind the writer that waits for its outer lock.",
+        &[edit("src/core/waiting/mod.rs", "lock.params.claim.is_nested()", "false")],
+        "a_nested_reader_that_was_refused_tries_again_without_joining_a_queue",
+    ),
 ];
