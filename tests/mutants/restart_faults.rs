@@ -308,4 +308,14 @@ pub const RESTART_FAULTS: &[Fault] = &[
         &[edit(SINGLE_NODE, "self.sightings.on_end_of_wait(now, key, nodes[0].is_up());", "")],
         "holders_still_count_if_a_wait_has_ended_while_the_client_was_cut_off",
     ),
+    fault(
+        "OldOutageCountsForEver",
+        "A wait that ended in an outage makes a free lock busy after a restart, however much later that is.",
+        &[edit(
+            "src/core/restart_guard/sightings.rs",
+            "alive_mono_ns <= seen.lasts_until_mono_ns()",
+            "alive_mono_ns < u64::MAX",
+        )],
+        "holders_do_not_count_if_the_client_has_been_back_since_it_was_cut_off",
+    ),
 ];

@@ -173,3 +173,17 @@ fn holders_still_count_if_a_wait_has_ended_while_the_client_was_cut_off() {
         assert!(!client.serve_for_ms(5_000), "{:?}", client.claim);
     });
 }
+
+#[test]
+fn holders_do_not_count_if_the_client_has_been_back_since_it_was_cut_off() {
+    for_each_lock_type(|client| {
+        client.ask(5_000);
+        client.serve_for_ms(1_000);
+        client.script.down(0);
+        client.script.run_for_ms(2 * TTL_MS, |_| {});
+
+        client.connect_to("a process", 86_500);
+        client.serve_for_ms(1_000);
+        assert!(client.is_granted_after_restart(), "{:?}", client.claim);
+    });
+}
