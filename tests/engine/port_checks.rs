@@ -4,7 +4,7 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use modelled::core::report::Status;
-use modelled::engine::{Lease, LockRequest, Options, Redlock};
+use modelled::engine::{Lease, LeaseState, LockRequest, Options, Redlock};
 use modelled::explore::explore;
 use modelled::fixture::{Cluster, Node, library_threads};
 use modelled::servers;
@@ -95,6 +95,29 @@ fn a_refusal_that_lasts_ends_a_wait_at_the_next_regular_attempt() {
             assert_eq!(result, Err(Status::Config));
             // The call notices the result of that attempt at its next retry, within 300 ms.
             assert!((850..1_200).contains(&took.as_millis()), "{took:?}");
+        });
+    }
+}
+
+#[test]
+fn a_holder_keeps_its_lock_if_its_user_is_created_late() {
+    for refusal_ms in [1_000, 1_300, 1_600, 1_900] {
+        explore(5, move || {
+            let cluster = Cluster::start(1);
+            let handle = Redlock::new(&cluster.urls(), &Options::default()).expect("valid URLs");
+            let lease = handle.lock(&LockRequest { ttl_ms: 60_000, auto_extend: true, ..request("job") });
+            let lease = lease.expect("a lock");
+            let [refuse, accept] = SET_UPS[0];
+
+            cluster[0].kill();
+            sleep(Duration::from_millis(2_400));
+            servers::start_empty(cluster[0].port().into());
+            cluster[0].cli(&refuse);
+            sleep(Duration::from_millis(refusal_ms));
+            cluster[0].cli(&accept);
+
+            sleep(Duration::from_millis(650));
+            assert_eq!((lease.state(), cluster.holding("job")), (LeaseState::Held, 1));
         });
     }
 }

@@ -1,17 +1,14 @@
 //! Injects the rules of `fleet_faults.rs`, one at a time. The fleet simulator must report a worse score for each of them,
 //! and none without them. `MUTANT=Name` tests only that rule.
 
+use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs};
 
 use mutants::copy::Copy;
 use mutants::fleet_faults::fleet_faults;
 use mutants::root;
-use mutants::seeding::{CHOICE, SWITCH, seed};
-
-/// The root of the crate in which the fleet simulator compiles the library's sources.
-const MODELLED: &str = "tests/engine/lib.rs";
+use mutants::seeding::{CHOICE, seed};
 
 #[test]
 fn every_rejected_rule_makes_a_score_worse() {
@@ -54,8 +51,7 @@ fn worse_scores(program: &Path, combinations: &str, name: &str) -> Vec<String> {
 
 /// Builds the fleet simulator with all faults, and returns its path.
 fn build() -> PathBuf {
-    let mut changed = seed(root(), &fleet_faults()).unwrap_or_else(|errors| panic!("{}", errors.join("\n")));
-    changed.insert(MODELLED, fs::read_to_string(root().join(MODELLED)).expect("the crate has a root") + SWITCH);
+    let changed = seed(root(), &fleet_faults()).unwrap_or_else(|errors| panic!("{}", errors.join("\n")));
 
     let copy = Copy::new("mutants-fleets");
     copy.update(&changed);

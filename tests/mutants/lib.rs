@@ -1,6 +1,7 @@
 //! Faults that the simulator and the model must find (`search.rs`), and changes of the code that a test must notice (`code.rs`).
 
 pub mod copy;
+pub mod engine_faults;
 pub mod faults;
 pub mod fleet_faults;
 #[path = "../../src/redis/scripts/fold.rs"]
@@ -36,7 +37,7 @@ pub fn faults_for_unit_tests() -> Vec<seeding::Fault> {
 /// Fails immediately if a change to the sources removes what a fault replaces.
 #[test]
 fn every_seeded_fault_still_finds_its_place() {
-    for faults in [faults::FAULTS, &faults_for_unit_tests()] {
+    for faults in [faults::FAULTS, engine_faults::ENGINE_FAULTS, &faults_for_unit_tests()] {
         let errors = seeding::seed(root(), faults).err().unwrap_or_default();
         assert!(errors.is_empty(), "{}", errors.join("\n"));
     }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use mutants::copy::Copy;
+use mutants::engine_faults::ENGINE_FAULTS;
 use mutants::faults::FAULTS;
 use mutants::root;
 use mutants::seeding::{CHOICE, Fault, seed};
@@ -68,9 +69,20 @@ fn each_unit_test_finds_its_seeded_fault() {
     // `code.rs` builds the unit tests too, and Cargo would confuse two copies of them.
     let faults = mutants::faults_for_unit_tests();
     let mut programs = seeded_copy("mutants-code", &faults).cargo(&["test", "--no-run", "--lib"]).programs();
-    let program = programs.remove("redlock").expect("the library has unit tests");
+    named_tests_find(&programs.remove("redlock").expect("the library has unit tests"), &faults);
+}
+
+#[test]
+fn each_test_of_the_engine_finds_its_seeded_fault() {
+    let copy = seeded_copy("mutants-engine", ENGINE_FAULTS);
+    let mut programs = copy.cargo(&["test", "--no-run", "-p", "redlock-engine-test", "--test", "threads"]).programs();
+    named_tests_find(&programs.remove("threads").expect("the package has this program"), ENGINE_FAULTS);
+}
+
+/// Checks that the test which each fault names fails with that fault, and passes without it.
+fn named_tests_find(program: &Path, faults: &[Fault]) {
     let passes = |test: &str, name: &str| {
-        Command::new(&program).arg(test).env(CHOICE, name).output().expect("the program starts").status.success()
+        Command::new(program).arg(test).env(CHOICE, name).output().expect("the program starts").status.success()
     };
     println!("| seeded fault | found by |\n|---|---|");
     all_are_found(faults.iter(), |fault| {

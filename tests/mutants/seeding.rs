@@ -60,6 +60,9 @@ const SCRIPT_BYTES_MAX: usize = 4_096;
 /// Faults in the library's scripts are applied here, where the simulated servers execute them.
 const EXECUTION: Edit = edit("tests/sim/server.rs", "data.execute(time_us, words)", "");
 
+/// The roots of the crates that compile the library's sources.
+const ROOTS: [&str; 2] = ["src/lib.rs", "tests/engine/lib.rs"];
+
 /// Code that is added to the root of each changed crate.
 pub const SWITCH: &str = r#"
 extern crate self as redlock;
@@ -143,8 +146,8 @@ pub fn seed(root: &Path, faults: &[Fault]) -> Result<BTreeMap<&'static str, Stri
         }
         seeded.insert(file, with_choices(text, places));
     }
-    for (file, code) in TRAPDOORS.into_iter().chain([("src/lib.rs", SWITCH)]) {
-        let original = || fs::read_to_string(root.join(file)).expect("the library has this file");
+    for (file, code) in TRAPDOORS.into_iter().chain(ROOTS.map(|root| (root, SWITCH))) {
+        let original = || fs::read_to_string(root.join(file)).expect("the project has this file");
         seeded.entry(file).or_insert_with(original).push_str(code);
     }
     if errors.is_empty() { Ok(seeded) } else { Err(errors) }
