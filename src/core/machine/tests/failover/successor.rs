@@ -75,6 +75,17 @@ fn a_client_with_tls_puts_its_reconnection_off_by_up_to_a_quarter_of_its_ttl() {
 }
 
 #[test]
+fn a_move_that_leads_back_to_the_old_master_is_tried_three_more_times() {
+    let mut script = script_with(online(1));
+    script.handle(MachineEvent::MasterReplaced { node: 0 });
+    script.lock(TTL_MS);
+    for is_accepted in [false, false, false, true] {
+        script.up(0, "process 0", 86_400, 0);
+        assert_eq!((script.machine.is_connected(0), !script.asked[0].is_empty()), (is_accepted, is_accepted));
+    }
+}
+
+#[test]
 fn releases_are_repeated_after_a_move_but_not_after_a_crash() {
     for has_moved in [true, false] {
         let mut script = script_with(online(1));
@@ -103,6 +114,33 @@ fn only_a_lease_that_has_moved_replaces_a_key_from_before_its_grant() {
         }
         assert_eq!(script.reclaimed_ms(), has_moved.then_some(TTL_MS - 500));
     }
+}
+
+#[test]
+fn a_lease_replaces_no_key_from_after_the_replica_has_left_unless_it_may_have_returned() {
+    for (pause_ms, left_ms) in [(2_000, 57_500), (13_000, 59_500)] {
+        let mut script = script_with(DESERTED);
+        script.run_for_ms(pause_ms, |script| _ = script.answer_inquiry());
+        let op = script.lock(60_000);
+        script.answer_inquiry();
+        script.serve(DESERTED, &UNCONFIRMED);
+        script.lease(op);
+
+        script.pass_ms(500);
+        script.move_to_successor();
+        assert_eq!(script.reclaimed_ms(), Some(left_ms));
+    }
+}
+
+#[test]
+fn a_lease_that_meets_a_rivals_key_on_the_new_master_is_lost_at_once() {
+    let mut script = script_with(online(1));
+    script.acquire_with_confirmation(one_attempt(TTL_MS));
+    script.move_to_successor();
+    while !script.asked[0].is_empty() {
+        script.reply(0, Reply::Not);
+    }
+    assert_eq!(script.machine.held_leases(script.now).count(), 0);
 }
 
 #[test]
