@@ -9,16 +9,23 @@ from typing import NamedTuple
 from contest import Contest, Entry, Results, Servers, behind_proxy, commands_processed
 from tables import NOT_MEASURED, count, print_table
 
-CALLERS = 400
-PERMITS = 50
-# How long a job takes, how long a call may wait, and for how long callers ask again, in seconds.
-JOB = 0.1
+
+class Crowd(NamedTuple):
+    """The callers of a semaphore, and the seconds that each job takes."""
+
+    callers: int
+    permits: int
+    job: float
+
+
+CROWD = Crowd(callers=400, permits=50, job=0.1)
+# How long a call may wait, and for how long callers ask again, in seconds.
 WAIT = 5
 AGAIN = 6
 # What the proxy adds to a round trip. With 0, there is no proxy.
 DISTANCES_MS = (0, 2, 10)
 # The last is a client for each caller, as in a fleet of single-threaded processes.
-CLIENTS = (1, 4, CALLERS)
+CLIENTS = (1, 4, CROWD.callers)
 
 
 class CrowdRound(NamedTuple):
@@ -30,17 +37,17 @@ class CrowdRound(NamedTuple):
     commands_per_job: float
 
 
-def play(contest: Contest, servers: Servers, clients: int, seconds: float, entry: Entry) -> CrowdRound:
+def play(contest: Contest, servers: Servers, crowd: Crowd, clients: int, seconds: float, entry: Entry) -> CrowdRound:
     """With 0 seconds, each caller asks once. Each round has a new process, so that no client remembers an earlier one."""
     with contextlib.ExitStack() as stack:
         contestant = contest.start(stack, entry, servers)
         name = f"bench/{contestant.process.pid}"
         # This opens the connections, loads the scripts and lets the just-in-time compiler work.
-        contestant.ask("crowd", f"{name}/warm-up", CALLERS, 0, clients, PERMITS, 0, WAIT)
+        contestant.ask("crowd", f"{name}/warm-up", crowd.callers, 0, clients, crowd.permits, 0, WAIT)
         contestant.answer(WAIT)
 
         before = commands_processed(servers)
-        contestant.ask("crowd", name, CALLERS, seconds, clients, PERMITS, JOB, WAIT)
+        contestant.ask("crowd", name, crowd.callers, seconds, clients, crowd.permits, crowd.job, WAIT)
         jobs, elapsed, failed, longest = map(float, contestant.answer(seconds + WAIT).split())
         commands = commands_processed(servers) - before
     return CrowdRound(jobs / elapsed, failed, 1e3 * longest, commands / max(jobs, 1))
@@ -64,6 +71,8 @@ def compare_crowds(contest: Contest, server: Servers, rounds: int) -> None:
             with behind_proxy(server, 500 * distance_ms) if distance_ms else contextlib.nullcontext(server) as servers:
                 for clients in CLIENTS:
                     print(f"{title}: {distance_ms} ms, {count(clients, 'client')}", file=sys.stderr)
-                    results = contest.take_turns(contest.entries, partial(play, contest, servers, clients, seconds), rounds)
+                    results = contest.take_turns(
+                        contest.entries, partial(play, contest, servers, CROWD, clients, seconds), rounds
+                    )
                     lines.append([str(distance_ms), str(clients), *medians(contest.entries, results)])
         print_table(f"{title}: {' / '.join(map(contest.name_of, contest.entries))}", header, lines)

@@ -168,12 +168,73 @@ async function crowd(name, [callers = 0, seconds = 0, clients = 1, permits = 1, 
   return [jobs, elapsed(), failed, longest];
 }
 
+/** @type {Client[]} */
+const readerClients = [];
+
+/** @param {string} name
+ * @param {number} count */
+async function readers(name, count) {
+  while (readerClients.length < count) readerClients.push(new Client());
+  const elapsed = stopwatch();
+  /** @type {Promise<number>[]} */
+  let entries = [];
+  let released = 0;
+  await hold(name, async () => {
+    // The readers stay, so that no release wakes the next one.
+    const read = async () => {
+      const entered = elapsed();
+      await setTimeout(500);
+      return entered;
+    };
+    entries = readerClients.map((client) => client.using(name, { shared: true }, read));
+    await setTimeout(500);
+    released = elapsed();
+  });
+  return [Math.max(...(await Promise.all(entries))) - released];
+}
+
+/** Returns a function that makes a single attempt, on a new client. It returns whether it has got the lock.
+ * @returns {(name: string) => Promise<boolean>} */
+function tryingClient() {
+  if (process.argv[2] === "using") {
+    const client = new Client();
+    return async (name) => (await client.using(name, { skip: true }, () => true)) ?? false;
+  }
+  const node = new Redis(String(process.env["REDLOCK_NODES"]));
+  // It would otherwise sleep for 10 ms after its only attempt.
+  return (name) => new Mutex(node, name, { acquireAttemptsLimit: 1, retryInterval: 0 }).tryAcquire();
+}
+
+/** @param {string} name
+ * @param {number} count */
+async function refusals(name, count) {
+  const tryLock = tryingClient();
+  let seconds = 0;
+  await hold(name, async () => {
+    // The first attempt has to connect.
+    await tryLock(name);
+    const elapsed = stopwatch();
+    for (let attempt = 0; attempt < count; attempt++) {
+      if (await tryLock(name)) throw new Error(`${name} has two holders`);
+    }
+    seconds = elapsed();
+  });
+  return [seconds / count];
+}
+
+/** @param {string} request */
+function answer(request) {
+  const [kind, name = "", ...words] = request.split(" ");
+  const [number = 0, seconds = 0] = words.map(Number);
+  if (kind === "crowd") return crowd(name, words.map(Number));
+  if (kind === "readers") return readers(name, number);
+  if (kind === "refusals") return refusals(name, number);
+  return (kind === "free" ? free : contended)(name, number, seconds);
+}
+
 console.log(description);
 for await (const line of createInterface(process.stdin)) {
-  const [kind, name = "", ...words] = line.split(" ");
-  const [number = 0, seconds = 0] = words.map(Number);
-  const answer = kind === "crowd" ? crowd(name, words.map(Number)) : (kind === "free" ? free : contended)(name, number, seconds);
-  console.log((await answer).join(" "));
+  console.log((await answer(line)).join(" "));
 }
 // The connections of ioredis would keep the process alive.
 process.exit();
