@@ -230,6 +230,13 @@ class Adapter {
   }
 
   /** @param {Step} step */
+  async fill({ options = {} }) {
+    for (let count = 0; count < options.limit; count++) {
+      (await this.#client().lock(this.#name, optionsOf(options))).detach();
+    }
+  }
+
+  /** @param {Step} step */
   lease({ action, name }) {
     const lease = this.#lease ?? assert.fail("there is no lease");
     /** @type {Record<string, () => unknown>} */

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 
 use crate::{PATIENT, Running, SOON, bare, code, is_held, json, redlock, stderr, stdout};
+use redlock::engine::{LockRequest, Options, Redlock};
 use support::{Cluster, TempDir, resource, wait_for};
 
 #[test]
@@ -76,6 +77,34 @@ fn as_many_jobs_run_at_one_time_as_the_limit_says() {
     first.finish();
     let output = redlock(&cluster, &third).output().unwrap();
     assert_eq!(code(&output), 0, "a place is free: {output:?}");
+}
+
+#[test]
+fn the_last_of_256_permits_is_taken_shown_released_and_freed_by_force() {
+    for cluster in [Cluster::start(1), Cluster::start(3)] {
+        let run = |line: &str| redlock(&cluster, &Vec::from_iter(line.split(' '))).output().unwrap();
+        let holder_count = || json(&run("--json status api"))["holders"].as_array().expect("a list").len();
+        let patient = Options { node_timeout_ms: 10_000, stall_timeout_ms: 20_000, ..Options::default() };
+        let others = Redlock::new(&cluster.urls(), &patient).unwrap();
+        let permit = LockRequest {
+            resource: "api".into(),
+            limit: 255,
+            ttl_ms: 600_000,
+            wait_ms: 20_000,
+            ..LockRequest::default()
+        };
+        let _leases = [(); 255].map(|()| others.lock(&permit).expect("room"));
+
+        let token = stdout(&run("lock -t 5m --limit 256 api"));
+        assert_eq!(code(&run("run -n --limit 256 api true")), 1);
+        assert_eq!(holder_count(), 256);
+        assert_eq!(code(&run(&format!("unlock api {}", token.trim()))), 0);
+        assert_eq!(holder_count(), 255);
+
+        assert_eq!(code(&run("lock -t 5m --limit 256 api")), 0);
+        assert_eq!(stdout(&run("unlock --force api")).lines().count(), 256);
+        assert_eq!(holder_count(), 0);
+    }
 }
 
 #[test]
@@ -213,6 +242,7 @@ fn what_does_not_fit_together_is_wrong_usage() {
         (&["run", "--shared", "--limit", "2", "x", "true"][..], "shared"),
         (&["lock", "-t", "30s", "--fence", "--shared", "x"], "fencing token"),
         (&["lock", "-t", "30s", "--limit", "0", "x"], "1 to 256"),
+        (&["lock", "-t", "30s", "--limit", "257", "x"], "1 to 256 (for more permits, use several names)"),
         (
             &["--max-ttl", "40s", "run", "--min-hold", "50s", "x", "true"],
             "a minimum hold time of 50.0 s is longer than --max-ttl or max-ttl, 40.0 s",

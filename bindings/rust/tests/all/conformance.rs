@@ -427,6 +427,11 @@ impl<'a> Stage<'a> {
                 assert!(history.is_sorted() && history[0] > Some(0), "{history:?}");
             }
             "acquire" => self.guard = Some(soon(self.lock(step)).await.expect("a lock")),
+            "fill" => {
+                for _ in 0..number(&step["options"]["limit"]) {
+                    drop(soon(self.lock(step)).await.expect("a permit").detach());
+                }
+            }
             "lease" => match (text(&step["action"]), self.guard.take().expect("a guard")) {
                 ("release", guard) => guard.unlock().await.expect("a release"),
                 ("detach", guard) => drop(guard.detach()),
