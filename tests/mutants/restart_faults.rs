@@ -107,13 +107,13 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "BacklogHidesRival",
         "A slow server gets as many restorations as a fast one, and executes them after a rival's attempt.",
-        &[edit(RENEW, ".min(timely_max)", "")],
+        &[edit(RENEW, "timely_max", "usize::MAX").after(".min(")],
         "no_backlog_of_restorations_outlasts_the_head_start",
     ),
     fault(
         "BacklogHasNoReserve",
         "Restorations are executed after the head start if other holders slow the server down.",
-        &[edit(RENEWALS, "NS_PER_S / 2", "NS_PER_S")],
+        &[edit(RENEWALS, "2", "1").after("/ NS_PER_S /")],
         "no_backlog_of_restorations_outlasts_the_head_start",
     ),
     fault(
@@ -131,7 +131,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "OneAnswerSetsRate",
         "One quick answer makes a holder send thousands of restorations.",
-        &[edit(RENEWALS, ".max(RATE_PERIOD_MIN_NS)", ".max(1)")],
+        &[edit(RENEWALS, "RATE_PERIOD_MIN_NS", "1").after("took_ns.max(")],
         "restorations_wait_for_no_batch_once_the_server_has_opened",
     ),
     fault(
