@@ -170,6 +170,8 @@ class Recipe:
     is_daemon: bool = True
     #: After SIGTERM, the program lets its job finish. Any other program stops its job.
     finishes_job: bool = False
+    #: Otherwise SIGTERM kills the program, and its lock has to expire.
+    handles_sigterm: bool = True
     status_after_sigterm: int = 0
 
     def terminate(self, site: Site, copy: Copy) -> None:
@@ -216,7 +218,7 @@ RECIPES = [
     Recipe(rake, is_daemon=False, status_after_sigterm=1),
     Recipe(crontab, is_daemon=False, status_after_sigterm=128 + signal.SIGTERM),
     Recipe(systemd_timer, is_daemon=False, status_after_sigterm=128 + signal.SIGTERM),
-    Recipe(cpp, is_daemon=False, status_after_sigterm=-signal.SIGTERM),
+    Recipe(cpp, is_daemon=False, handles_sigterm=False, status_after_sigterm=-signal.SIGTERM),
 ]
 
 

@@ -74,7 +74,7 @@ def test_a_standby_takes_over_from_a_machine_that_is_killed(site: Site, recipe: 
 
 @every_recipe
 def test_a_rolling_deployment_neither_loses_nor_repeats_the_run(site: Site, recipe: Recipe) -> None:
-    if not recipe.finishes_job:
+    if recipe.handles_sigterm and not recipe.finishes_job:
         # No lock may have to expire.
         site.variables["REDLOCK_TTL"] = "10m"
     holder, standby = recipe.start_pair(site, recipe.build(site, Schedule()))
