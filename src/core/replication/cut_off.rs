@@ -27,9 +27,9 @@ impl Replication<'_> {
         else {
             return NodeSet::EMPTY;
         };
-        // The standby of a scheduled job must hear that its run is over, because a new master may not know that.
-        let is_standby = claim.run().is_some_and(|run| run.has_seen_running);
-        let cut_off = to.filter(|at| self.is_cut_off(at) && !is_standby);
+        // A call for a scheduled job must hear that its run is over, because a new master may not know that.
+        let is_scheduled = claim.run().is_some();
+        let cut_off = to.filter(|at| self.is_cut_off(at) && !is_scheduled);
         if !cut_off.is_empty() {
             let read = Request::Remaining { claim: claim.key().clone().into(), closes: false };
             let reply_to = ReplyTo::Vote { lease, ttl_ms: PROBE_TTL_MS };
