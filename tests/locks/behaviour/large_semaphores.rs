@@ -1,6 +1,5 @@
 //! A semaphore with the highest limit follows the same rules as a small one.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use crate::locking::*;
 use crate::test;
 use redlock::core::report::Status;
 use redlock::engine::{Lease, LeaseState, LockRequest, Redlock};
-use support::{Cluster, IS_TIME_VIRTUAL, wait_for};
+use support::{Cluster, wait_for};
 
 const LIMIT: u64 = 256;
 const LAST_PERMIT: &str = "api:redlock-queue:slot-00000000255";
@@ -78,46 +77,4 @@ fn a_restart_gives_no_permit_of_a_full_semaphore_to_a_waiter_or_a_newcomer() {
 
     assert_eq!(waiter.inspect(b"api").expect("an answer").holders.len(), leases.len());
     assert!(leases.iter().all(|lease| lease.state() == LeaseState::Held));
-}
-
-/// `benches/full-semaphore` measures the same in real time, where the server's CPU time counts too.
-#[test(without_moves)]
-fn a_crowd_keeps_all_permits_busy_also_after_a_pause_of_the_server() {
-    if !IS_TIME_VIRTUAL || !support::is_thorough() {
-        return;
-    }
-    let cluster = Cluster::start(1);
-    let clients: Vec<Redlock> = (0..150).map(|_| connect(&cluster)).collect();
-    let (holders, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
-    let busy_percent = || {
-        let sample = |_| {
-            thread::sleep(Duration::from_millis(1));
-            holders.load(Ordering::Relaxed)
-        };
-        100 * (0..3_000).map(sample).sum::<u64>() / (3_000 * LIMIT)
-    };
-
-    thread::scope(|scope| {
-        let _stop = OnDrop(|| is_over.store(true, Ordering::Relaxed));
-        for client in clients.iter().cycle().take(320) {
-            scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
-                    let lease = client.lock(&limited("api", LIMIT, 60_000)).expect("its turn");
-                    assert!(holders.fetch_add(1, Ordering::Relaxed) < LIMIT);
-                    thread::sleep(Duration::from_secs(1));
-                    holders.fetch_sub(1, Ordering::Relaxed);
-                    // A release during the pause is not confirmed in time, and takes effect afterwards.
-                    let _ = lease.unlock();
-                }
-            });
-        }
-        thread::sleep(Duration::from_millis(1_500));
-        let before = busy_percent();
-        cluster[0].stop();
-        thread::sleep(Duration::from_secs(1));
-        cluster[0].cont();
-        let after = busy_percent();
-        println!("{before} % busy before the pause, and {after} % after it");
-        assert!(before.min(after) >= 95);
-    });
 }
