@@ -72,6 +72,9 @@ def _refuse_changes(client: Any, methods: frozenset[str], call: _Call) -> None:
     words = _words_of_trial(client, call)
     if words is None and is_async(client):
         words = _words_of_trial_in_loop(client, call)
+    if words is None and call is _call_lock:
+        # Many a method of that name has another purpose, or already hands its name to this package.
+        words = (_KEY,)
     if words is None or (_KEY not in words and _KEY.encode() not in words):
         raise ConfigError(
             f"the Redis client's class {kind.__name__} {'may change' if words is None else 'changes'} the keys of its commands, "
@@ -87,7 +90,9 @@ async def _call_set(copy: Any) -> None:
 
 
 async def _call_lock(copy: Any) -> None:
-    lock = copy.lock(_KEY, timeout=1) if "timeout" in inspect.signature(copy.lock).parameters else copy.lock(_KEY)
+    others = list(inspect.signature(copy.lock).parameters.values())[1:]
+    needed = [one.name for one in others if one.default is one.empty and one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)]
+    lock = copy.lock(_KEY, **{one.name: 1 for one in others if one.name in ("timeout", *needed)})
     if inspect.iscoroutine(lock):
         lock = await lock
     if hasattr(lock, "name"):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import threading
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
@@ -93,6 +94,15 @@ class CountedInSlot(redis.Redis):
         return super().execute_command(*words, **options)
 
 
+class NeedsTtl(redis.Redis):
+    def lock(self, name: str, ttl: float) -> Any:  # type: ignore[override]
+        return super().lock(name, timeout=ttl)
+
+
+class WithMutex(redis.Redis):
+    lock = threading.Lock()  # type: ignore[assignment]
+
+
 class OnlyInRequests(redis.Redis):
     def execute_command(self, *words: Any, **options: Any) -> Any:
         raise LookupError("there is no tenant")
@@ -128,7 +138,7 @@ def test_a_subclass_need_not_be_hashable(urls: list[str], name: str) -> None:
         assert lock.token
 
 
-@pytest.mark.parametrize("kind", [AsyncLimited, AsyncTracedBlock, WithLayer, CountedInSlot])
+@pytest.mark.parametrize("kind", [AsyncLimited, AsyncTracedBlock, WithLayer, CountedInSlot, NeedsTtl, WithMutex])
 def test_other_instrumentation_is_accepted_inside_and_outside_an_event_loop(urls: list[str], kind: Any) -> None:
     def connections_of_trial() -> int:
         instrumented = kind.from_url(urls[0])
