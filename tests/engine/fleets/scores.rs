@@ -20,9 +20,9 @@ pub enum Score {
     Failed,
     /// Calls that reported a busy lock although it was free.
     FalseBusy,
-    /// Runs of a scheduled job that no machine began.
+    /// Runs of a scheduled job that no machine began, or with `once` finished.
     Missed,
-    /// Runs of a scheduled job that more than one machine began.
+    /// Runs of a scheduled job that more than one machine began, or with `once` finished.
     Repeated,
     /// For how long there were two holders.
     OverlapMs,

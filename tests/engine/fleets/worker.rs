@@ -4,13 +4,13 @@ use std::ops::RangeInclusive;
 use std::thread;
 
 use modelled::core::report::Status;
-use modelled::engine::{Error, Lease, LockRequest, Options, Redlock};
+use modelled::engine::{Error, Lease, LockRequest, Once, Options, Redlock};
 
 use crate::clock::{self, MS, Time, now, sleep_until};
 use crate::dice::Dice;
 use crate::events::PASSWORD;
 use crate::settings::Settings;
-use crate::workloads::{Client, IDLE_MS, Kind, MIN_HOLD_MS, PERIOD_MS, Start, lock_name};
+use crate::workloads::{Client, IDLE_MS, Kind, MIN_HOLD_MS, ONCE_WAIT_MS, PERIOD_MS, Start, lock_name};
 
 /// No call begins so shortly before the end of a run.
 const LAST_CALL: Time = 200 * MS;
@@ -78,7 +78,7 @@ pub struct Hold {
     pub token: Vec<u8>,
     pub ended: Time,
     pub end: End,
-    /// When the release returned, or the minimum hold time ended if that was later.
+    /// When the release returned, or later if a minimum hold time or a finished run is a reason to skip the job.
     pub freed: Time,
 }
 
@@ -99,6 +99,11 @@ impl End {
     /// Whether a call has reported a loss to the holder. Any other error does not say that there may be another holder.
     pub fn is_told(self) -> bool {
         matches!(self, End::LostAtRelease | End::KeyLost | End::Expired)
+    }
+
+    /// Whether the work has reached its end.
+    pub fn is_finished(self) -> bool {
+        !matches!(self, End::KeyLost | End::Expired)
     }
 }
 
@@ -178,7 +183,7 @@ impl Process {
                 None => self.call_in_new_process(lock, work),
             };
             let back_off = if matches!(call.answer, Answer::Granted(_)) { 0 } else { BACK_OFF };
-            let next = if call.kind == Kind::Scheduled { call.asked + PERIOD_MS * MS } else { now() + rest + back_off };
+            let next = if call.kind.is_periodic() { next_due(call.asked) } else { now() + rest + back_off };
             calls.push(call);
             sleep_until(next.max(self.start()).min(self.end));
         }
@@ -204,7 +209,9 @@ impl Process {
         self.trace(lock, if result.is_ok() { "gets" } else { "does not get" }, result.as_ref().err());
 
         let answer = match result {
-            Ok(lease) => Answer::Granted(self.hold(&lease, lock, work.min(self.end + LAST_WORK - answered).max(0))),
+            Ok(lease) => {
+                Answer::Granted(self.hold(&lease, lock, asked, work.min(self.end + LAST_WORK - answered).max(0)))
+            }
             Err(error) if error.status == Status::NotAcquired => Answer::Busy,
             Err(_) if answered + MS >= self.end => Answer::CutShort,
             Err(_) => Answer::Failed,
@@ -227,12 +234,13 @@ impl Process {
             Kind::Permit(limit) => LockRequest { limit, ..plain },
             Kind::Pair => LockRequest { more_resources: vec![lock_name(lock + 1).into()], ..plain },
             Kind::Scheduled => LockRequest { min_hold_ms: MIN_HOLD_MS.unsigned_abs(), ..plain },
+            Kind::Once => LockRequest { once: Some(Once::new(PERIOD_MS.unsigned_abs())), ..plain },
         }
     }
 
     /// Works until the time is over or the lock is lost, and releases it.
-    fn hold(&self, lease: &Lease, lock: i64, work: Time) -> Hold {
-        let rests_until = now() + if self.plan.kind == Kind::Scheduled { MIN_HOLD_MS * MS } else { 0 };
+    fn hold(&self, lease: &Lease, lock: i64, asked: Time, work: Time) -> Hold {
+        let began = now();
         if self.plan.auto_extend {
             lease.wait_lost(work / MS, None).expect("nothing interrupts the wait");
         } else {
@@ -243,6 +251,9 @@ impl Process {
         let ended = now();
         let loss = lease.check().err();
         self.trace(lock, if loss.is_some() { "loses" } else { "releases" }, loss.as_ref());
+        if self.plan.kind == Kind::Once && loss.is_none() {
+            lease.finish(true).expect("the process has not forked");
+        }
         let end = match (loss, lease.unlock()) {
             (Some(loss), _) if is_about_key(&loss) => End::KeyLost,
             (Some(_), _) => End::Expired,
@@ -252,7 +263,12 @@ impl Process {
                 if error.status == Status::Lost { End::LostAtRelease } else { End::ReleaseFailed }
             }
         };
-        Hold { token: lease.token().to_vec(), ended, end, freed: now().max(rests_until) }
+        let freed = match self.plan.kind {
+            Kind::Scheduled => now().max(began + MIN_HOLD_MS * MS),
+            Kind::Once if end.is_finished() => ended.max(asked + ONCE_WAIT_MS * MS),
+            _ => now(),
+        };
+        Hold { token: lease.token().to_vec(), ended, end, freed }
     }
 
     fn trace(&self, lock: i64, verb: &str, error: Option<&Error>) {
@@ -262,6 +278,12 @@ impl Process {
             None => clock::trace(format_args!("client {} {verb} {name}", self.number)),
         }
     }
+}
+
+/// When a machine calls next for a scheduled job. It leaves out the runs that were due during its last call.
+fn next_due(asked: Time) -> Time {
+    let period = PERIOD_MS * MS;
+    asked + ((now() - asked) / period + 1) * period
 }
 
 fn is_about_key(loss: &Error) -> bool {

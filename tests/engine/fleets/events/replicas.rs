@@ -4,7 +4,7 @@ use modelled::servers::{refusals, replication};
 
 use super::hosted::SHARD;
 use super::refusals::Obstacle;
-use super::{SYNC_DELAY_MS, Shard, Stage};
+use super::{NEVER_NS, SYNC_DELAY_MS, Shard, Stage};
 use crate::clock::{at, silently_at};
 
 const REPLICAS: [usize; 2] = [SHARD.new, SHARD.other];
@@ -40,16 +40,25 @@ pub fn copy_again_and_again(stage: &mut Stage) {
 
 /// The only replica reconnects, while the master still lists its dead connection. It restarts a few seconds later.
 pub fn reconnect_and_restart(stage: &mut Stage) {
+    reconnect(stage);
+    leave(0, SHARD.new);
+    let started_ms = stage.dice.within(1_000..=8_000);
+    stage.copy(started_ms, started_ms + SYNC_DELAY_MS, SHARD.new, SHARD.old);
+}
+
+/// The same, but it hangs instead, so that the master lists two silent connections.
+pub fn reconnect_and_hang(stage: &mut Stage) {
+    reconnect(stage);
+    at(1_000, "the replica hangs", || replication::delay_replica(SHARD.new, NEVER_NS));
+}
+
+fn reconnect(stage: &mut Stage) {
     let broken_ms = -stage.dice.within(2_000..=5_000);
     at(broken_ms, "the replica's connection breaks", || replication::break_link(SHARD.new, SHARD.old));
     let lag_ns = stage.lag_ns();
     at(broken_ms + stage.dice.within(1..=100), "it reconnects", move || {
         replication::follow(SHARD.new, SHARD.old, lag_ns);
     });
-
-    leave(0, SHARD.new);
-    let started_ms = stage.dice.within(1_000..=8_000);
-    stage.copy(started_ms, started_ms + SYNC_DELAY_MS, SHARD.new, SHARD.old);
 }
 
 /// A master with `min-replicas-to-write` restarts empty, and refuses writes until its replica has copied it. The delay

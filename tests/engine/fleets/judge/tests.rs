@@ -8,7 +8,7 @@ use crate::clock::{self, MS};
 use crate::scores::Score;
 use crate::settings::SETTINGS;
 use crate::worker::{Answer, Call, End, Hold};
-use crate::workloads::{Kind, PERIOD_MS, SCHEDULED_WAIT_MS};
+use crate::workloads::{Kind, ONCE_WAIT_MS, PERIOD_MS, SCHEDULED_WAIT_MS};
 
 fn call(asked_ms: i64, answered_ms: i64, answer: Answer) -> Call {
     Call {
@@ -138,6 +138,18 @@ fn a_scheduled_run_must_begin_exactly_once() {
     assert_eq!(runs([1, 1], SCHEDULED_WAIT_MS), [0, 0]);
     assert_eq!(runs([0, 2], SCHEDULED_WAIT_MS), [1, 1]);
     assert_eq!(runs([0, 1], 300), [0, 0], "the end of the run has cut the wait short");
+}
+
+#[test]
+fn a_run_of_once_must_be_finished_exactly_once() {
+    let run = |ends: [End; 2]| {
+        let calls = [hold(0, 0, 100, ends[0]), hold(10, 3_000, 3_100, ends[1])];
+        let calls = calls.map(|call| Call { kind: Kind::Once, wait: ONCE_WAIT_MS * MS, ..call });
+        scores(&calls, [Score::Missed, Score::Repeated])
+    };
+    assert_eq!(run([End::KeyLost, End::Released]), [0, 0]);
+    assert_eq!(run([End::KeyLost, End::Expired]), [1, 0]);
+    assert_eq!(run([End::LostAtRelease, End::Released]), [0, 1]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::ops::Range;
 use crate::clock::{self, MS, Time, seconds};
 use crate::scores::{Outcome, Score};
 use crate::worker::{Answer, Call, Held};
-use crate::workloads::{Kind, PERIOD_MS, SCHEDULED_WAIT_MS, lock_name};
+use crate::workloads::{Kind, ONCE_WAIT_MS, PERIOD_MS, SCHEDULED_WAIT_MS, lock_name};
 
 /// "Busy" is true if the lock was taken within this time before the answer, or was granted within it afterwards. That is
 /// ample for the answers' ways, and for a replica's confirmation.
@@ -34,14 +34,18 @@ impl Outcome {
     }
 
     pub(super) fn count_scheduled_runs(&mut self, calls: &[Call]) {
-        let mut calls = Vec::from_iter(calls.iter().filter(|call| call.kind == Kind::Scheduled));
+        let mut calls = Vec::from_iter(calls.iter().filter(|call| call.kind.is_periodic()));
         calls.sort_by_key(|call| (call.lock, call.asked));
-        for run in calls.chunk_by(|one, next| one.lock == next.lock && next.asked - one.asked < PERIOD_MS * MS / 2) {
-            let starts = run.iter().filter_map(|call| call.held()).count();
-            let is_missed = starts == 0 && run.iter().all(|call| call.wait == SCHEDULED_WAIT_MS * MS);
+        for run in calls.chunk_by(|one, next| is_same_run(one, next)) {
+            // `once` starts an interrupted job again, so only the starts that reach their end count.
+            let is_once = run[0].kind == Kind::Once;
+            let holds = run.iter().filter_map(|call| call.held());
+            let starts = holds.filter(|(_, hold)| !is_once || hold.end.is_finished()).count();
+            let wait_ms = if is_once { ONCE_WAIT_MS } else { SCHEDULED_WAIT_MS };
+            let is_missed = starts == 0 && run.iter().all(|call| call.wait == wait_ms * MS);
             if is_missed || starts > 1 {
                 let (name, at) = (lock_name(run[0].lock), seconds(run[0].asked));
-                clock::trace(format_args!("== {starts} machines began the run of {name} at {at}"));
+                clock::trace(format_args!("== {starts} machines did the run of {name} at {at}"));
             }
             self.scores[Score::Missed] += u64::from(is_missed);
             self.scores[Score::Repeated] += u64::from(starts > 1);
@@ -49,11 +53,17 @@ impl Outcome {
     }
 }
 
+fn is_same_run(one: &Call, other: &Call) -> bool {
+    one.lock == other.lock && (one.asked - other.asked).abs() < PERIOD_MS * MS / 2
+}
+
 /// Whether the lock had room at the end of this call.
 fn was_free(call: &Call, holds: &[Held<'_>]) -> bool {
     let since = call.asked.max(call.answered - LEEWAY);
     let is_in_the_way = |(other, hold): &&Held<'_>| {
-        other.asked <= call.answered && other.answered <= call.answered + LEEWAY && since <= hold.freed
+        let has_done_run = call.kind == Kind::Once && hold.end.is_finished() && is_same_run(other, call);
+        let is_present = since <= hold.freed || has_done_run;
+        other.asked <= call.answered && other.answered <= call.answered + LEEWAY && is_present
     };
     holds.iter().filter(is_in_the_way).count() < call.limit()
 }
@@ -104,7 +114,7 @@ fn times_with_room(holds: &[Held<'_>], limit: usize) -> Vec<Range<Time>> {
     for (call, hold) in holds {
         gaps.push(ends[0].max(granted)..call.answered);
         granted = call.answered;
-        ends[0] = ends[0].max(if call.kind == Kind::Scheduled { hold.freed } else { hold.ended });
+        ends[0] = ends[0].max(if call.kind.is_periodic() { hold.freed } else { hold.ended });
         ends.sort_unstable();
     }
     gaps.push(ends[0].max(granted)..Time::MAX);
