@@ -91,7 +91,8 @@ async def _call_set(copy: Any) -> None:
 
 async def _call_lock(copy: Any) -> None:
     others = list(inspect.signature(copy.lock).parameters.values())[1:]
-    needed = [one.name for one in others if one.default is one.empty and one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)]
+    named = [one for one in others if one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)]
+    needed = [one.name for one in named if one.default is one.empty]
     lock = copy.lock(_KEY, **{one.name: 1 for one in others if one.name in ("timeout", *needed)})
     if inspect.iscoroutine(lock):
         lock = await lock
