@@ -14,10 +14,10 @@ from tables import NOT_MEASURED, count, print_table
 DISTANCE_MS = 10
 READERS = 10
 REFUSALS = 50
-SEMAPHORE = crowd.Crowd(callers=320, permits=256, job=1)
+SEMAPHORE = crowd.Crowd(callers=160, permits=128, job=1)
 # For how long its callers ask again, in seconds, and over how many clients they are spread.
 AGAIN = 3
-CLIENTS = (1, 160)
+CLIENTS = (1, 80)
 
 
 def time_ms(contest: Contest, servers: Servers, request: str, number: int, entry: Entry) -> float:

@@ -33,7 +33,7 @@ func TestALockInheritsNoOptionFromTheOneBefore(t *testing.T) {
 		{redlock.WithShared()},
 		{redlock.WithLimit(2)},
 		{redlock.WithMinHold(time.Hour)},
-		{redlock.WithToken("mine"), redlock.WithTTL(time.Hour), redlock.WithLimit(257)},
+		{redlock.WithToken("mine"), redlock.WithTTL(time.Hour), redlock.WithLimit(129)},
 	} {
 		if before, err := c.Lock(ctx, t.Name()+" before", options...); err == nil {
 			before.DropMinHold()

@@ -4,33 +4,30 @@ use std::ops::{BitAnd, BitOr, Not};
 
 /// One bit for each permit that a semaphore can have. A lock of another type has only permit 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct PermitSet([u64; 4]);
+pub struct PermitSet(u128);
 
 impl PermitSet {
     /// No permit.
-    pub const EMPTY: PermitSet = PermitSet([0; 4]);
+    pub const EMPTY: PermitSet = PermitSet(0);
     /// Every permit, whatever the limit.
-    pub const ALL: PermitSet = PermitSet([u64::MAX; 4]);
+    pub const ALL: PermitSet = PermitSet(u128::MAX);
 
     /// Only this permit.
     #[must_use]
     pub const fn of(permit: u8) -> PermitSet {
-        let mut set = PermitSet::EMPTY;
-        set.0[permit as usize / 64] = 1 << (permit % 64);
-        set
+        PermitSet(1_u128.unbounded_shl(permit as u32))
     }
 
     /// The permits of a semaphore with this limit.
     #[must_use]
     pub fn below(limit: u16) -> PermitSet {
-        let word = |first: u16| !u64::MAX.unbounded_shl(limit.saturating_sub(first).into());
-        PermitSet([0, 64, 128, 192].map(word))
+        PermitSet(!u128::MAX.unbounded_shl(limit.into()))
     }
 
     /// Whether the permit is in the set.
     #[must_use]
     pub fn contains(self, permit: u8) -> bool {
-        self.0[usize::from(permit / 64)] >> (permit % 64) & 1 == 1
+        !(self & PermitSet::of(permit)).is_empty()
     }
 
     /// Whether the set has no permit.
@@ -42,7 +39,7 @@ impl PermitSet {
     /// The number of permits.
     #[must_use]
     pub fn len(self) -> usize {
-        self.0.iter().map(|word| word.count_ones() as usize).sum()
+        self.0.count_ones() as usize
     }
 
     /// The permits in ascending order.
@@ -59,7 +56,7 @@ impl PermitSet {
     /// The permits below 64 whose bits are set.
     #[cfg(test)]
     pub(crate) fn from_bits(bits: u64) -> PermitSet {
-        PermitSet([bits, 0, 0, 0])
+        PermitSet(bits.into())
     }
 }
 
@@ -73,7 +70,7 @@ impl BitOr for PermitSet {
     type Output = PermitSet;
 
     fn bitor(self, other: PermitSet) -> PermitSet {
-        PermitSet(std::array::from_fn(|word| self.0[word] | other.0[word]))
+        PermitSet(self.0 | other.0)
     }
 }
 
@@ -81,7 +78,7 @@ impl BitAnd for PermitSet {
     type Output = PermitSet;
 
     fn bitand(self, other: PermitSet) -> PermitSet {
-        PermitSet(std::array::from_fn(|word| self.0[word] & other.0[word]))
+        PermitSet(self.0 & other.0)
     }
 }
 
@@ -89,7 +86,7 @@ impl Not for PermitSet {
     type Output = PermitSet;
 
     fn not(self) -> PermitSet {
-        PermitSet(self.0.map(|word| !word))
+        PermitSet(!self.0)
     }
 }
 
@@ -111,8 +108,8 @@ mod tests {
 
     #[test]
     fn the_search_for_the_next_permit_wraps_around() {
-        let set = PermitSet::from_iter([3, 64, 200]);
-        assert_eq!([0, 3, 4, 65, 201, 255].map(|start| set.next_from(start)), [3, 3, 64, 200, 3, 3].map(Some));
+        let set = PermitSet::from_iter([3, 64, 100]);
+        assert_eq!([0, 3, 4, 65, 101, 127].map(|start| set.next_from(start)), [3, 3, 64, 100, 3, 3].map(Some));
         assert_eq!(PermitSet::EMPTY.next_from(0), None);
     }
 }

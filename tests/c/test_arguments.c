@@ -120,7 +120,7 @@ static void the_setters_of_a_request_refuse_what_is_out_of_range(void **state)
     INVALID(redlock_request_set_token_is_new(request, 2));
     INVALID(redlock_request_set_provisional(request, 2));
     INVALID(redlock_request_set_limit(request, 0));
-    INVALID(redlock_request_set_limit(request, 257));
+    INVALID(redlock_request_set_limit(request, 129));
     INVALID(redlock_request_set_min_hold_ms(request, UINT64_MAX));
     INVALID(redlock_request_set_wait_ms(request, -2));
     INVALID(redlock_request_set_retries(request, -3));

@@ -303,7 +303,7 @@ TEST_CASE("a semaphore has as many places as its limit says")
     CHECK_FALSE(code);
     places.release(code);
     CHECK(code == redlock::errc::lost);
-    CHECK_THROWS_AS(redlock::semaphore(c, name, seconds(30), 257).acquire(), redlock::error);
+    CHECK_THROWS_AS(redlock::semaphore(c, name, seconds(30), 129).acquire(), redlock::error);
 }
 
 TEST_CASE("a lock with a minimum is free when it has passed")
@@ -385,7 +385,7 @@ TEST_CASE("a request is checked without the nodes")
     CHECK(why.code() == redlock::errc::invalid);
     CHECK(std::string(why.message()).find("fencing token") != std::string::npos);
     std::error_code code;
-    nowhere.check(redlock::request(job).limit(257), code);
+    nowhere.check(redlock::request(job).limit(129), code);
     CHECK(code == redlock::errc::invalid);
     nowhere.check(job, code);
     CHECK_FALSE(code);

@@ -15,7 +15,7 @@ const SINGLE_NODE: &str = "src/core/restart_guard/single_node.rs";
 pub const PERMIT_FAULTS: &[Fault] = &[
     fault(
         "LongNameHasAllPermits",
-        "A request repeats a name of 64 KiB for 256 permits.",
+        "A request repeats a name of 64 KiB for 128 permits.",
         &[edit(CLAIM, "SHORT_NAME_BYTES_MAX", "NAMES_BYTES_MAX").after("length if length <=")],
         "no_request_is_longer_than_with_64_permits_and_the_longest_name",
     ),
@@ -33,7 +33,7 @@ pub const PERMIT_FAULTS: &[Fault] = &[
     ),
     fault(
         "RefusalExaminesAllPermits",
-        "Each refusal of a small semaphore reads up to 254 further permits.",
+        "Each refusal of a small semaphore reads up to 126 further permits.",
         &[edit(INSPECT, "limit + FURTHER_PERMITS_MAX", "u16::MAX")],
         "a_refused_call_examines_at_most_64_permits_beyond_its_limit",
     ),
@@ -68,18 +68,18 @@ pub const PERMIT_FAULTS: &[Fault] = &[
             edit(SINGLE_NODE, "params.claim.permits() & !dealt.maybe_free", "PermitSet::below(64) & !dealt.maybe_free"),
             edit(SINGLE_NODE, "claim.permits() & !**free", "PermitSet::below(64) & !**free"),
         ],
-        "after_a_restart_a_waiter_avoids_each_of_256_permits_that_it_saw_taken",
+        "after_a_restart_a_waiter_avoids_each_of_128_permits_that_it_saw_taken",
     ),
     fault(
         "RefusalHidesHighHolders",
         "After a restart, a client takes a high permit that its refused attempt found taken.",
         &[edit(SINGLE_NODE, "claim.permits() & !**free", "PermitSet::below(64) & !**free")],
-        "after_a_restart_the_refusal_of_a_single_attempt_protects_all_256_holders",
+        "after_a_restart_the_refusal_of_a_single_attempt_protects_all_128_holders",
     ),
     fault(
         "ChangeOfHighPermitFreesLowOne",
         "After a restart, the restoration of a high permit ends the avoidance of a low one.",
         &[edit(SINGLE_NODE, "obsolete & PermitSet::of(permit)", "obsolete & PermitSet::of(permit % 64)")],
-        "after_a_restart_a_change_of_any_of_256_permits_ends_only_its_own_avoidance",
+        "after_a_restart_a_change_of_any_of_128_permits_ends_only_its_own_avoidance",
     ),
 ];

@@ -63,7 +63,7 @@ napi_value read_request(napi_env env, redlock_request_t *request, const napi_val
         wrong = "token";
     else if (redlock_request_set_limit(request, (uint64_t)read_number(env, arguments[7])) != REDLOCK_OK) {
         wrong = "limit";
-        problem = "out of range; it must be 1 to 256 (for more permits, use several names)";
+        problem = "out of range; it must be 1 to 128 (for more permits, use several names)";
     } else if (redlock_request_set_min_hold_ms(request, (uint64_t)read_number(env, arguments[8])) != REDLOCK_OK)
         wrong = "minHold";
     free(token.copy);

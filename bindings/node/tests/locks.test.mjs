@@ -339,7 +339,7 @@ test("an_observer_hears_of_a_wait_that_was_aborted_and_why", async () => {
   const waiting = client.lock(name, { signal: giveUp.signal });
   giveUp.abort(new Error("the caller has hung up"));
   await assert.rejects(waiting, /hung up/);
-  await assert.rejects(client.lock(name, { limit: 257 }), { code: "INVALID", message: /1 to 256/ });
+  await assert.rejects(client.lock(name, { limit: 129 }), { code: "INVALID", message: /1 to 128/ });
   await client.close();
   await assert.rejects(client.lock(name), { code: "CLOSED" });
   assert.deepEqual(heard, [[name, true, "the caller has hung up"]]);

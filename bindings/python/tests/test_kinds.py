@@ -117,7 +117,7 @@ def test_a_task_that_is_cancelled_when_it_gets_the_lock_does_not_use_up_the_inte
 
 
 def test_a_wrong_limit_or_an_empty_list_is_refused_when_the_object_is_made(client, name):
-    for wrong in (0, 257, 2**64):
+    for wrong in (0, 129, 2**64):
         with pytest.raises(InvalidError, match="limit is"):
             client.lock(name, ttl=10, limit=wrong)
     with pytest.raises(InvalidError, match="list of names is empty"):

@@ -64,7 +64,7 @@ def test_messages_have_the_names_and_the_unit_of_the_parameters(urls, name):
     for attempt, message in (
         (lambda: client.lock(name, ttl=30).acquire(), "ttl is 30; max_ttl is 20"),
         (lambda: client.extend(name, "token", 0), "ttl is 0"),
-        (lambda: client.lock(name, limit=257), "limit is 257; it must be 1 to 256 (for more permits, use several names)"),
+        (lambda: client.lock(name, limit=129), "limit is 129; it must be 1 to 128 (for more permits, use several names)"),
         (lambda: Client(urls, default_ttl=0), "default_ttl is 0; it must be at least a millisecond"),
         (lambda: Client(urls, node_timeout=0), "node_timeout is 0"),
         (lambda: Client(urls, restart_guard="strict"), "restart_guard is strict, which requires max_ttl"),

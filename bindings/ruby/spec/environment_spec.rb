@@ -107,7 +107,7 @@ RSpec.describe "REDLOCK_MIN_REPLICAS and REDLOCK_TTL" do
   it "have an option, and wrong numbers get a helpful error" do
     expect { connect(default_ttl: 0) }.to raise_error(Redlock::FFI::InvalidError, /default_ttl/)
     expect { connect(ttl: 30) }.to raise_error(ArgumentError, /did you mean default_ttl/)
-    expect { connect.lock(name, limit: 257) }.to raise_error(Redlock::FFI::InvalidError, /\Alimit is out of range: 257; it must be 1 to 256/)
+    expect { connect.lock(name, limit: 129) }.to raise_error(Redlock::FFI::InvalidError, /\Alimit is out of range: 129; it must be 1 to 128/)
   end
 
   it "a forked child keeps the servers that its parent has read" do

@@ -88,21 +88,21 @@ fn the_last_of_256_permits_is_taken_shown_released_and_freed_by_force() {
         let others = Redlock::new(&cluster.urls(), &patient).unwrap();
         let permit = LockRequest {
             resource: "api".into(),
-            limit: 255,
+            limit: 127,
             ttl_ms: 600_000,
             wait_ms: 20_000,
             ..LockRequest::default()
         };
-        let _leases = [(); 255].map(|()| others.lock(&permit).expect("room"));
+        let _leases = [(); 127].map(|()| others.lock(&permit).expect("room"));
 
-        let token = stdout(&run("lock -t 5m --limit 256 api"));
-        assert_eq!(code(&run("run -n --limit 256 api true")), 1);
-        assert_eq!(holder_count(), 256);
+        let token = stdout(&run("lock -t 5m --limit 128 api"));
+        assert_eq!(code(&run("run -n --limit 128 api true")), 1);
+        assert_eq!(holder_count(), 128);
         assert_eq!(code(&run(&format!("unlock api {}", token.trim()))), 0);
-        assert_eq!(holder_count(), 255);
+        assert_eq!(holder_count(), 127);
 
-        assert_eq!(code(&run("lock -t 5m --limit 256 api")), 0);
-        assert_eq!(stdout(&run("unlock --force api")).lines().count(), 256);
+        assert_eq!(code(&run("lock -t 5m --limit 128 api")), 0);
+        assert_eq!(stdout(&run("unlock --force api")).lines().count(), 128);
         assert_eq!(holder_count(), 0);
     }
 }
@@ -241,8 +241,8 @@ fn what_does_not_fit_together_is_wrong_usage() {
     for (arguments, reason) in [
         (&["run", "--shared", "--limit", "2", "x", "true"][..], "shared"),
         (&["lock", "-t", "30s", "--fence", "--shared", "x"], "fencing token"),
-        (&["lock", "-t", "30s", "--limit", "0", "x"], "1 to 256"),
-        (&["lock", "-t", "30s", "--limit", "257", "x"], "1 to 256 (for more permits, use several names)"),
+        (&["lock", "-t", "30s", "--limit", "0", "x"], "1 to 128"),
+        (&["lock", "-t", "30s", "--limit", "129", "x"], "1 to 128 (for more permits, use several names)"),
         (
             &["--max-ttl", "40s", "run", "--min-hold", "50s", "x", "true"],
             "a minimum hold time of 50.0 s is longer than --max-ttl or max-ttl, 40.0 s",

@@ -10,7 +10,7 @@ use redlock::core::report::Status;
 use redlock::engine::{Lease, LeaseState, LockRequest, Redlock};
 use support::{Cluster, IS_TIME_VIRTUAL, wait_for};
 
-const LIMIT: u64 = 256;
+const LIMIT: u64 = 128;
 const LAST_PERMIT: &str = "api:redlock-queue:slot-00000000255";
 const SOON: Duration = Duration::from_secs(20);
 

@@ -78,7 +78,7 @@ func (h Handle) fillRequest(r *Request) (whyInvalid string) {
 	case r.MinHoldMs < 0 || refuses("redlock_request_set_min_hold_ms", r.MinHoldMs, last.MinHoldMs):
 		return "WithMinHold is out of range"
 	case refuses("redlock_request_set_limit", r.Limit, last.Limit):
-		return "WithLimit is out of range; it must be 1 to 256 (for more permits, use several names)"
+		return "WithLimit is out of range; it must be 1 to 128 (for more permits, use several names)"
 	}
 
 	if r.IsOnce {

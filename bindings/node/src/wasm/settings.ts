@@ -71,7 +71,7 @@ export function setRequest(host: Host, request: number, wanted: Ordered): Failur
     set("retries", "request_set_retries", retries) ??
     set("maxHold", "request_set_max_hold_ms", maxHold) ??
     (takes("request_set_token_bytes", token) ? undefined : refused("token")) ??
-    set("limit", "request_set_limit", limit, "out of range; it must be 1 to 256 (for more permits, use several names)") ??
+    set("limit", "request_set_limit", limit, "out of range; it must be 1 to 128 (for more permits, use several names)") ??
     set("minHold", "request_set_min_hold_ms", minHold)
   );
 }

@@ -13,20 +13,20 @@ use crate::core::operation::{Force, Operation};
 use crate::core::permit_set::PermitSet;
 use crate::core::request::{Dealt, Fault, FaultKind, KeyHolder, Names, Push, Remaining, Reply, Request, ServerInfo};
 
-/// Permits at both ends of the range, and of each word of a set.
-const EDGES: [u8; 8] = [0, 63, 64, 127, 128, 191, 192, 255];
+/// Permits at both ends of the range, and beside the highest limit of version 0.20.
+const EDGES: [u8; 4] = [0, 63, 64, 127];
 
-/// A handle with two calls that wait for one of 256 permits. Its last deal has found all but `free` taken.
+/// A handle with two calls that wait for one of 128 permits. Its last deal has found all but `free` taken.
 fn waiter(free: PermitSet) -> Scripted {
     let mut script = connected();
-    ask_for(&mut script, 256, 600_000);
-    ask_for(&mut script, 256, 600_000);
+    ask_for(&mut script, 128, 600_000);
+    ask_for(&mut script, 128, 600_000);
     answer_with(&mut script, &Reply::Free(Box::default()), || Dealt { maybe_free: free, ..nothing(2) });
     script
 }
 
 #[test]
-fn after_a_restart_a_waiter_avoids_each_of_256_permits_that_it_saw_taken() {
+fn after_a_restart_a_waiter_avoids_each_of_128_permits_that_it_saw_taken() {
     for free in [PermitSet::EMPTY].into_iter().chain(EDGES.map(PermitSet::of)) {
         let mut script = waiter(free);
         restart(&mut script);
@@ -35,7 +35,7 @@ fn after_a_restart_a_waiter_avoids_each_of_256_permits_that_it_saw_taken() {
 }
 
 #[test]
-fn after_a_restart_a_change_of_any_of_256_permits_ends_only_its_own_avoidance() {
+fn after_a_restart_a_change_of_any_of_128_permits_ends_only_its_own_avoidance() {
     for permit in EDGES {
         let mut script = waiter(PermitSet::EMPTY);
         restart(&mut script);
@@ -46,21 +46,21 @@ fn after_a_restart_a_change_of_any_of_256_permits_ends_only_its_own_avoidance() 
 }
 
 #[test]
-fn after_a_restart_the_refusal_of_a_single_attempt_protects_all_256_holders() {
+fn after_a_restart_the_refusal_of_a_single_attempt_protects_all_128_holders() {
     let mut script = connected();
-    ask_for(&mut script, 256, 0);
+    ask_for(&mut script, 128, 0);
     granted_of(&mut script, PermitSet::EMPTY, 1_000);
     script.down(0);
     script.up_with(0, ServerInfo { can_track: true, ..server_info("b") });
-    ask_for(&mut script, 256, 600_000);
+    ask_for(&mut script, 128, 600_000);
     assert_eq!(granted_of(&mut script, PermitSet::ALL, 2_000), PermitSet::EMPTY);
 }
 
 #[test]
-fn a_single_attempt_finds_the_only_free_one_of_256_permits() {
+fn a_single_attempt_finds_the_only_free_one_of_128_permits() {
     for free in EDGES.map(PermitSet::of) {
         let mut script = connected();
-        ask_for(&mut script, 256, 0);
+        ask_for(&mut script, 128, 0);
         assert_eq!(granted_of(&mut script, free, 1_000), free);
     }
 }
@@ -88,7 +88,7 @@ fn name_of(bytes: usize) -> Bytes {
 #[test]
 fn a_refused_call_examines_at_most_64_permits_beyond_its_limit() {
     let cases =
-        [(1, 3, Some(3..67)), (1, 200, Some(200..256)), (1, 256, None), (5_000, 3, Some(3..64)), (5_000, 64, None)];
+        [(1, 3, Some(3..67)), (1, 100, Some(100..128)), (1, 128, None), (5_000, 3, Some(3..64)), (5_000, 64, None)];
     for (name_bytes, limit, expected) in cases {
         let mut script = connected();
         let spec = ClaimSpec { names: vec![name_of(name_bytes)], limit: Some(limit), ..ClaimSpec::default() };
@@ -116,7 +116,7 @@ fn requests_of_forced_unlock(holders: &Reply) -> Vec<Request> {
 #[test]
 fn a_forced_unlock_that_gets_no_list_of_holders_examines_all_permits() {
     let requests = requests_of_forced_unlock(&Reply::Refused(Fault::new(FaultKind::Permanent, "NOPERM")));
-    assert_eq!(searched_permits(requests), Some(1..256));
+    assert_eq!(searched_permits(requests), Some(1..128));
 }
 
 #[test]
@@ -125,12 +125,12 @@ fn a_forced_unlock_ends_the_minimum_hold_times_of_all_permits() {
     let released = requests_of_forced_unlock(&Reply::Holders(vec![resting], None))
         .into_iter()
         .filter_map(|request| if let Request::Release { claim, .. } = request { Some(claim.permit()) } else { None });
-    assert!(released.eq(1..=255));
+    assert!(released.eq(1..=127));
 }
 
 #[test]
 fn a_release_by_token_deals_all_permits_that_the_name_can_have() {
-    for (name_bytes, limit) in [(1, 256), (5_000, 64)] {
+    for (name_bytes, limit) in [(1, 128), (5_000, 64)] {
         let mut script = connected();
         script.submit(Operation::UnlockToken { key: name_of(name_bytes), token: b"t"[..].into() });
         let requests = answer(&mut script, |request| match request {

@@ -22,7 +22,7 @@ struct Client {
 }
 
 fn for_each_lock_type(test: impl Fn(&mut Client)) {
-    for limit in [None, Some(3), Some(256)] {
+    for limit in [None, Some(3), Some(128)] {
         let spec = ClaimSpec { names: vec![b"r"[..].into()], limit, ..ClaimSpec::default() };
         let claim = spec.claim().expect("a valid claim");
         let script = Scripted::new(Config { queue: false, ..Config::new(1) });
