@@ -11,7 +11,7 @@ use redlock::engine::{Lease, LeaseState, LockRequest, Redlock};
 use support::{Cluster, IS_TIME_VIRTUAL, wait_for};
 
 const LIMIT: u64 = 128;
-const LAST_PERMIT: &str = "api:redlock-queue:slot-00000000255";
+const LAST_PERMIT: &str = "api:redlock-queue:slot-00000000127";
 const SOON: Duration = Duration::from_secs(20);
 
 fn take_all(handle: &Redlock, request: &LockRequest) -> Vec<Lease> {
