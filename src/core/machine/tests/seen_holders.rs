@@ -64,6 +64,14 @@ impl Client {
         is_granted
     }
 
+    /// Sees the holders during a wait, which then ends in an outage that outlasts their keys.
+    fn wait_into_long_outage(&mut self) {
+        self.ask(5_000);
+        self.serve_for_ms(1_000);
+        self.script.down(0);
+        self.script.run_for_ms(2 * TTL_MS, |_| {});
+    }
+
     /// Reports a change of each key that the client has read with tracking.
     fn change_tracked_keys(&mut self) {
         for permit in self.tracked.iter() {
@@ -162,10 +170,7 @@ fn holders_that_were_seen_long_ago_do_not_count_for_a_new_wait() {
 #[test]
 fn holders_still_count_if_a_wait_has_ended_while_the_client_was_cut_off() {
     for_each_lock_type(|client| {
-        client.ask(5_000);
-        client.serve_for_ms(1_000);
-        client.script.down(0);
-        client.script.run_for_ms(2 * TTL_MS, |_| {});
+        client.wait_into_long_outage();
 
         client.connect_to("another process", 0);
         client.is_free = true;
@@ -177,10 +182,7 @@ fn holders_still_count_if_a_wait_has_ended_while_the_client_was_cut_off() {
 #[test]
 fn holders_do_not_count_if_the_client_has_been_back_since_it_was_cut_off() {
     for_each_lock_type(|client| {
-        client.ask(5_000);
-        client.serve_for_ms(1_000);
-        client.script.down(0);
-        client.script.run_for_ms(2 * TTL_MS, |_| {});
+        client.wait_into_long_outage();
 
         client.connect_to("a process", 86_500);
         client.serve_for_ms(1_000);
