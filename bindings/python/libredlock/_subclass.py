@@ -64,9 +64,12 @@ def refuse_changed_lock_names(client: Any) -> None:
 
 def _refuse_changes(client: Any, methods: frozenset[str], call: _Call) -> None:
     kind = type(client)
+    # The layer for redis-py comes here for each lock.
+    if kind.__module__.partition(".")[0] in PACKAGES or (id(client), call) in _accepted:
+        return
     bases = zip(kind.__mro__, packages_of(kind), strict=True)
     is_overridden = any(package not in PACKAGES and not methods.isdisjoint(vars(base)) for base, package in bases)
-    if not is_overridden or (id(client), call) in _accepted or isinstance(client, _Trial) or is_double(client):
+    if not is_overridden or isinstance(client, _Trial) or is_double(client):
         return
 
     words = _words_of_trial(client, call)
