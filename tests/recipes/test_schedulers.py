@@ -8,7 +8,7 @@ import time
 import pytest
 
 from conftest import URL, Site
-from schedulers import RECIPES, Copy, Recipe, Schedule, crontab, first_block, name_of
+from schedulers import RECIPES, Copy, Recipe, Schedule, adapted, apscheduler, crontab, first_block, name_of
 from test_deployments import PYTHON_JOB, events, working
 
 ONE_RUN = ["begins", "ends"]
@@ -139,6 +139,14 @@ def test_a_lock_that_is_lost_during_the_job_is_reported(site: Site, recipe: Reci
         time.sleep(2)
         site.write("finish", "")
     recipe.check_error(site, copy, r"\blost\b")
+
+
+def test_apscheduler_resumes_although_its_application_starts_slowly(site: Site) -> None:
+    site.run(sys.executable, "-c", "import sys, libredlock; libredlock.Client().once('report', sys.exit, every=3600)")
+    command = apscheduler(site, Schedule(fires=False))
+    slow = {'"misfire_grace_time": 10': '"misfire_grace_time": 1', "    scheduler.start()": "    stopping.wait(2)\n    scheduler.start()"}
+    site.write("app.py", adapted((site.directory / "app.py").read_text(), slow))
+    working(site, [site.start(*command)])
 
 
 def test_the_crontab_stops_a_job_that_hangs(site: Site) -> None:
