@@ -102,6 +102,27 @@ def test_a_stop_ends_a_standby_but_not_a_job(client: Client, name: str, is_main:
     assert client.once(f"{name}-later", never, every=HOUR, stop=stop) is None
 
 
+def test_a_standby_that_gets_the_run_just_after_its_stop_leaves_it_to_another(client: Client, name: str) -> None:
+    class Unnoticed(threading.Event):
+        """Wakes nobody, as if the thread that waits for it had no turn."""
+
+        def wait(self, timeout: float | None = None) -> bool:
+            return threading.Event().wait(timeout)
+
+    stop, standbys = Unnoticed(), []
+
+    def job() -> None:
+        standbys.append(pool.submit(client.once, name, lambda: "begun", every=HOUR, stop=stop))
+        until(lambda: client._calls.handle.waits)
+        stop.set()
+        sys.exit()
+
+    with ThreadPoolExecutor(1) as pool, pytest.raises(SystemExit):
+        client.once(name, job, every=HOUR)
+    assert standbys[0].result() is None
+    assert client.once(name, lambda: "again", every=HOUR, resume=True) == "again"
+
+
 def test_an_error_after_a_stop_is_no_failure(client: Client, name: str) -> None:
     stop = threading.Event()
 

@@ -77,6 +77,20 @@ RSpec.describe "A scheduled job" do
     expect(run_once(fresh, stop: -> { true }) { :begun }).to be_nil
   end
 
+  it "is left to another machine by a standby that gets it just after its stop" do
+    stopping = false
+    standby = nil
+    job = proc do
+      standby = Thread.new { run_once(stop: -> { stopping }) { :begun } }
+      await_waiter(name)
+      stopping = true
+      exit
+    end
+    expect { run_once(&job) }.to raise_error(SystemExit)
+    expect(standby.value).to be_nil
+    expect(run_once(resume: true) { :again }).to eq :again
+  end
+
   it "has not failed if it raises an error after a stop" do
     stopping = false
     job = proc do
