@@ -9,6 +9,9 @@ import (
 	"github.com/libredlock/libredlock/bindings/go/internal/capi"
 )
 
+// stopDelayMax is how long a job that has failed waits for a stop. A shutdown may reach the job's child process first.
+const stopDelayMax = 200 * time.Millisecond
+
 // Once runs a scheduled job on one machine. Every machine calls it on the same schedule, and every is the shortest gap in that
 // schedule. One call runs f, and the others stand by until that run has ended. It reports whether this call has run f.
 //
@@ -49,6 +52,9 @@ func (c *Client) Once(ctx context.Context, name string, every time.Duration, f f
 	return true, lease.runAndRelease(ctx, func(work context.Context) error {
 		hasSucceeded := false
 		defer func() {
+			if !hasSucceeded {
+				bubble.Sleep(work, stopDelayMax)
+			}
 			isStopping := errors.Is(ctx.Err(), context.Canceled) || c.engine.isClosing.Load()
 			if hasSucceeded || !isStopping {
 				lease.state.finish(hasSucceeded)

@@ -66,6 +66,25 @@ func TestHowAJobEndsDecidesWhetherItHasFailedOrWasStopped(t *testing.T) {
 	}
 }
 
+func TestAFailureJustBeforeACancellationLeavesTheRunToTheNextCall(t *testing.T) {
+	for delay, isResumed := range map[time.Duration]bool{150 * time.Millisecond: true, time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, name, failure := client(t), t.Name()+delay.String(), errors.New("its child process was stopped")
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			_, err := c.Once(ctx, name, time.Hour, func(context.Context) error {
+				time.AfterFunc(delay, cancel)
+				return failure
+			})
+			is(t, err, failure)
+
+			if ran, err := c.Once(t.Context(), name, time.Hour, doNothing, redlock.WithResume(), redlock.WithWait(0)); ran != isResumed {
+				t.Error(delay, ran, err)
+			}
+		})
+	}
+}
+
 func TestABusyLockInsideAJobIsNoSkip(t *testing.T) {
 	c := client(t)
 	ran, err := c.Once(t.Context(), t.Name(), time.Hour, func(ctx context.Context) error {

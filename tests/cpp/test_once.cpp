@@ -43,6 +43,54 @@ TEST_CASE("a stop token ends a standby, and leaves the run of a job that fails t
     CHECK(c.once(name, redlock::schedule(1h).resume(), [] {}));
 }
 
+TEST_CASE("a failure just before a stop leaves the run to the next call")
+{
+    const redlock::client c = patient();
+    const std::string name = fresh("job");
+    const redlock::canceller stop;
+    std::jthread shutdown;
+    const auto work = [&] {
+        shutdown = std::jthread([&stop] {
+            std::this_thread::sleep_for(10ms);
+            stop.cancel();
+        });
+        return false;
+    };
+    CHECK(c.once(name, 1h, stop, work));
+    CHECK(c.once(name, redlock::schedule(1h).resume(), [] {}));
+}
+
+TEST_CASE("a job that drops its minimum hold time is still resumed after a stop")
+{
+    const redlock::client c = patient();
+    const std::string name = fresh("job");
+    const redlock::canceller stop;
+    const auto work = [&stop](const redlock::lease &lease) {
+        stop.cancel();
+        lease.drop_min_hold();
+        return false;
+    };
+    CHECK(c.once(name, 1h, stop, work));
+    CHECK(c.once(name, redlock::schedule(1h).resume(), [] {}));
+}
+
+TEST_CASE("the canceller of a request stops its standby and its job")
+{
+    const redlock::client c = patient();
+    const std::string name = fresh("job");
+    const redlock::canceller stop;
+    const redlock::request job = redlock::request(name).wait(3s).ended_by(&stop);
+    const auto work = [&] {
+        stop.cancel();
+        std::error_code code;
+        CHECK_FALSE(c.once(job, 1h, [] {}, code));
+        CHECK(code == redlock::errc::cancelled);
+        return false;
+    };
+    CHECK(c.once(job, 1h, work));
+    CHECK(c.once(name, redlock::schedule(1h).resume(), [] {}));
+}
+
 TEST_CASE("a job with a TTL of its own is extended")
 {
     const redlock::client c = patient();

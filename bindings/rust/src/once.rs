@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::thread;
 use std::time::Duration;
@@ -15,6 +16,9 @@ use crate::lease::Lease;
 use crate::lock::Lock;
 use crate::run::{release_after_work, run_until_lost};
 use crate::time::ms;
+
+/// How long a job that has failed waits for a stop. A shutdown may reach the job's child process first.
+const STOP_DELAY_MAX_MS: i64 = 200;
 
 /// What the work of [`Lock::once`] may return. It tells the other machines whether the job has succeeded.
 pub trait JobResult: sealed::Sealed {
@@ -161,6 +165,7 @@ impl Lock {
         work: impl FnOnce(Lease) -> F,
     ) -> Result<<F::Output as JobResult>::OrSkipped, Error> {
         let Some(guard) = self.await_own_run(every).await? else { return Ok(F::Output::SKIPPED) };
+        guard.held.has_begun_run.store(true, Ordering::SeqCst);
         let lease = guard.lease().clone();
         let output = catch_panic(pin!(async { work(lease).await })).await;
         end_run(guard, output).await
@@ -214,7 +219,11 @@ async fn catch_panic<F: Future>(mut work: Pin<&mut F>) -> thread::Result<F::Outp
 
 /// Releases the lock with the outcome of the work, and passes that outcome on.
 async fn end_run<R: JobResult>(mut guard: Guard, output: thread::Result<R>) -> Result<R::OrSkipped, Error> {
-    guard.finish_run(output.as_ref().is_ok_and(R::is_success));
+    let has_succeeded = output.as_ref().is_ok_and(R::is_success);
+    if !has_succeeded {
+        guard.held.pause(STOP_DELAY_MAX_MS).await;
+    }
+    guard.finish_run(has_succeeded);
     let released = release_after_work(guard).await;
     let output = output.unwrap_or_else(|panic| resume_unwind(panic));
     released.map(|()| output.into_ran())

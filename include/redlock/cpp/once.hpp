@@ -3,7 +3,9 @@
 #ifndef REDLOCK_CPP_ONCE_HPP
 #define REDLOCK_CPP_ONCE_HPP
 
+#include <chrono>
 #include <cstdio>
+#include <thread>
 
 #include "lease.hpp"
 #include "thread.hpp"
@@ -82,7 +84,7 @@ bool succeeds(Work &work, const lease &held, std::false_type /* returns void */)
 template <class IsStopping>
 class job_run {
 public:
-    job_run(const lease &held, const canceller *stop, IsStopping is_stopping) noexcept
+    job_run(const lease &held, const redlock_canceller_t *stop, IsStopping is_stopping) noexcept
         : held_(held), stop_(stop), is_stopping_(std::move(is_stopping))
     {
     }
@@ -93,6 +95,7 @@ public:
     {
         const std::is_void<decltype(call_work(work, held_, 0))> returns_void{};
         bool has_succeeded = false;
+        held_.impl_->has_begun_run = true;
 #if REDLOCK_HPP_EXCEPTIONS
         try {
             has_succeeded = succeeds(work, held_, returns_void);
@@ -107,9 +110,17 @@ public:
     }
 
 private:
+    /// Gives a stop 200 ms to arrive after a failure, because a shutdown may reach the job's child process first.
+    bool awaits_stop() const noexcept
+    {
+        const cancel_later deferred;
+        for (int naps = 0; naps < 20 && !is_stopping_() && held_.held(); ++naps)
+            std::this_thread::sleep_for(milliseconds(10));
+        return is_stopping_();
+    }
     failure end(bool has_succeeded) const noexcept
     {
-        const bool is_stopped = !has_succeeded && is_stopping_();
+        const bool is_stopped = !has_succeeded && awaits_stop();
         if (!is_stopped)
             (void)redlock_lease_finish(held_.get(), has_succeeded ? 1 : 0);
 
@@ -127,7 +138,7 @@ private:
     }
 
     const lease &held_;
-    const canceller *stop_;
+    const redlock_canceller_t *stop_;
     IsStopping is_stopping_;
 };
 

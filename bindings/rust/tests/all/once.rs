@@ -48,6 +48,38 @@ async fn a_dropped_future_leaves_the_run_to_the_next_call() {
 }
 
 #[tokio::test]
+async fn a_failure_just_before_its_future_is_dropped_leaves_the_run_to_the_next_call() {
+    let cluster = Cluster::start(1);
+    let client = connect(&cluster);
+    let (failed, failure) = oneshot::channel();
+    let job = tokio::spawn(client.lock("job").once(HOUR, async {
+        failed.send(()).expect("the test waits");
+        Err::<(), _>("its child process was stopped")
+    }));
+    soon(failure).await.expect("the job runs");
+    job.abort();
+
+    assert_eq!(soon(connect(&cluster).lock("job").resume().once(HOUR, async {})).await.expect("a takeover"), Some(()));
+}
+
+#[tokio::test]
+async fn a_job_that_drops_its_minimum_hold_time_is_still_resumed_after_a_stop() {
+    let cluster = Cluster::start(1);
+    let client = connect(&cluster);
+    let (began, beginning) = oneshot::channel();
+    let job = tokio::spawn(client.lock("job").once_with(HOUR, |lease| {
+        lease.drop_min_hold();
+        began.send(()).expect("the test waits");
+        pending::<()>()
+    }));
+    soon(beginning).await.expect("the job runs");
+    job.abort();
+    drop(job.await);
+
+    assert_eq!(soon(client.lock("job").resume().once(HOUR, async {})).await.expect("a takeover"), Some(()));
+}
+
+#[tokio::test]
 async fn a_close_ends_the_wait_for_the_confirmation_of_a_finished_run() {
     let cluster = Cluster::start(1);
     let client = connect(&cluster);
@@ -79,6 +111,8 @@ fn the_test_mode_runs_or_skips_every_call_and_checks_its_arguments() {
         for _ in 0..2 {
             assert_eq!(client.lock("job").blocking_once(HOUR, |_| ()).expect("no error"), ran);
         }
+        let failed = client.lock("job").blocking_once(HOUR, |_| Err::<(), _>("full")).expect("no error");
+        assert_eq!(failed.is_err(), ran.is_some());
 
         let refusals = [
             client.lock("job").blocking_once(Duration::ZERO, |_| ()).err(),
