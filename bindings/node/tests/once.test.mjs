@@ -29,6 +29,7 @@ const ENDINGS = {
   an_error_after_a_timeout: [(stop) => (stop.abort(new DOMException("too slow", "TimeoutError")), fail()), "failed"],
   an_error_after_drop_min_hold: [(_, __, lease) => (lease.dropMinHold(), fail()), "failed"],
   an_error_after_an_abort: [(stop) => (stop.abort(), fail()), "stopped"],
+  an_error_just_before_an_abort: [(stop) => (setTimeout(() => stop.abort(), 10), fail()), "stopped"],
   an_error_after_a_close: [(_, client) => client.close().then(fail), "stopped"],
   a_return_after_an_abort: [(stop) => stop.abort(), "done"],
   a_return_after_a_close: [(_, client) => client.close(), "done"],
@@ -42,6 +43,24 @@ for (const [ending, [job, state]] of Object.entries(ENDINGS)) {
       await client.once(name, { every, signal: stop.signal }, (_, lease) => job(stop, client, lease)).catch(() => undefined);
       assert.equal(await endOfRun(other, name), state);
       await client.close();
+    }),
+  );
+}
+
+/** @type {Record<string, [string, string]>} */
+const EXITS = {
+  an_uncaught_error: ["setImmediate(() => { throw new Error() })", "lost"],
+  an_exit_with_an_error: ["process.exit(1)", "lost"],
+  a_normal_exit: ["process.exit()", "stopped"],
+  an_exit_for_a_signal: ["process.exit(143)", "stopped"],
+};
+
+for (const [exit, [statement, state]] of Object.entries(EXITS)) {
+  test(
+    `${exit}_leaves_the_run_${state}`,
+    withClient(async (client, name) => {
+      await run(`client.once(name, { every: ${every}, ttl: 3_000 }, () => new Promise(() => { ${statement} }));`, { name });
+      assert.equal(await endOfRun(client, name), state);
     }),
   );
 }
