@@ -44,7 +44,8 @@ impl PermitSet {
 
     /// The permits in ascending order.
     pub fn iter(self) -> impl Iterator<Item = u8> {
-        (0..=u8::MAX).filter(move |permit| self.contains(*permit)).take(self.len())
+        let without_lowest = |bits: &u128| Some(bits & bits.wrapping_sub(1));
+        std::iter::successors(Some(self.0), without_lowest).take(self.len()).map(|bits| bits.trailing_zeros() as u8)
     }
 
     /// The first permit from `start` on, or else the lowest one.
