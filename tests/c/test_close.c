@@ -144,25 +144,39 @@ static void releases_are_pursued_until_a_quorum_has_confirmed_them(void **state)
 }
 
 /* More releases than a server reads at once: it discards the rest if it cannot deliver a reply. */
-static void close_without_waiting_releases_any_number(void **state)
+/* With is_one_late, a node answers the last attempt only after the close. */
+static void close_many_without_waiting(struct fixture *f, bool is_one_late)
 {
-    struct fixture *f = *state;
     enum { LEASES = 1000 };
     redlock_t *rl = fixture_handle(f->cluster, NULL);
     redlock_lease_t *leases[LEASES];
     char resource[64];
 
     for (int i = 0; i < LEASES; i++) {
-        snprintf(resource, sizeof resource, "%s/%d", cluster_resource("many"), i);
+        snprintf(resource, sizeof resource, "%s/%d", cluster_resource(is_one_late ? "late" : "many"), i);
+        if (is_one_late && i == LEASES - 1)
+            cluster_stop(f->cluster, 0);
         leases[i] = fixture_take(rl, resource, 600000);
     }
     OK(redlock_close(rl, 1, 0, NULL));
+    if (is_one_late)
+        cluster_cont(f->cluster, 0);
     redlock_free(rl);
     for (int i = 0; i < LEASES; i++) {
         if (i % 50 == 49)
             assert_true(cluster_wait_holding(f->cluster, redlock_lease_resource(leases[i], NULL), 0, 5000));
         redlock_lease_free(leases[i]);
     }
+}
+
+static void close_without_waiting_releases_any_number(void **state)
+{
+    close_many_without_waiting(*state, false);
+}
+
+static void close_without_waiting_releases_any_number_behind_a_late_reply(void **state)
+{
+    close_many_without_waiting(*state, true);
 }
 
 static void *close_and_release(void *rl)
@@ -391,6 +405,7 @@ int main(void)
         cmocka_unit_test(a_second_close_releases_nothing_that_the_first_has_kept),
         cmocka_unit_test(releases_are_pursued_until_a_quorum_has_confirmed_them),
         cmocka_unit_test(close_without_waiting_releases_any_number),
+        cmocka_unit_test(close_without_waiting_releases_any_number_behind_a_late_reply),
         cmocka_unit_test(close_repeats_what_the_nodes_refuse_until_the_locks_are_free),
         cmocka_unit_test(a_release_that_does_not_wait_is_on_its_way),
         cmocka_unit_test(a_release_with_a_timeout_reports_what_the_nodes_say),

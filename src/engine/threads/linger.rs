@@ -2,9 +2,9 @@
 //!
 //! When a handle is closed without waiting for replies, it writes its release requests to the socket and closes the
 //! connection. Normally the server still reads and executes all the releases. But if the connection is blocked in a
-//! `WAIT` command, the server notices the disconnect first, and discards the requests behind the `WAIT`. A separate
-//! thread therefore keeps such a connection open until the `WAIT` has certainly ended. On Unix, an exit of the process
-//! waits briefly for that too.
+//! `WAIT` command, the server notices the disconnect first, and discards the requests behind the `WAIT`. A late reply
+//! resets a closed connection, which likewise ends a long series of releases. A separate thread therefore keeps such a
+//! connection open for a node timeout. On Unix, an exit of the process waits briefly for that too.
 
 use std::thread::{self, Builder};
 use std::time::Duration;
