@@ -20,6 +20,7 @@ const REPLY: &str = "src/redis/reply.rs";
 const SENDING: &str = "src/core/machine/leases/sending.rs";
 const SINGLE_NODE: &str = "src/core/restart_guard/single_node.rs";
 const TOKEN_RETRY: &str = "src/core/machine/tokens/token_retry.rs";
+const WAIT: &str = "src/core/machine/calls/wait.rs";
 
 pub const RESTART_FAULTS: &[Fault] = &[
     fault(
@@ -317,5 +318,57 @@ pub const RESTART_FAULTS: &[Fault] = &[
             "alive_mono_ns < u64::MAX",
         )],
         "holders_do_not_count_if_the_client_has_been_back_since_it_was_cut_off",
+    ),
+    fault(
+        "RefusedFirstWaiterStaysOut",
+        "The first waiter joins the next node's queue only after those that were behind it.",
+        &[edit(
+            QUEUE,
+            "matches!(lock.phase, Phase::InLine | Phase::Watching) { self.line_up(lock) }",
+            "matches!(lock.phase, Phase::InLine) { self.line_up(lock) }",
+        )],
+        "the_first_waiter_moves_to_the_next_node_as_soon_as_its_place_is_refused",
+    ),
+    fault(
+        "RefusingNodeCostsPlaces",
+        "A waiter gives up its place every second, to try a node that still refuses writes.",
+        &[edit(QUEUE, "self.nodes[node].has_ever_refused_queues()", "false")],
+        "a_waiter_returns_to_a_node_that_has_refused_only_when_others_wait_there",
+    ),
+    fault(
+        "QueuesStaySplitAfterRefusal",
+        "A waiter stays on the next node, although the others queue on the first one again.",
+        &[edit(QUEUE, "self.ask_node_for_waiters(node, &place.key);", "let _ = node;")],
+        "a_waiter_returns_to_a_node_that_has_refused_only_when_others_wait_there",
+    ),
+    fault(
+        "RefusalCostsEarlierPlaces",
+        "A multi-lock leaves all its queues when one of them refuses it.",
+        &[edit(QUEUE, "_ => self.rejoin_queues(lock, at),", "_ => self.rejoin_queues(lock, 0),")],
+        "a_multi_lock_keeps_its_earlier_place_when_a_later_queue_moves",
+    ),
+    fault(
+        "MoveCostsEarlierPlaces",
+        "A multi-lock leaves all its queues when the last one moves to another node.",
+        &[edit("src/core/waiting/mod.rs", "lock.tickets.len() > 1", "false")],
+        "a_multi_lock_keeps_its_earlier_place_when_a_later_queue_moves",
+    ),
+    fault(
+        "LateReplyDiscardsReleases",
+        "A close without waiting ends a connection on which a reply is due, so the server drops most releases.",
+        &[edit("src/core/machine/shutdown/closing.rs", "releases > RELEASES_PER_READ", "releases == usize::MAX")],
+        "a_connection_outlasts_the_close_only_for_many_releases_behind_an_earlier_request",
+    ),
+    fault(
+        "RefusedReadShowsHolder",
+        "A call behind another one is told that the lock is busy while the server is loading.",
+        &[edit("src/core/state/key_state.rs", "self.unheard.insert(node)", "()")],
+        "a_call_behind_a_waiter_that_cannot_read_the_key_is_not_told_busy",
+    ),
+    fault(
+        "ReconnectionShowsHolder",
+        "A waiter believes that it has just seen the holder when it has only reconnected.",
+        &[edit(WAIT, "lock.key.unheard.insert(node);", "")],
+        "a_call_behind_a_waiter_that_cannot_read_the_key_is_not_told_busy",
     ),
 ];

@@ -85,3 +85,30 @@ fn a_call_that_saw_a_minimum_hold_time_is_told_busy_if_the_guard_prevents_its_la
         assert_eq!(script.failure(op).status, expected);
     }
 }
+
+#[test]
+fn a_call_behind_a_waiter_that_cannot_read_the_key_is_not_told_busy() {
+    for is_restart in [false, true] {
+        let (mut script, _) = waiter(RestartGuard::Auto, b"r"[..].into(), 60_000);
+        script.run_for_ms(100, |script| _ = refuse_queue(script, HELD));
+        let refuse_all = |script: &mut Scripted| {
+            while !script.asked[0].is_empty() {
+                script.reply(0, Reply::Refused(Fault::new(FaultKind::Refused, "LOADING").because(Cause::Busy)));
+            }
+        };
+        if is_restart {
+            script.down(0);
+        } else {
+            script.push(0, Push::Key(b"r".to_vec()));
+            refuse_all(&mut script);
+        }
+
+        script.pass_ms(1);
+        let behind = script.submit(Operation::Lock(LockParams { wait_ms: Some(50), ..one_attempt(60_000) }));
+        if is_restart {
+            script.up_with(0, ServerInfo { can_track: true, ..server_info("another process") });
+        }
+        script.run_for_ms(2_000, refuse_all);
+        assert_eq!(script.failure(behind).status, Status::NoQuorum, "{is_restart}");
+    }
+}
