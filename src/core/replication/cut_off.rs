@@ -3,12 +3,18 @@
 //! Other clients may not know of that state, because they are new or have seen it end. They would take the key of a doomed
 //! attempt for a holder. So a client that knows of it sets no key, and only *probes* the master with a read.
 
-use super::Replication;
-use super::by_default::{CUT_OFF, cut_off_fault, is_new_lock_worth_confirming};
+use super::{Replication, is_new_lock_worth_confirming};
 use crate::core::quorum::NodeSet;
-use crate::core::request::{Fault, FaultKind, GrantMode, NodeId, PROBE_TTL_MS, Reply, Request};
+use crate::core::request::{Cause, Fault, FaultKind, GrantMode, NodeId, PROBE_TTL_MS, Reply, Request};
 use crate::core::state::pending::ReplyTo;
 use crate::core::state::sending;
+
+const CUT_OFF: &str = "the master has lost all of its replicas, so a failover may be in progress";
+
+/// Why a master that is cut off does not grant a lock that is free there.
+pub(super) fn cut_off_fault() -> Fault {
+    Fault::new(FaultKind::Refused, CUT_OFF).because(Cause::NoReplicas)
+}
 
 /// The key may be that of another attempt, which is about to fail. So it says nothing about the lock, like a timeout.
 fn void_refusal_fault() -> Fault {
