@@ -22,7 +22,7 @@ fn void_refusal_fault() -> Fault {
 }
 
 impl Replication<'_> {
-    fn is_cut_off(&self, at: NodeId) -> bool {
+    pub(super) fn is_cut_off(&self, at: NodeId) -> bool {
         self.nodes[at].process.replicas.is_cut_off(self.now)
     }
 
