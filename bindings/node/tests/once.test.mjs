@@ -51,6 +51,7 @@ for (const [ending, [job, state]] of Object.entries(ENDINGS)) {
 const EXITS = {
   an_uncaught_error: ["setImmediate(() => { throw new Error() })", "lost"],
   an_exit_with_an_error: ["process.exit(1)", "lost"],
+  an_exit_with_a_negative_status: ["process.exit(-1)", "lost"],
   a_normal_exit: ["process.exit()", "stopped"],
   an_exit_for_a_signal: ["process.exit(143)", "stopped"],
 };
