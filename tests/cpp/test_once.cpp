@@ -91,6 +91,23 @@ TEST_CASE("the canceller of a request stops its standby and its job")
     CHECK(c.once(name, redlock::schedule(1h).resume(), [] {}));
 }
 
+TEST_CASE("the request of a job can outlive its canceller")
+{
+    const redlock::client c = patient();
+    redlock::request job(fresh("job"));
+    {
+        const redlock::canceller gone;
+        job.ended_by(&gone);
+    }
+    // This one may get the same address.
+    const redlock::canceller unrelated;
+    unrelated.cancel();
+
+    std::error_code code;
+    CHECK(c.once(job, 1h, [] { return false; }, code));
+    CHECK(code == redlock::errc::run_failed);
+}
+
 TEST_CASE("a job with a TTL of its own is extended")
 {
     const redlock::client c = patient();
