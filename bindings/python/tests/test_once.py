@@ -1,6 +1,7 @@
 """Scheduled jobs. The shared scenarios have the rules for runs, and these tests what only Python has."""
 
 import asyncio
+import functools
 import signal
 import subprocess
 import sys
@@ -133,6 +134,69 @@ def test_an_error_after_a_stop_is_no_failure(client: Client, name: str) -> None:
     with pytest.raises(OSError):
         client.once(name, job, every=HOUR, stop=stop)
     assert client.once(name, lambda: "again", every=HOUR, resume=True) == "again"
+
+
+@pytest.mark.parametrize("end", ["stop", "close", "exit", "interrupt"])
+def test_an_error_just_before_a_stop_is_no_failure(urls: list[str], client: Client, name: str, end: str) -> None:
+    stopped, stop = Client(urls, node_timeout=2), threading.Event()
+    interrupt = functools.partial(signal.default_int_handler, signal.SIGINT, None)
+    shut_down = {"stop": stop.set, "close": stopped.close, "exit": sys.exit, "interrupt": interrupt}[end]
+
+    def job() -> None:
+        signal.setitimer(signal.ITIMER_REAL, 0.05)
+        raise OSError("its child process was stopped")
+
+    before = signal.signal(signal.SIGALRM, lambda *_: shut_down())
+    try:
+        with pytest.raises({"exit": SystemExit, "interrupt": KeyboardInterrupt}.get(end, OSError)):
+            stopped.once(name, job, every=HOUR, ttl=600, stop=stop)
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, before)
+    assert client.once(name, lambda: "again", every=HOUR, resume=True, wait=120) == "again"
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+@pytest.mark.parametrize("end", ["cancel", "close"])
+def test_an_error_just_before_the_stop_of_a_task_is_no_failure(
+    urls: list[str], client: Client, name: str, end: str, backend: str
+) -> None:
+    async def main() -> None:
+        stopped = AsyncClient(urls, node_timeout=2)
+
+        async def shut_down() -> None:
+            await anyio.sleep(0.01)
+            if end == "close":
+                await stopped.close()
+            else:
+                tasks.cancel_scope.cancel()
+
+        async def job() -> None:
+            tasks.start_soon(shut_down)
+            raise OSError("its child process was stopped")
+
+        async with stopped, anyio.create_task_group() as tasks:
+            with pytest.raises(OSError):
+                await stopped.once(name, job, every=HOUR, ttl=600)
+
+    anyio.run(main, backend=backend)
+    assert client.once(name, lambda: "again", every=HOUR, resume=True, wait=120) == "again"
+
+
+@pytest.mark.parametrize("patch", ["monkey.patch_all()", ""])
+def test_an_error_just_before_a_greenlet_is_killed_is_no_failure(client: Client, name: str, place: Any, patch: str) -> None:
+    program = f"""
+from gevent import monkey; {patch}
+import gevent, os
+from libredlock import Client
+def job():
+    gevent.spawn_later(0.01, call.kill)
+    raise OSError("its child process was stopped")
+call = gevent.spawn(Client(os.environ["NODES"].split(","), node_timeout=2).once, {name!r}, job, every=3600, ttl=600)
+call.get()
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=300, **place)
+    assert client.once(name, lambda: "again", every=HOUR, resume=True, wait=120) == "again"
 
 
 def test_an_exit_is_a_stop_even_if_the_clean_up_fails(client: Client, name: str) -> None:
