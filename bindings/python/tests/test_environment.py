@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 import redis
-from conftest import ROOT, ask, own_server, until
+from conftest import ROOT, ask, own_server, servers, until
 
 from libredlock import AsyncClient, Client, ConfigError, NoQuorumError, RedlockError, _defaults
 from libredlock.compat.redis_py import Lock, UnreachableError
@@ -160,3 +160,21 @@ def test_a_pickled_client_keeps_what_it_has_read(urls: list[str], name: str, mon
         assert not copy.lock(name).acquire(blocking=False)
     with copy.lock(name) as lock:
         assert lock.remaining > 45
+
+
+@pytest.mark.parametrize("is_in_url", [False, True])
+def test_a_pickle_lacks_the_password_from_the_environment(is_in_url: bool, urls: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    with servers(1) as ([url], _):
+        ask(url, "config", "set", "requirepass", "s3cret")
+        monkeypatch.setenv("REDIS_URL", url.replace("//", "//:s3cret@") if is_in_url else url)
+        monkeypatch.setenv("REDLOCK_PASSWORD", "" if is_in_url else "s3cret")
+        with Client() as client, client.lock("job"):
+            pickled = pickle.dumps(client)
+            assert b"s3cret" not in pickled
+            with pickle.loads(pickled) as copy:
+                assert not copy.lock("job").acquire(blocking=False)
+
+            monkeypatch.setenv("REDIS_URL", urls[0])
+            passed_on = pickle.loads(pickle.dumps(pickle.loads(pickled)))
+            with pytest.raises(ConfigError, match="names other servers"):
+                passed_on.lock("job").acquire()
