@@ -163,7 +163,7 @@ def test_a_pickled_client_keeps_what_it_has_read(urls: list[str], name: str, mon
 
 
 @pytest.mark.parametrize("is_in_url", [False, True])
-def test_a_pickle_lacks_the_password_from_the_environment(is_in_url: bool, urls: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pickle_lacks_the_environments_password(is_in_url: bool, urls: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     with servers(1) as ([url], _):
         ask(url, "config", "set", "requirepass", "s3cret")
         monkeypatch.setenv("REDIS_URL", url.replace("//", "//:s3cret@") if is_in_url else url)
