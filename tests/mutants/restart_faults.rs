@@ -322,11 +322,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "RefusedFirstWaiterStaysOut",
         "The first waiter joins the next node's queue only after those that were behind it.",
-        &[edit(
-            QUEUE,
-            "matches!(lock.phase, Phase::InLine | Phase::Watching) { self.line_up(lock) }",
-            "matches!(lock.phase, Phase::InLine) { self.line_up(lock) }",
-        )],
+        &[edit(QUEUE, "Phase::Watching if self.can_watch(lock) =>", "Phase::Watching if false =>")],
         "the_first_waiter_moves_to_the_next_node_as_soon_as_its_place_is_refused",
     ),
     fault(
@@ -370,5 +366,23 @@ pub const RESTART_FAULTS: &[Fault] = &[
         "A waiter believes that it has just seen the holder when it has only reconnected.",
         &[edit(WAIT, "lock.key.unheard.insert(node);", "")],
         "a_call_behind_a_waiter_that_cannot_read_the_key_is_not_told_busy",
+    ),
+    fault(
+        "RefusedPlaceHidesHolder",
+        "Calls behind a waiter report an outage on a full server, although the waiter could read the holder's key.",
+        &[edit(QUEUE, "lock.key.armed.remove(from);", "")],
+        "a_call_behind_a_waiter_that_loses_its_place_but_can_read_the_key_is_told_busy",
+    ),
+    fault(
+        "PlaceShowsNothingAfterReconnection",
+        "A waiter behind others takes nodes that it has no reason to ask for silent ones.",
+        &[edit(QUEUE, "lock.key.unheard = NodeSet::EMPTY;", "")],
+        "a_place_behind_others_shows_a_busy_lock_after_the_other_nodes_have_reconnected",
+    ),
+    fault(
+        "LostPlaceEndsWatch",
+        "A first waiter whose renewal ends with its connection makes attempts, which a closed server refuses.",
+        &[edit(QUEUE, "Phase::Watching if self.can_watch(lock) =>", "Phase::Watching =>")],
+        "a_first_waiter_whose_renewal_is_lost_with_its_connection_goes_on_watching",
     ),
 ];

@@ -7,7 +7,8 @@ use crate::core::config::{Config, RestartGuard};
 use crate::core::event::MachineEvent;
 use crate::core::operation::{LockParams, OpId, Operation};
 use crate::core::report::Status;
-use crate::core::request::{Cause, Fault, FaultKind, Push, Remaining, Reply, Request, ServerInfo};
+use crate::core::request::{Cause, Fault, FaultKind, Push, Remaining, Reply, Request, RequestKind, ServerInfo};
+use crate::core::waiting::RENEWAL_MS;
 
 const HELD: Remaining = Remaining::Ms(60_000);
 
@@ -111,4 +112,55 @@ fn a_call_behind_a_waiter_that_cannot_read_the_key_is_not_told_busy() {
         script.run_for_ms(2_000, refuse_all);
         assert_eq!(script.failure(behind).status, Status::NoQuorum, "{is_restart}");
     }
+}
+
+/// A waiter that is first in the queue, and watches the holder's key.
+fn first_waiter() -> Scripted {
+    let (mut script, _) = waiter(RestartGuard::Auto, b"r"[..].into(), 60_000);
+    script.run_for_ms(100, |script| {
+        while let Some(request) = script.asked[0].front() {
+            let reply = match request {
+                Request::Enqueue { .. } => Reply::Count(0),
+                Request::Remaining { .. } => Reply::Remaining(HELD),
+                Request::Track | Request::Turn { .. } => Reply::Done,
+                _ => Reply::Not,
+            };
+            script.reply(0, reply);
+        }
+    });
+    script
+}
+
+/// How a call ends that waits briefly behind the first waiter, if the node answers nothing more.
+fn status_of_call_behind(script: &mut Scripted) -> Status {
+    let behind = script.submit(Operation::Lock(LockParams { wait_ms: Some(50), ..one_attempt(60_000) }));
+    script.run_for_ms(2_000, |_| {});
+    script.failure(behind).status
+}
+
+#[test]
+fn a_call_behind_a_waiter_that_loses_its_place_but_can_read_the_key_is_told_busy() {
+    let mut script = first_waiter();
+    script.run_for_ms(RENEWAL_MS, |script| _ = refuse_queue(script, HELD));
+    assert_eq!(status_of_call_behind(&mut script), Status::NotAcquired);
+}
+
+#[test]
+fn a_first_waiter_whose_renewal_is_lost_with_its_connection_goes_on_watching() {
+    let mut script = first_waiter();
+    while script.asked[0].is_empty() {
+        script.pass_ms(1);
+    }
+    assert!(matches!(script.asked[0][0], Request::Enqueue { .. }));
+    script.down(0);
+    script.up_with(0, ServerInfo { can_track: true, uptime_s: 86_400, ..server_info("a process") });
+    script.run_for_ms(RENEWAL_MS, |script| {
+        assert!(
+            !script.asked[0].iter().any(|request| matches!(request.kind(), RequestKind::Grant(_))),
+            "{:?}",
+            script.asked[0]
+        );
+        refuse_queue(script, HELD);
+    });
+    assert_eq!(status_of_call_behind(&mut script), Status::NotAcquired);
 }

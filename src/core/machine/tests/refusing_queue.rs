@@ -4,6 +4,7 @@ use super::scripted::{Scripted, one_attempt};
 use crate::core::claim::ClaimSpec;
 use crate::core::config::Config;
 use crate::core::operation::{LockParams, Operation};
+use crate::core::report::Status;
 use crate::core::request::{Cause, Fault, FaultKind, NodeId, Remaining, Reply, Request, ServerInfo};
 use crate::core::waiting::RENEWAL_MS;
 
@@ -50,13 +51,15 @@ fn serve(script: &mut Scripted, queue: Queue, time_ms: u64) -> Asked {
     asked
 }
 
+fn connect(script: &mut Scripted, node: NodeId) {
+    let run_id = format!("process {node}");
+    script.up_with(node, ServerInfo { run_id, uptime_s: 86_400, can_track: true, ..ServerInfo::default() });
+}
+
 /// A waiter that is first in the queues of these names.
 fn waiter(names: &[&str]) -> Scripted {
     let mut script = Scripted::new(Config::new(3));
-    for node in 0..3 {
-        let run_id = format!("process {node}");
-        script.up_with(node, ServerInfo { run_id, uptime_s: 86_400, can_track: true, ..ServerInfo::default() });
-    }
+    (0..3).for_each(|node| connect(&mut script, node));
     let spec = ClaimSpec { names: names.iter().map(|name| name.as_bytes().into()).collect(), ..ClaimSpec::default() };
     let claim = spec.claim().expect("a valid claim");
     script.submit(Operation::Lock(LockParams { claim, wait_ms: Some(60_000), ..one_attempt(10_000) }));
@@ -84,4 +87,25 @@ fn a_multi_lock_keeps_its_earlier_place_when_a_later_queue_moves() {
     let mut script = waiter(&["a", "r"]);
     assert_eq!(serve(&mut script, Queue::Refuses, 10_000).to_remove, [REFUSING]);
     assert_eq!(serve(&mut script, Queue::HasWaiters, 2 * RENEWAL_MS).to_remove, [NEXT]);
+}
+
+#[test]
+fn a_place_behind_others_shows_a_busy_lock_after_the_other_nodes_have_reconnected() {
+    let mut script = waiter(&["r"]);
+    let keep_behind = |script: &mut Scripted| {
+        while let Some(request) = script.asked[REFUSING].front() {
+            let reply = if matches!(request, Request::Enqueue { .. }) { Reply::Count(2) } else { Reply::Not };
+            script.reply(REFUSING, reply);
+        }
+    };
+    script.run_for_ms(RENEWAL_MS, keep_behind);
+    for node in 0..REFUSING {
+        script.down(node);
+        connect(&mut script, node);
+    }
+    script.run_for_ms(RENEWAL_MS, keep_behind);
+
+    let behind = script.submit(Operation::Lock(LockParams { wait_ms: Some(50), ..one_attempt(10_000) }));
+    script.run_for_ms(2_000, |_| {});
+    assert_eq!(script.failure(behind).status, Status::NotAcquired);
 }
