@@ -1,6 +1,7 @@
 //! Counts the votes of an attempt, and decides it as soon as the missing replies cannot change the result.
 
 use crate::core::machine::Context;
+use crate::core::machine::calls::runs::awaits_news_of_run;
 use crate::core::machine::calls::{Calls, NodeReply};
 use crate::core::machine::leases::Leases;
 use crate::core::machine::leases::attempts::Terms;
@@ -101,7 +102,7 @@ impl Calls {
                 Some(locked) => self.complete_acquisition(runtime, leases, cx, op, attempt, locked),
                 None => self.on_attempt_failed(runtime, leases, cx, op, attempt),
             }
-        } else if tally.done + tally.awaited < runtime.quorum {
+        } else if tally.done + tally.awaited < runtime.quorum && !awaits_news_of_run(&leases[attempt], &runtime.nodes) {
             self.on_attempt_failed(runtime, leases, cx, op, attempt);
         }
     }
