@@ -98,7 +98,7 @@ pub unsafe extern "C" fn redlock_request_set_once(
 /// Another machine would run the job again if the release did not arrive. Therefore the release waits
 /// through restarts and failovers, for up to one interval, and then returns REDLOCK_E_UNKNOWN. To end
 /// that wait sooner, use redlock_unlock_within(), redlock_unlock_cancellable(), redlock_cancel() or
-/// redlock_close().
+/// redlock_close(). A signal does not end it, but its handler may use the canceller.
 ///
 /// Returns REDLOCK_E_FORKED in a forked child.
 #[unsafe(no_mangle)]

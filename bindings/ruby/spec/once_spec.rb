@@ -138,6 +138,15 @@ RSpec.describe "A scheduled job" do
     end
   end
 
+  it "stops waiting for that confirmation if its thread is killed" do
+    node = servers(1)
+    killed = false
+    call = Thread.new { Redlock::FFI::Client.new(node.urls).once(name, every: 3600, ttl: 600) { killed = node.kill(0) } }
+    eventually { killed }
+    expect(call.join(2)).to be_nil
+    expect(call.kill.join(30)).to be call
+  end
+
   it "is left to a standby if SIGTERM ends its process" do
     script = "#{WITH_CLIENT}client.once(#{name.dump}, every: 3600, ttl: 600) { Process.kill(:TERM, Process.pid) && sleep }"
     ruby("-e", script, &:read)
