@@ -101,6 +101,39 @@ RSpec.describe "A scheduled job" do
     expect(run_once(resume: true) { :again }).to eq :again
   end
 
+  %i[stop close signal exit kill].each do |ending|
+    it "has not failed if it raises an error just before its #{ending}" do
+      stopped = connect
+      stopping = false
+      failed = Queue.new
+      call = Thread.new do
+        stopped.once(name, every: 3600, ttl: 600, stop: -> { stopping }) { (failed << true) && raise(IOError) }
+      rescue IOError, SignalException, SystemExit
+        nil
+      end
+      failed.pop
+      { stop: -> { stopping = true }, close: -> { stopped.close }, signal: -> { call.raise(SignalException, "TERM") },
+        exit: -> { call.raise(SystemExit) }, kill: -> { call.kill } }.fetch(ending).call
+      call.join
+      expect(run_once(resume: true) { :again }).to eq :again
+    end
+  end
+
+  it "has not failed if it raises an error just before its task is stopped" do
+    Sync do |task|
+      failed = Queue.new
+      call = task.async { run_once { (failed << true) && raise(IOError) } }
+      failed.pop
+      call.stop
+    end
+    expect(run_once(resume: true) { :again }).to eq :again
+  end
+
+  it "has failed if a Timeout follows its error" do
+    expect { Timeout.timeout(2) { run_once { (sleep 1.85) && raise(IOError) } } }.to raise_error(StandardError)
+    expect(state).to eq :failed
+  end
+
   it "is taken over by another fiber if its task is stopped" do
     Sync do |task|
       begun = stopping = false
