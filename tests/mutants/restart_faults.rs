@@ -322,7 +322,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "RefusedFirstWaiterStaysOut",
         "The first waiter joins the next node's queue only after those that were behind it.",
-        &[edit(QUEUE, "Phase::Watching if self.can_watch(lock) =>", "Phase::Watching if false =>")],
+        &[edit(QUEUE, "self.can_watch(lock)", "false").after("Phase::Watching if ")],
         "the_first_waiter_moves_to_the_next_node_as_soon_as_its_place_is_refused",
     ),
     fault(
@@ -340,7 +340,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "RefusalCostsEarlierPlaces",
         "A multi-lock leaves all its queues when one of them refuses it.",
-        &[edit(QUEUE, "_ => self.rejoin_queues(lock, at),", "_ => self.rejoin_queues(lock, 0),")],
+        &[edit(QUEUE, "self.rejoin_queues(lock, at)", "self.rejoin_queues(lock, 0)").after("_ => ")],
         "a_multi_lock_keeps_its_earlier_place_when_a_later_queue_moves",
     ),
     fault(
@@ -382,7 +382,7 @@ pub const RESTART_FAULTS: &[Fault] = &[
     fault(
         "LostPlaceEndsWatch",
         "A first waiter whose renewal ends with its connection makes attempts, which a closed server refuses.",
-        &[edit(QUEUE, "Phase::Watching if self.can_watch(lock) =>", "Phase::Watching =>")],
+        &[edit(QUEUE, "self.can_watch(lock)", "true").after("Phase::Watching if ")],
         "a_first_waiter_whose_renewal_is_lost_with_its_connection_goes_on_watching",
     ),
 ];
