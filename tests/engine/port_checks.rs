@@ -123,6 +123,25 @@ fn a_holder_keeps_its_lock_if_its_user_is_created_late() {
 }
 
 #[test]
+fn a_refused_login_stays_a_configuration_error_while_a_holder_repeats_it() {
+    explore(5, || {
+        let cluster = Cluster::start(1);
+        let handle = Redlock::new(&cluster.urls(), &Options::default()).expect("valid URLs");
+        let _lease = handle.lock(&LockRequest { ttl_ms: 60_000, auto_extend: true, ..request("job") }).expect("a lock");
+        cluster[0].kill();
+        servers::start(cluster[0].port().into());
+        cluster[0].cli(&SET_UPS[0][0]);
+        sleep(Duration::from_secs(3));
+
+        for _ in 0..20 {
+            sleep(Duration::from_millis(170));
+            let result = handle.lock(&LockRequest { wait_ms: 0, ..request("next job") });
+            assert_eq!(result.map(drop).map_err(|error| error.status), Err(Status::Config));
+        }
+    });
+}
+
+#[test]
 fn a_holder_also_checks_with_a_fixed_ttl_or_several_servers() {
     for (node_count, auto_extend) in [(1, false), (3, true)] {
         explore(5, move || {

@@ -49,4 +49,10 @@ pub const ENGINE_FAULTS: &[Fault] = &[
         )],
         "a_holder_keeps_its_lock_if_its_user_is_created_late",
     ),
+    fault(
+        "RepeatedLoginHidesWrongPassword",
+        "A wrong password looks like an outage between the regular connection attempts.",
+        &[edit(PORT_CHECK, "!self.has_failed_for_good", "true")],
+        "a_refused_login_stays_a_configuration_error_while_a_holder_repeats_it",
+    ),
 ];
