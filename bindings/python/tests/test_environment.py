@@ -162,12 +162,13 @@ def test_a_pickled_client_keeps_what_it_has_read(urls: list[str], name: str, mon
         assert lock.remaining > 45
 
 
-@pytest.mark.parametrize("is_in_url", [False, True])
-def test_a_pickle_lacks_the_environments_password(is_in_url: bool, urls: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("where", ["variable", "login", "parameter"])
+def test_a_pickle_lacks_the_environments_password(where: str, urls: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     with servers(1) as ([url], _):
         ask(url, "config", "set", "requirepass", "s3cret")
-        monkeypatch.setenv("REDIS_URL", url.replace("//", "//:s3cret@") if is_in_url else url)
-        monkeypatch.setenv("REDLOCK_PASSWORD", "" if is_in_url else "s3cret")
+        with_password = {"login": url.replace("//", "//:s3cret@"), "parameter": f"{url}?password=s3cret"}
+        monkeypatch.setenv("REDIS_URL", with_password.get(where, url))
+        monkeypatch.setenv("REDLOCK_PASSWORD", "s3cret" if where == "variable" else "")
         with Client() as client, client.lock("job"):
             pickled = pickle.dumps(client)
             assert b"s3cret" not in pickled
@@ -178,3 +179,20 @@ def test_a_pickle_lacks_the_environments_password(is_in_url: bool, urls: list[st
             passed_on = pickle.loads(pickle.dumps(pickle.loads(pickled)))
             with pytest.raises(ConfigError, match="names other servers"):
                 passed_on.lock("job").acquire()
+
+
+@pytest.mark.parametrize(("ending", "password"), [("/0", None), ("?socket_timeout=2", None), ("", "s3cret")])
+def test_a_pickle_needs_no_variables_unless_they_give_its_password(
+    ending: str, password: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with servers(1) as ([url], _):
+        monkeypatch.setenv("REDIS_URL", url + ending)
+        if password is not None:
+            ask(url, "config", "set", "requirepass", password)
+            monkeypatch.setenv("REDLOCK_PASSWORD", password)
+        with Client(password=password) as client, client.lock("job"):
+            pickled = pickle.dumps(client)
+            monkeypatch.delenv("REDIS_URL")
+            monkeypatch.delenv("REDLOCK_PASSWORD", raising=False)
+            with pickle.loads(pickled) as copy:
+                assert not copy.lock("job").acquire(blocking=False)
