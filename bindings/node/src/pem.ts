@@ -11,7 +11,8 @@ export function pemOf(name: string, value: unknown): string {
     const fault = isEmpty ? "it is empty" : (encodingFault(parts.join()) ?? "pass the contents of a file, not its path");
     throw new TypeError(`${name} must be text in PEM format, as a string or a Buffer; ${fault}`);
   }
-  return parts.join("\n");
+  // Node.js accepts a text that ends like a C string, but the library takes no option with a NUL character.
+  return parts.map((part) => part.replace(/\0+$/, "")).join("\n");
 }
 
 /** Decodes PEM. The byte order mark of UTF-16 begins with 0xff in the files that Windows PowerShell writes. */

@@ -98,6 +98,11 @@ test("a_key_in_place_of_the_name_of_its_file_is_not_quoted", async () => {
   });
 });
 
+test("pem_may_end_with_nul_characters", async () => {
+  const padded = Buffer.concat([readFileSync(resolve(folder, "ca.crt")), Buffer.alloc(2)]);
+  await new Client({ tlsCa: [padded, padded.toString()] }).close();
+});
+
 test("pem_in_utf16_is_decoded_or_named_as_the_cause", async () => {
   const bytes = readFileSync(resolve(folder, "ca-utf16.crt"));
   await new Client({ tlsCa: bytes }).close();
