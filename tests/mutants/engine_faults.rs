@@ -9,6 +9,16 @@ const PORT_CHECK: &str = "src/engine/connection/dialer/port_check.rs";
 
 pub const ENGINE_FAULTS: &[Fault] = &[
     fault(
+        "WithdrawnLeaseIsAccepted",
+        "Work begins under a provisional lease that a close has given back.",
+        &[edit(
+            "src/engine/state/cell.rs",
+            "self.custody.swap(CLOSED, Ordering::AcqRel)",
+            "self.custody.load(Ordering::Acquire)",
+        )],
+        "a_provisional_lease_goes_either_to_its_caller_or_to_the_close",
+    ),
+    fault(
         "HangupWakesNobody",
         "The driver sleeps through the restart of a blocked loop's server.",
         &[edit(LOOP_WATCH, "fds[1..].iter().any(PollFd::is_readable)", "false")],

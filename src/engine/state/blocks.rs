@@ -22,9 +22,13 @@ impl State {
         self.is_closed && self.sparing == Sparing::No
     }
 
-    /// Records that a block runs under a lease.
-    pub(crate) fn begin_block(&mut self, lease: RoutedLeaseId) {
-        self.blocks.insert(lease, ());
+    /// Records that a block runs under a lease. Returns false if a close came first.
+    pub(crate) fn begin_block(&mut self, lease: RoutedLeaseId) -> bool {
+        let is_accepted = self.cells.get(lease).is_some_and(|cell| cell.accept());
+        if is_accepted {
+            self.blocks.insert(lease, ());
+        }
+        is_accepted
     }
 
     /// Whether a close must leave this lease to its block.
