@@ -139,8 +139,8 @@ fn encode_hex(uuid: Builder, text: &mut [u8]) -> &[u8] {
     uuid.into_uuid().simple().encode_lower(text).as_bytes()
 }
 
-/// Returns how long ago this library has made a token, by this machine's clock. `None` if it has no time.
-pub(crate) fn token_age_ms(token: &[u8]) -> Option<u64> {
+/// Returns how long before the wall-clock time `realtime_ns` this library has made a token. `None` if it has no time.
+pub(crate) fn token_age_ms(token: &[u8], realtime_ns: u64) -> Option<u64> {
     let (digits, rest) = token.split_at_checked(Simple::LENGTH)?;
     let bits = Uuid::try_parse_ascii(digits).ok()?.as_u128();
     if bits >> 64 & 0xffff != TIME_MARK || !matches!(rest, [] | [b'@', ..]) {
@@ -148,7 +148,7 @@ pub(crate) fn token_age_ms(token: &[u8]) -> Option<u64> {
     }
 
     let made_ms = (bits >> 80) as u64;
-    let now_ms = sys::realtime_ns() / NS_PER_MS;
+    let now_ms = realtime_ns / NS_PER_MS;
     (made_ms.abs_diff(now_ms) < PLAUSIBLE_AGE_MS).then(|| now_ms.saturating_sub(made_ms))
 }
 
@@ -160,6 +160,7 @@ mod tests {
 
     #[test]
     fn only_a_token_with_a_plausible_time_has_an_age() {
+        let token_age_ms = |token: &[u8]| token_age_ms(token, sys::realtime_ns());
         for format in [TokenFormat::Hex, TokenFormat::labelled("web-3")] {
             assert!(token_age_ms(&SystemEntropy::new(format).token()).is_some_and(|age_ms| age_ms < 600_000));
         }
