@@ -176,7 +176,11 @@ static void close_without_waiting_releases_any_number(void **state)
 
 static void close_without_waiting_releases_any_number_behind_a_late_reply(void **state)
 {
+    size_t threads = fixture_entries("/proc/self/task");
+
     close_many_without_waiting(*state, true);
+    /* The thread that has kept the connection open ends by itself. */
+    fixture_await_threads(threads);
 }
 
 static void *close_and_release(void *rl)
