@@ -103,12 +103,14 @@ RSpec.describe "The close at the end of the process" do
     [-1, Float::NAN, "15", false].each { |value| expect { connect(close_timeout: value) }.to raise_error(ArgumentError, /seconds/) }
   end
 
+  # Ruby 3.1 runs the finalizers in the opposite order to Ruby 4, so one is defined before the client's and one after it.
   it "leaves a client that a later finalizer of the application can call" do
     script = <<~RUBY
       call = proc { $client.try_lock(#{name.dump}) { nil } rescue $stdout.syswrite("\#{$!.class}\n") }
       $objects = [Object.new.tap { ObjectSpace.define_finalizer(_1, call) }]
       #{WITH_CLIENT}
       ($client = client).synchronize(#{name.dump}) { nil }
+      $objects << Object.new.tap { ObjectSpace.define_finalizer(_1, call) }
     RUBY
     overwrite_freed = { "MALLOC_PERTURB_" => "165", "GLIBC_TUNABLES" => "glibc.malloc.tcache_count=0" }
     expect(ruby(overwrite_freed, "-e", script, &:read)).to eq "Redlock::FFI::ClosedError\n"
