@@ -13,8 +13,8 @@ pub const ENGINE_FAULTS: &[Fault] = &[
         "Work begins under a provisional lease that a close has given back.",
         &[edit(
             "src/engine/state/cell.rs",
-            "self.custody.swap(CLOSED, Ordering::AcqRel)",
-            "self.custody.load(Ordering::Acquire)",
+            "self.custody.swap(CLOSED, Ordering::AcqRel) == PROVISIONAL",
+            "self.custody.load(Ordering::Acquire) == PROVISIONAL",
         )],
         "a_provisional_lease_goes_either_to_its_caller_or_to_the_close",
     ),
