@@ -7,7 +7,7 @@ use crate::locking::{calls, up_count, usual_options};
 use crate::test;
 use redlock::core::report::{Outcome, Status};
 use redlock::engine::{Error, Lease, LockRequest, Options, Redlock, RestartGuard};
-use support::{Cluster, Node, resource, wait_for};
+use support::{Cluster, IS_TIME_VIRTUAL, Node, resource, wait_for};
 
 pub const MAX_TTL_MS: u64 = 5_000;
 
@@ -56,6 +56,10 @@ fn next(handle: &Redlock, name: &str, last: &mut u64) {
 
 pub fn counter_key(name: &str) -> String {
     format!("{{{name}}}:redlock-fence")
+}
+
+fn time_since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970")
 }
 
 fn evals(cluster: &Cluster) -> u64 {
@@ -338,7 +342,7 @@ fn the_guard_may_be_off_and_tokens_still_grow_with_agreeing_clocks() {
 fn nobody_prolongs_the_life_of_a_counter_that_is_a_year_ahead() {
     let cluster = Cluster::start(1);
     let name = resource("ahead");
-    let now_us = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_micros();
+    let now_us = time_since_1970().as_micros();
     let a_year_ahead = (now_us + 365 * 24 * 3_600_000_000).to_string();
     assert_eq!(cluster[0].cli(&["SET", &counter_key(&name), &a_year_ahead, "PX", "100000"]), "OK");
     let handle = Redlock::new(&cluster.urls(), &options()).expect("valid options");
@@ -366,8 +370,11 @@ fn a_counter_that_is_out_of_date_does_not_repeat_a_token() {
         for name in ["job", "other"] {
             assert_eq!(cluster[0].cli(&["SET", &counter_key(name), &remembered.to_string()]), "OK");
         }
-        // A token may be 2 ms ahead of the server's clock, and every real failover or restart takes longer than that.
-        thread::sleep(Duration::from_millis(3));
+        // A real failover or restart takes longer than a token is ahead of the server's clock. That is 2 ms, plus any
+        // time for which the client was preempted just before it asked for the server's time.
+        let lead = Duration::from_micros(forgotten).saturating_sub(time_since_1970());
+        assert!(!IS_TIME_VIRTUAL || lead <= Duration::from_millis(2), "{lead:?}");
+        thread::sleep(lead + Duration::from_millis(1));
         assert!(first_token() > forgotten);
     }
 }
