@@ -39,14 +39,20 @@ fn a_server_without_its_replica_or_without_memory_refuses_writes() {
     for (code, setting) in [("NOREPLICAS", "min-replicas-to-write"), ("OOM", "maxmemory")] {
         let node = open_server(&[]);
         node.cli(&["CONFIG", "SET", setting, "1"]);
-        answers::check_refusal(code, asking(&node));
+        if code == "NOREPLICAS" && server_version().major < 7 {
+            // The simulated servers lack this defect, which docs/failover.md describes.
+            assert!(node.cli(&["SET", "held", "token"]).contains(code));
+            assert_eq!(node.cli(&["EVAL", "return redis.call('SET', KEYS[1], 'token')", "1", "held"]), "OK");
+        } else {
+            answers::check_refusal(code, asking(&node));
+        }
     }
 }
 
 #[test]
 #[ignore = "tests the servers, and not the library"]
 fn a_server_that_cannot_save_refuses_writes() {
-    let node = open_server(&["--save", "3600 1"]);
+    let node = open_server(&["--save", "3600", "1"]);
     fs::create_dir(node.socket_path().with_file_name("dump.rdb")).expect("a new directory");
     node.cli(&["BGSAVE"]);
     await_info(&node, "persistence", "rdb_last_bgsave_status:err");
