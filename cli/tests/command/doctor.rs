@@ -351,6 +351,7 @@ fn a_master_with_replicas_needs_clients_that_wait_for_them() {
     finds("", "warning", "has-replicas", "ACL SETUSER default +wait");
     master.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     finds("", "note", "has-replicas", "keep min-replicas-to-write");
+    assert_eq!(stdout(&doctor("")).contains("needs Redis 7.0 or later"), support::server_version().major < 7);
     finds("?min_replicas=1", "error", "min-replicas", "ACL SETUSER default +wait");
 }
 
